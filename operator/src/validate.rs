@@ -8,11 +8,11 @@ use flin_crds::{
     Rebalance, RetainPolicy, RolloutStatus, ScaleStatus, Service, Tls, Upgrade, UpgradeStatus,
     names, reason,
 };
+use flin_proto::admin::RebalanceSettings;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-use crate::nodes::RebalanceSettings;
 use crate::plan::Rejection;
 use crate::platform::Platform;
 use crate::pod_config::{PodConfig, VolumeTemplate};

@@ -30,7 +30,6 @@ pub use topic::{Topic, TopicChange};
 use std::fmt::Debug;
 
 use flin_crds::CollectionStatus;
-use futures::future::BoxFuture;
 use kube::Resource;
 use kube::core::NamespaceResourceScope;
 use kube::core::object::HasStatus;
@@ -88,28 +87,21 @@ pub enum Plan<K: Collection> {
 }
 
 /// The calls to clusters for one kind of collection. All are idempotent. Tests replace them.
+#[tonic::async_trait]
 pub trait Collections<K: Collection>: Send + Sync {
     /// Gets the collection; `None` if it does not exist.
-    fn get<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-    ) -> BoxFuture<'a, Result<Option<K::Observed>, NodeError>>;
+    async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<K::Observed>, NodeError>;
 
     /// Creates or changes the collection, and returns its new state.
-    fn change<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-        change: &'a K::Change,
-    ) -> BoxFuture<'a, Result<K::Observed, NodeError>>;
+    async fn change(
+        &self,
+        at: &ClusterEndpoint,
+        key: &str,
+        change: &K::Change,
+    ) -> Result<K::Observed, NodeError>;
 
     /// Deletes the collection with all its data.
-    fn delete<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-    ) -> BoxFuture<'a, Result<(), NodeError>>;
+    async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<(), NodeError>;
 }
 
 /// Converts a time of a spec for a cluster.

@@ -7,104 +7,76 @@ use flin_proto::keys::{
     ConfigureQueueRequest, ConfigureStreamRequest, CreateTopicRequest, QueueRequest, QueueSettings,
     TopicRequest,
 };
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use tonic::Code;
 
 use super::{Collections, Queue, Topic, TopicChange};
 use crate::nodes::{NodeConnection, NodeError, RemoteNodes};
 use crate::observe::ClusterEndpoint;
 
+#[tonic::async_trait]
 impl Collections<FlinQueue> for RemoteNodes {
-    fn get<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Queue>, NodeError>> {
-        async move { queue(&at.connect().await?, key, None).await.map(Some) }.boxed()
+    async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<Queue>, NodeError> {
+        queue(&at.connect().await?, key, None).await.map(Some)
     }
 
-    fn change<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-        settings: &'a QueueSettings,
-    ) -> BoxFuture<'a, Result<Queue, NodeError>> {
-        async move { queue(&at.connect().await?, key, Some(*settings)).await }.boxed()
+    async fn change(
+        &self,
+        at: &ClusterEndpoint,
+        key: &str,
+        settings: &QueueSettings,
+    ) -> Result<Queue, NodeError> {
+        queue(&at.connect().await?, key, Some(*settings)).await
     }
 
-    fn delete<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
-        async move {
-            let connection = at.connect().await?;
-            let request = QueueRequest { queue: key.to_owned().into() };
-            let response =
-                QueuesClient::new(connection.channel()).delete(connection.request(request)).await;
-            connection.check("delete queue", response).map(|_| ())
-        }
-        .boxed()
+    async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<(), NodeError> {
+        let connection = at.connect().await?;
+        let request = QueueRequest { queue: key.to_owned().into() };
+        let response =
+            QueuesClient::new(connection.channel()).delete(connection.request(request)).await;
+        connection.check("delete queue", response).map(drop)
     }
 }
 
+#[tonic::async_trait]
 impl Collections<FlinTopic> for RemoteNodes {
-    fn get<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Topic>, NodeError>> {
-        async move {
-            match topic(&at.connect().await?, key).await {
-                Err(NodeError::Call { status, .. }) if status.code() == Code::NotFound => Ok(None),
-                observed => observed.map(Some),
-            }
+    async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<Topic>, NodeError> {
+        match topic(&at.connect().await?, key).await {
+            Err(NodeError::Call { status, .. }) if status.code() == Code::NotFound => Ok(None),
+            observed => observed.map(Some),
         }
-        .boxed()
     }
 
-    fn change<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-        change: &'a TopicChange,
-    ) -> BoxFuture<'a, Result<Topic, NodeError>> {
-        async move {
-            let connection = at.connect().await?;
-            let mut streams = StreamsClient::new(connection.channel());
-            let name = key.to_owned().into();
-            match change {
-                TopicChange::Create { shards, settings } => {
-                    let settings = Some(*settings);
-                    let request = CreateTopicRequest { name, shards: *shards, settings };
-                    let response = streams.create_topic(connection.request(request)).await;
-                    connection.check("create topic", response)?;
-                }
-                TopicChange::Configure(settings) => {
-                    let request = ConfigureStreamRequest { name, settings: Some(*settings) };
-                    let response = streams.configure(connection.request(request)).await;
-                    connection.check("configure topic", response)?;
-                }
+    async fn change(
+        &self,
+        at: &ClusterEndpoint,
+        key: &str,
+        change: &TopicChange,
+    ) -> Result<Topic, NodeError> {
+        let connection = at.connect().await?;
+        let mut streams = StreamsClient::new(connection.channel());
+        let name = key.to_owned().into();
+        match change {
+            TopicChange::Create { shards, settings } => {
+                let settings = Some(*settings);
+                let request = CreateTopicRequest { name, shards: *shards, settings };
+                let response = streams.create_topic(connection.request(request)).await;
+                connection.check("create topic", response)?;
             }
-            topic(&connection, key).await
+            TopicChange::Configure(settings) => {
+                let request = ConfigureStreamRequest { name, settings: Some(*settings) };
+                let response = streams.configure(connection.request(request)).await;
+                connection.check("configure topic", response)?;
+            }
         }
-        .boxed()
+        topic(&connection, key).await
     }
 
-    fn delete<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
-        async move {
-            let connection = at.connect().await?;
-            let request = TopicRequest { name: key.to_owned().into() };
-            let mut streams = StreamsClient::new(connection.channel());
-            let response = streams.delete_topic(connection.request(request)).await;
-            connection.check("delete topic", response).map(|_| ())
-        }
-        .boxed()
+    async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<(), NodeError> {
+        let connection = at.connect().await?;
+        let request = TopicRequest { name: key.to_owned().into() };
+        let mut streams = StreamsClient::new(connection.channel());
+        let response = streams.delete_topic(connection.request(request)).await;
+        connection.check("delete topic", response).map(drop)
     }
 }
 

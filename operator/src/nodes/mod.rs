@@ -14,14 +14,15 @@ pub use remote::RemoteNodes;
 use std::collections::BTreeSet;
 use std::io;
 
+use flin_proto::admin::{Member, Rebalance, RebalanceSettings, Transfer};
 use flin_proto::raft_groups::Spanning;
-use futures::future::BoxFuture;
 use tonic::{Code, Status};
 
 use crate::units::bytes_roughly;
 
-/// The state of a cluster as one of its nodes reports it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The state of a cluster as one of its nodes reports it. Unlike [`flin_proto::admin::Cluster`] it
+/// says which node that is, always has a [`Rebalance`], and has `None` for what is not set.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
     /// The address of that node, `host:port`.
     pub address: String,
@@ -42,7 +43,7 @@ pub struct Report {
     /// Whether the meta group has a leader.
     pub meta_led: bool,
     /// The members.
-    pub members: Vec<ReportedMember>,
+    pub members: Vec<Member>,
     /// The state of rebalancing.
     pub rebalance: Rebalance,
     /// The Raft groups.
@@ -55,104 +56,6 @@ pub struct Report {
     pub oldest_version: String,
     /// Why zones give the nodes different shares of the data, with the remedy.
     pub uneven_zones: Option<String>,
-}
-
-/// A member as a node reports it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReportedMember {
-    /// The pod's name.
-    pub name: String,
-    /// Its node id.
-    pub node_id: u64,
-    /// Whether the reporting node gets heartbeats from it.
-    pub alive: bool,
-    /// The number of partitions that it has a replica of.
-    pub replicas: u32,
-    /// The number of partitions that it leads.
-    pub leaders: u32,
-    /// Whether it serves, or leaves.
-    pub state: MemberState,
-    /// Its zone; empty if unknown.
-    pub zone: String,
-    /// The number of its replicas of any raft group, including those being added or removed. It can
-    /// be removed at 0.
-    pub holds: u32,
-    /// The size of its data volume in bytes; 0 if unknown.
-    pub disk_total_bytes: u64,
-    /// The free space on its data volume in bytes.
-    pub disk_free_bytes: u64,
-    /// Whether it has so little free space that it refuses writes that need some.
-    pub disk_is_short: bool,
-    /// The estimated size of the live data of its replicas in bytes.
-    pub data_bytes: u64,
-    /// Its version, as it last reported; empty if unknown.
-    pub version: String,
-    /// The newest feature level that it knows; 0 if unknown.
-    pub feature_level: u32,
-    /// What is wrong with it although it runs. Nodes before 0.4.0 report nothing.
-    pub defects: Vec<Defect>,
-}
-
-/// Something that is wrong with a node that runs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Defect {
-    /// Its kind, such as `DataDamaged`. Newer nodes may have kinds that the operator does not know.
-    pub reason: String,
-    /// A clause that names the node, with the remedy.
-    pub message: String,
-}
-
-/// The state of a member.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum MemberState {
-    /// It has its share of replicas.
-    #[default]
-    Serving,
-    /// Its replicas are moved to other nodes.
-    Draining,
-    /// It did not respond for too long, and its replicas are created anew on other nodes.
-    Lost,
-    /// Another node joined under its name with an empty disk. It never comes back.
-    Replaced,
-}
-
-/// The state of rebalancing.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rebalance {
-    /// The settings in effect.
-    pub settings: RebalanceSettings,
-    /// The number of replicas that are being moved.
-    pub moving: u32,
-    /// The number of replicas left to move, including those that are being moved.
-    pub replicas_left: u32,
-    /// The estimated size of their live data in bytes.
-    pub bytes_left: u64,
-    /// Why moves, splits and merges wait although some are left; empty otherwise.
-    pub blocked: String,
-    /// Whether replicas and leaders are as even as the Raft groups allow, and no split or merge is
-    /// left.
-    pub balanced: bool,
-    /// What has made no progress for 30 seconds, why, and what to do; empty otherwise.
-    pub stalled: String,
-    /// The replicas that are being brought up to date. Leaders before 0.4.0 report none.
-    pub transfers: Vec<Transfer>,
-}
-
-/// A replica that a move adds, or that needs a snapshot.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Transfer {
-    /// The id of the node that receives it.
-    pub to: u64,
-    /// The id of the node whose replica is removed afterwards; 0 if there is none.
-    pub replaces: u64,
-    /// The live data that has arrived.
-    pub bytes_done: u64,
-    /// The rate of the last seconds.
-    pub bytes_per_second: u64,
-    /// Whether it has made no progress for 30 seconds.
-    pub is_stalled: bool,
-    /// Whether the node or the network takes only a few megabytes a second.
-    pub is_slow: bool,
 }
 
 /// From this feature level on, zones come before equal shares.
@@ -178,6 +81,17 @@ impl Report {
         Some(format!("{} takes only {rate} a second (check its disk and network)", member.name))
     }
 
+    /// The splits and merges that are left, for a message; `None` if there are none.
+    pub(crate) fn remaining_handovers(&self) -> Option<String> {
+        let RaftGroups { count, wanted, handovers_running, .. } = self.raft_groups;
+        let left = match self.rebalance.handovers_left.max(handovers_running) {
+            0 => return None,
+            1 => "1 split or merge".to_owned(),
+            left => format!("{left} splits or merges"),
+        };
+        Some(format!("{left} left (Raft groups: {count} now, {wanted} wanted)"))
+    }
+
     /// The transfers to the node of a pod.
     pub fn transfers_to(&self, pod: &str) -> impl Iterator<Item = &Transfer> {
         self.rebalance.transfers.iter().filter(move |transfer| {
@@ -197,38 +111,10 @@ pub struct RaftGroups {
     pub wanted: u32,
     /// The number of splits and merges in progress.
     pub handovers_running: u32,
-    /// The number of splits and merges left, including those in progress.
-    pub handovers_left: u32,
     /// Why the fixed number is too small for the nodes.
     pub uneven: Option<String>,
     /// How many requests spanned groups in the last second.
     pub spanning: Spanning,
-}
-
-impl RaftGroups {
-    /// The splits and merges that are left, for a message; `None` if there are none.
-    pub(crate) fn remaining_handovers(&self) -> Option<String> {
-        let Self { count, wanted, .. } = *self;
-        let left = match self.handovers_left.max(self.handovers_running) {
-            0 => return None,
-            1 => "1 split or merge".to_owned(),
-            left => format!("{left} splits or merges"),
-        };
-        Some(format!("{left} left (Raft groups: {count} now, {wanted} wanted)"))
-    }
-}
-
-/// The settings of rebalancing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RebalanceSettings {
-    /// Whether no new move starts.
-    pub paused: bool,
-    /// The number of moves at the same time.
-    pub max_moves: u32,
-    /// The highest rate at which a node sends replicas; 0 for no limit.
-    pub bytes_per_second: u64,
-    /// After how long without a heartbeat a node is replaced; 0 for never.
-    pub replace_after_seconds: u64,
 }
 
 /// The feature level from which a cluster takes [`AdminCommand::UpdateDraining`].
@@ -312,45 +198,42 @@ impl NodeError {
 }
 
 /// The calls to nodes. Tests replace them.
+#[tonic::async_trait]
 pub trait Nodes: Send + Sync {
     /// Gets the state of the cluster from the node at `address`.
-    fn report<'a>(
-        &'a self,
-        address: &'a str,
-        credentials: &'a Credentials,
-    ) -> BoxFuture<'a, Result<Report, NodeError>>;
+    async fn report(&self, address: &str, credentials: &Credentials) -> Result<Report, NodeError>;
 
     /// Gets the TLS files that the node at `ip` works with; `None` if its version has no TLS.
-    fn loaded_tls<'a>(&'a self, ip: &'a str) -> BoxFuture<'a, io::Result<Option<LoadedTls>>>;
+    async fn loaded_tls(&self, ip: &str) -> io::Result<Option<LoadedTls>>;
 
     /// Checks that DNS knows a name of the nodes.
-    fn resolve<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<()>>;
+    async fn resolve(&self, name: &str) -> io::Result<()>;
 
     /// Tells the cluster, through the node at `address`, that the status records it as formed.
     /// Idempotent.
-    fn confirm_formed<'a>(
-        &'a self,
-        address: &'a str,
-        credentials: &'a Credentials,
-        cluster_id: &'a str,
-    ) -> BoxFuture<'a, Result<(), NodeError>>;
+    async fn confirm_formed(
+        &self,
+        address: &str,
+        credentials: &Credentials,
+        cluster_id: &str,
+    ) -> Result<(), NodeError>;
 
     /// Sends a command through the node at `address`. Returns once the cluster has committed it.
-    fn execute<'a>(
-        &'a self,
-        address: &'a str,
-        credentials: &'a Credentials,
-        cluster_id: &'a str,
-        command: &'a AdminCommand,
-    ) -> BoxFuture<'a, Result<(), NodeError>>;
+    async fn execute(
+        &self,
+        address: &str,
+        credentials: &Credentials,
+        cluster_id: &str,
+        command: &AdminCommand,
+    ) -> Result<(), NodeError>;
 
     /// Tells the node at `address` to hand its leaderships over, or with `undo` that it may lead
     /// again. Returns how many it still has; the transfer continues in the background, so call it
     /// again.
-    fn step_down<'a>(
-        &'a self,
-        address: &'a str,
-        credentials: &'a Credentials,
+    async fn step_down(
+        &self,
+        address: &str,
+        credentials: &Credentials,
         undo: bool,
-    ) -> BoxFuture<'a, Result<u32, NodeError>>;
+    ) -> Result<u32, NodeError>;
 }

@@ -94,16 +94,17 @@ pub fn host_and_port(host: &str, port: i32) -> String {
 
 #[cfg(test)]
 mod tests {
+    use flin_proto::admin::Member;
+
     use super::*;
-    use crate::nodes::ReportedMember;
 
     #[test]
     fn versions_are_taken_from_a_node_that_knows_them() {
-        let member = |version: &str, feature_level| ReportedMember {
+        let member = |version: &str, feature_level| Member {
             node_id: 1,
             version: version.to_owned(),
             feature_level,
-            ..ReportedMember::default()
+            ..Member::default()
         };
         let first_release =
             Report { revision: 7, members: vec![member("", 0)], ..Report::default() };

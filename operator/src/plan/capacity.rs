@@ -3,9 +3,11 @@
 
 use std::fmt;
 
+use flin_proto::admin::Member;
+use flin_proto::admin::member::State;
 use flin_shares::{Shares, zone_numbers};
 
-use crate::nodes::{MemberState, Report, ReportedMember, ZONES_FIRST_LEVEL};
+use crate::nodes::{Report, ZONES_FIRST_LEVEL};
 use crate::units::bytes_roughly;
 
 /// The share of each disk that is kept free, in percent: a node with a full disk stops.
@@ -63,7 +65,7 @@ impl Distribution {
     }
 
     /// How many of [`PARTS`] each of `members` holds.
-    fn shares(self, members: &[&ReportedMember]) -> Vec<usize> {
+    fn shares(self, members: &[&Member]) -> Vec<usize> {
         let replicas = self.replication_factor as usize;
         let zones = Vec::from_iter(members.iter().map(|member| member.zone.as_str()));
         match zone_numbers(&zones) {
@@ -87,12 +89,12 @@ impl Distribution {
 /// [`DiskShortage`], for the node that lacks the most space.
 pub(super) fn check(
     report: &Report,
-    remaining_members: &[&ReportedMember],
+    remaining_members: &[&Member],
     distribution: Distribution,
 ) -> Result<(), DiskShortage> {
     let held: f64 = report.members.iter().map(|member| member.data_bytes as f64).sum();
     let data_bytes = held / f64::from(report.replication_factor.max(1));
-    let shortage = |(member, share): (&&ReportedMember, usize)| {
+    let shortage = |(member, share): (&&Member, usize)| {
         let reserve = (member.disk_total_bytes / (100 / RESERVE_PERCENT)).min(RESERVE_BYTES_MAX);
         let room_bytes = member.disk_free_bytes.saturating_sub(reserve);
         let needed_bytes =
@@ -109,8 +111,7 @@ pub(super) fn check(
 
 /// The node that would lack space once an upgrade to 0.4.0 is final, and zones come first.
 pub(super) fn after_upgrade(report: &Report) -> Option<DiskShortage> {
-    let serving =
-        Vec::from_iter(report.members.iter().filter(|it| it.state == MemberState::Serving));
+    let serving = Vec::from_iter(report.members.iter().filter(|it| it.state() == State::Serving));
     let now = Distribution::of(report);
     let after = Distribution { zones_first: true, ..now };
     let changes_shares = serving.iter().all(|member| member.feature_level >= ZONES_FIRST_LEVEL)
@@ -124,20 +125,20 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
-    fn node(name: &str, data: u64, total: u64, free: u64) -> ReportedMember {
-        ReportedMember {
+    fn node(name: &str, data: u64, total: u64, free: u64) -> Member {
+        Member {
             name: name.to_owned(),
             data_bytes: data * GIB,
             disk_total_bytes: total * GIB,
             disk_free_bytes: free * GIB,
-            ..ReportedMember::default()
+            ..Member::default()
         }
     }
 
     /// Checks a change from `current` to `desired` replicas.
     fn check(
-        members: &[ReportedMember],
-        remaining: &[&ReportedMember],
+        members: &[Member],
+        remaining: &[&Member],
         (current, desired): (u32, u32),
         raft_groups: Option<u32>,
         zones_first: bool,
@@ -194,7 +195,7 @@ mod tests {
     #[test]
     fn only_node_of_a_zone_needs_space_for_all_data() {
         let members = ["a", "b", "c", "a", "b", "c"]
-            .map(|zone| ReportedMember { zone: zone.to_owned(), ..node(zone, 3, 10, 3) });
+            .map(|zone| Member { zone: zone.to_owned(), ..node(zone, 3, 10, 3) });
         let five: Vec<_> = members[..5].iter().collect();
         let shortage = check(&members, &five, (3, 3), None, true).expect_err("the data has 6 GiB");
         assert_eq!((shortage.node.as_str(), shortage.needed_bytes), ("c", 3 * GIB));
@@ -203,11 +204,8 @@ mod tests {
 
     #[test]
     fn upgrade_waits_for_the_space_that_zones_need() {
-        let member = |zone: &str| ReportedMember {
-            zone: zone.to_owned(),
-            feature_level: 4,
-            ..node(zone, 3, 10, 2)
-        };
+        let member =
+            |zone: &str| Member { zone: zone.to_owned(), feature_level: 4, ..node(zone, 3, 10, 2) };
         let of = |zones: &[&str], feature_level| {
             let members = zones.iter().copied().map(member).collect();
             let report =

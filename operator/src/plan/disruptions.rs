@@ -2,9 +2,11 @@
 //! replicas can always be evicted, and its absence keeps no other node from it.
 
 use flin_crds::{ScalePhase, names};
+use flin_proto::admin::Member;
+use flin_proto::admin::member::State;
 
 use super::scale::Scale;
-use crate::nodes::{MemberState, Report, ReportedMember};
+use crate::nodes::Report;
 use crate::observe::{Observed, Obstacle, Pod};
 use crate::validate::ValidatedCluster;
 
@@ -45,7 +47,7 @@ pub(super) fn plan(
         _ if cluster.paused => true,
         ScalePhase::Idle => true,
         ScalePhase::Joining => scale.status.joining.iter().all(|name| exempt.contains(name)),
-        _ => progress.settings.paused || !progress.blocked.is_empty(),
+        _ => progress.settings().paused || !progress.blocked.is_empty(),
     };
     Disruptions { allows_one: !is_reserved && is_quiet && can_spare_a_node(report), exempt }
 }
@@ -70,10 +72,9 @@ fn is_exempt(pod: &Pod, report: &Report) -> bool {
 }
 
 /// A serving node stays empty only if there are too few Raft groups to give it a replica.
-fn is_empty(member: &ReportedMember, report: &Report) -> bool {
-    let groups = &report.raft_groups;
-    let is_unused = groups.uneven.is_some()
-        && groups.handovers_left == 0
+fn is_empty(member: &Member, report: &Report) -> bool {
+    let is_unused = report.raft_groups.uneven.is_some()
+        && report.rebalance.handovers_left == 0
         && report.rebalance.replicas_left == 0;
-    member.holds == 0 && (member.state != MemberState::Serving || is_unused)
+    member.holds == 0 && (member.state() != State::Serving || is_unused)
 }

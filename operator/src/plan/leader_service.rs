@@ -2,10 +2,11 @@
 //! node that no longer leads costs only forwarding. A node that is down would cost all requests.
 
 use flin_crds::names;
+use flin_proto::admin::Member;
+use flin_proto::admin::member::State;
 
 use super::maintenance::Maintenance;
 use super::rollout::Rollout;
-use crate::nodes::{MemberState, ReportedMember};
 use crate::observe::Observed;
 use crate::validate::ValidatedCluster;
 
@@ -33,11 +34,11 @@ pub(super) fn plan(
     }
     let selected = service
         .and_then(|service| service.spec.as_ref()?.selector.as_ref()?.get(names::LABEL_POD_NAME));
-    let stays_in_service = |member: &&ReportedMember| {
+    let stays_in_service = |member: &&Member| {
         let name = Some(member.name.as_str());
         let pod = observed.pods.iter().find(|pod| pod.name == member.name);
         member.alive
-            && member.state == MemberState::Serving
+            && member.state() == State::Serving
             && pod.is_some_and(|pod| pod.ready && !pod.terminating)
             && rollout.status.current.as_deref() != name
             && maintenance.node.as_deref() != name

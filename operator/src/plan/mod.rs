@@ -37,9 +37,10 @@ pub use zones::SharedZones;
 use std::fmt;
 
 use flin_crds::{Bootstrap, BootstrapPhase, Phase, TransferStatus, reason};
+use flin_proto::admin::member::State;
 use k8s_openapi::jiff::Timestamp;
 
-use crate::nodes::{AdminCommand, MemberState, Report};
+use crate::nodes::{AdminCommand, Report};
 use crate::observe::{Observed, ObservedPasswords, SecretProblem};
 use crate::pod_config::{self, Origin, PodConfig, VolumeTemplate};
 use crate::validate::{PasswordSource, ValidatedCluster};
@@ -378,13 +379,13 @@ fn rebalance_command(
     if rollout.is_restarting_a_pod() || cluster.recorded.maintenance.is_some() {
         settings.replace_after_seconds = 0;
     }
-    (settings != report.rebalance.settings).then_some(AdminCommand::SetRebalance(settings))
+    (settings != report.rebalance.settings()).then_some(AdminCommand::SetRebalance(settings))
 }
 
 /// Whether every member serves, no leader or replica is missing, and no replica moves.
 fn is_healthy(report: &Report) -> bool {
     disruptions::can_spare_a_node(report)
-        && report.members.iter().all(|member| member.alive && member.state == MemberState::Serving)
+        && report.members.iter().all(|member| member.alive && member.state() == State::Serving)
 }
 
 /// Returns whether to generate passwords, or what is wrong with the Secret. A deleted Secret is not

@@ -1,10 +1,11 @@
 //! Plans the command that applies `spec.raftGroups`. The nodes then split and merge by themselves.
 
+use flin_proto::admin::member::State;
 use flin_proto::raft_groups::FEATURE_LEVEL;
 
 use super::capacity;
 use super::rejection::Rejection;
-use crate::nodes::{AdminCommand, MemberState, Report};
+use crate::nodes::{AdminCommand, Report};
 use crate::validate::ValidatedCluster;
 
 /// The plan for `spec.raftGroups` in this pass. It is empty if the nodes have that setting.
@@ -56,7 +57,7 @@ fn lack_of_space(report: &Report, raft_groups: u32) -> Option<Rejection> {
         return None;
     }
     let serving: Vec<_> =
-        report.members.iter().filter(|member| member.state == MemberState::Serving).collect();
+        report.members.iter().filter(|member| member.state() == State::Serving).collect();
     let distribution = capacity::Distribution {
         raft_groups: Some(raft_groups),
         ..capacity::Distribution::of(report)

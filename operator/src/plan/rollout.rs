@@ -16,11 +16,12 @@
 //! and waiting while other nodes are down, is from tidb-operator (`tikv_upgrader.go`).
 
 use flin_crds::{RolloutPhase, RolloutStatus, RolloutStep, gate};
+use flin_proto::admin::member::State;
 use k8s_openapi::jiff::Timestamp;
 
 use super::disruptions::can_spare_a_node;
 use super::scale::join_names;
-use crate::nodes::{MemberState, Report};
+use crate::nodes::Report;
 use crate::observe::Pod;
 
 /// After this time a restarted pod whose container does not run blocks the rollout.
@@ -384,7 +385,7 @@ impl Input<'_> {
         let not_serving: Vec<_> = report
             .members
             .iter()
-            .filter(|member| !member.alive || member.state != MemberState::Serving)
+            .filter(|member| !member.alive || member.state() != State::Serving)
             .map(|member| member.name.as_str())
             .collect();
         if !not_serving.is_empty() {

@@ -20,10 +20,12 @@ mod preconditions;
 use std::collections::BTreeSet;
 
 use flin_crds::{ScalePhase, ScaleStatus, names};
+use flin_proto::admin::Member;
+use flin_proto::admin::member::State;
 
 use super::rejection::Rejection;
 use super::zones::{self, SharedZones};
-use crate::nodes::{AdminCommand, MemberState, Report, ReportedMember, UPDATES_FEATURE_LEVEL};
+use crate::nodes::{AdminCommand, Report, UPDATES_FEATURE_LEVEL};
 use crate::observe::Pod;
 use crate::units;
 use joining_nodes::JoiningNodes;
@@ -254,21 +256,21 @@ impl<'a> Planner<'a> {
         highest.map_or(0, |highest| highest + 1).min(with_pods)
     }
 
-    fn ordinal(&self, member: &ReportedMember) -> Option<u32> {
+    fn ordinal(&self, member: &Member) -> Option<u32> {
         names::pod_ordinal(self.input.cluster, &member.name)
     }
 
     /// Members beyond `spec.replicas`, which are drained and removed.
-    fn leaving_members(&self) -> impl Iterator<Item = &'a ReportedMember> {
+    fn leaving_members(&self) -> impl Iterator<Item = &'a Member> {
         self.report.members.iter().filter(|member| {
             self.ordinal(member).is_some_and(|ordinal| ordinal >= self.input.spec_replicas)
         })
     }
 
     /// Members that stay in the cluster.
-    fn remaining_members(&self) -> impl Iterator<Item = &'a ReportedMember> {
+    fn remaining_members(&self) -> impl Iterator<Item = &'a Member> {
         self.report.members.iter().filter(|member| {
-            member.state != MemberState::Replaced
+            member.state() != State::Replaced
                 && self.ordinal(member).is_none_or(|ordinal| ordinal < self.input.spec_replicas)
         })
     }
@@ -276,14 +278,14 @@ impl<'a> Planner<'a> {
     fn draining(&self) -> BTreeSet<u64> {
         let members = self.report.members.iter();
         members
-            .filter(|member| member.state == MemberState::Draining)
+            .filter(|member| member.state() == State::Draining)
             .map(|member| member.node_id)
             .collect()
     }
 
     fn to_drain(&self) -> BTreeSet<u64> {
         self.leaving_members()
-            .filter(|member| matches!(member.state, MemberState::Serving | MemberState::Draining))
+            .filter(|member| matches!(member.state(), State::Serving | State::Draining))
             .map(|member| member.node_id)
             .collect()
     }
@@ -294,7 +296,7 @@ impl<'a> Planner<'a> {
         let target = self.input.prior.to.filter(|_| is_under_way(self.input.prior));
         let drained_from = target.map_or(u32::MAX, |to| u32::try_from(to).unwrap_or_default());
         self.remaining_members()
-            .filter(|member| member.state == MemberState::Draining)
+            .filter(|member| member.state() == State::Draining)
             .filter(|member| self.ordinal(member).is_none_or(|ordinal| ordinal < drained_from))
             .map(|member| member.node_id)
             .collect()
@@ -404,10 +406,10 @@ impl<'a> Planner<'a> {
             ScalePhase::Shrinking => "waiting for the other pods to be deleted".to_owned(),
         };
         let moves = matches!(status.phase, ScalePhase::Rebalancing | ScalePhase::Draining);
-        if let Some(handovers) = self.report.raft_groups.remaining_handovers().filter(|_| moves) {
+        if let Some(handovers) = self.report.remaining_handovers().filter(|_| moves) {
             message = format!("{message}; {handovers}");
         }
-        if moves && progress.settings.paused {
+        if moves && progress.settings().paused {
             message += "; moves are paused by spec.rebalance.paused";
         } else if moves && !progress.blocked.is_empty() {
             message = format!("{message}; {}", progress.blocked);
@@ -419,7 +421,7 @@ impl<'a> Planner<'a> {
     }
 
     /// The data of a leaving node that has not arrived at another one yet.
-    fn bytes_to_copy(&self, member: &ReportedMember) -> u64 {
+    fn bytes_to_copy(&self, member: &Member) -> u64 {
         let transfers = self.report.rebalance.transfers.iter();
         let copied = transfers.filter(|it| it.replaces == member.node_id).map(|it| it.bytes_done);
         member.data_bytes.saturating_sub(copied.sum())

@@ -8,10 +8,12 @@
 use std::collections::BTreeMap;
 
 use flin_crds::UpgradeStatus;
+use flin_proto::admin::Member;
+use flin_proto::admin::member::State;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use crate::nodes::{MemberState, Report, ReportedMember};
+use crate::nodes::Report;
 use crate::version::Version;
 
 /// The feature level of the first release, whose nodes do not report it.
@@ -54,7 +56,7 @@ pub fn plan(input: &Input<'_>) -> Upgrade {
     let unchanged = Upgrade { status: input.prior.clone(), finalize: false };
     let Some(report) = input.report else { return unchanged };
     let members: Vec<_> =
-        report.members.iter().filter(|member| member.state != MemberState::Replaced).collect();
+        report.members.iter().filter(|member| member.state() != State::Replaced).collect();
     let nodes_by_version = count_by_version(&members);
     if nodes_by_version.is_empty() && report.feature_level > 0 {
         // The node has just started, and knows of no other one yet.
@@ -69,9 +71,7 @@ pub fn plan(input: &Input<'_>) -> Upgrade {
 }
 
 /// The number of nodes of each version, the oldest first. Nodes of an unknown version do not count.
-fn count_by_version<'a>(
-    members: &[&'a ReportedMember],
-) -> BTreeMap<(Option<Version>, &'a str), usize> {
+fn count_by_version<'a>(members: &[&'a Member]) -> BTreeMap<(Option<Version>, &'a str), usize> {
     let mut counts = BTreeMap::new();
     for version in members.iter().map(|member| member.version.as_str()) {
         if !version.is_empty() {
@@ -117,7 +117,7 @@ impl Input<'_> {
         &self,
         status: UpgradeStatus,
         version: &str,
-        members: &[&ReportedMember],
+        members: &[&Member],
     ) -> Upgrade {
         let known =
             members.iter().map(|member| as_i32(member.feature_level)).filter(|level| *level > 0);

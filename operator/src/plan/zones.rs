@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::nodes::ReportedMember;
+use flin_proto::admin::Member;
 
 /// The nodes are in too few zones, or too unevenly, so that some partitions have several replicas
 /// in one zone.
@@ -41,7 +41,7 @@ impl fmt::Display for SharedZones {
 /// Without `zones_first` the balancer gives each node the same number of replicas before it considers zones. So a zone
 /// whose nodes have more replicas than there are partitions has two replicas of some partition.
 pub(super) fn shared(
-    remaining_members: &[&ReportedMember],
+    remaining_members: &[&Member],
     partitions: u32,
     replication_factor: u32,
     zones_first: bool,
@@ -67,8 +67,7 @@ mod tests {
 
     /// The message for one node in each of these zones.
     fn of(zones: &[&str], replication_factor: u32) -> Option<String> {
-        let member =
-            |zone: &&str| ReportedMember { zone: (*zone).to_owned(), ..ReportedMember::default() };
+        let member = |zone: &&str| Member { zone: (*zone).to_owned(), ..Member::default() };
         let members: Vec<_> = zones.iter().map(member).collect();
         let remaining_members: Vec<_> = members.iter().collect();
         shared(&remaining_members, 64, replication_factor, false).map(|shared| shared.to_string())

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use std::time::Duration;
 
 use flin_crds::{FlinClusterStatus, RolloutStep, ScalePhase};
+use flin_proto::admin::member::State;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -15,7 +16,7 @@ use tracing::{info, warn};
 use super::{Context, Error};
 use crate::error_chain::error_chain;
 use crate::failpoint::Failpoint;
-use crate::nodes::{AdminCommand, Credentials, MemberState, Report};
+use crate::nodes::{AdminCommand, Credentials, Report};
 use crate::observe::{Observed, address};
 use crate::plan::{DesiredState, PodAction, PodRef, Rejection};
 use crate::pod_config::revision;
@@ -109,34 +110,30 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
             (groups.fixed, groups.uneven) = (*fixed, None);
             // Without a fixed number, only the next report says what is wanted.
             groups.wanted = fixed.unwrap_or(groups.wanted);
-            groups.handovers_left = groups.count.abs_diff(groups.wanted);
+            report.rebalance.handovers_left = groups.count.abs_diff(groups.wanted);
             report.rebalance.balanced = false;
         }
-        AdminCommand::SetRebalance(settings) => report.rebalance.settings = *settings,
+        AdminCommand::SetRebalance(settings) => report.rebalance.settings = Some(*settings),
         AdminCommand::SetDraining(nodes) => {
             report.rebalance.balanced = false;
             for member in &mut report.members {
-                member.state = match member.state {
-                    MemberState::Serving | MemberState::Draining
-                        if nodes.contains(&member.node_id) =>
-                    {
-                        MemberState::Draining
-                    }
-                    MemberState::Draining => MemberState::Serving,
-                    other => other,
-                };
+                let is_named = nodes.contains(&member.node_id);
+                match member.state() {
+                    State::Serving if is_named => member.set_state(State::Draining),
+                    State::Draining if !is_named => member.set_state(State::Serving),
+                    _ => {}
+                }
             }
         }
         AdminCommand::UpdateDraining { drain, undo } => {
             report.rebalance.balanced = false;
             for member in &mut report.members {
-                member.state = match member.state {
-                    MemberState::Serving if drain.contains(&member.node_id) => {
-                        MemberState::Draining
-                    }
-                    MemberState::Draining if undo.contains(&member.node_id) => MemberState::Serving,
-                    other => other,
-                };
+                let id = member.node_id;
+                match member.state() {
+                    State::Serving if drain.contains(&id) => member.set_state(State::Draining),
+                    State::Draining if undo.contains(&id) => member.set_state(State::Serving),
+                    _ => {}
+                }
             }
         }
         AdminCommand::RemoveMember(node) => report.members.retain(|member| member.node_id != *node),
@@ -144,7 +141,7 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
             // All nodes run one version. An older one may know the level, too; the next report says
             // which is the oldest.
             let mut members = report.members.iter();
-            if let Some(member) = members.find(|member| member.state != MemberState::Replaced) {
+            if let Some(member) = members.find(|member| member.state() != State::Replaced) {
                 report.feature_level = member.feature_level;
                 report.oldest_version.clone_from(&member.version);
             }

@@ -62,48 +62,35 @@ struct ReadOnlyNodes {
     stop: CancellationToken,
 }
 
+#[tonic::async_trait]
 impl Nodes for ReadOnlyNodes {
-    fn report<'a>(
-        &'a self,
-        address: &'a str,
-        credentials: &'a Credentials,
-    ) -> BoxFuture<'a, Result<Report, NodeError>> {
-        self.nodes.report(address, credentials)
+    async fn report(&self, address: &str, credentials: &Credentials) -> Result<Report, NodeError> {
+        self.nodes.report(address, credentials).await
     }
 
-    fn loaded_tls<'a>(&'a self, ip: &'a str) -> BoxFuture<'a, io::Result<Option<LoadedTls>>> {
-        self.nodes.loaded_tls(ip)
+    async fn loaded_tls(&self, ip: &str) -> io::Result<Option<LoadedTls>> {
+        self.nodes.loaded_tls(ip).await
     }
 
-    fn resolve<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<()>> {
-        self.nodes.resolve(name)
+    async fn resolve(&self, name: &str) -> io::Result<()> {
+        self.nodes.resolve(name).await
     }
 
-    fn confirm_formed<'a>(
-        &'a self,
-        _: &'a str,
-        _: &'a Credentials,
-        _: &'a str,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
-        end(&self.stop)
+    async fn confirm_formed(&self, _: &str, _: &Credentials, _: &str) -> Result<(), NodeError> {
+        end(&self.stop).await
     }
 
-    fn execute<'a>(
-        &'a self,
-        _: &'a str,
-        _: &'a Credentials,
-        _: &'a str,
-        _: &'a AdminCommand,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
-        end(&self.stop)
+    async fn execute(
+        &self,
+        _: &str,
+        _: &Credentials,
+        _: &str,
+        _: &AdminCommand,
+    ) -> Result<(), NodeError> {
+        end(&self.stop).await
     }
 
-    fn step_down<'a>(
-        &'a self,
-        _: &'a str,
-        _: &'a Credentials,
-        _: bool,
-    ) -> BoxFuture<'a, Result<u32, NodeError>> {
-        end(&self.stop)
+    async fn step_down(&self, _: &str, _: &Credentials, _: bool) -> Result<u32, NodeError> {
+        end(&self.stop).await
     }
 }

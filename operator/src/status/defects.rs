@@ -2,9 +2,10 @@
 //! the remedy.
 
 use flin_crds::reason;
+use flin_proto::admin::Defect;
 
 use super::conditions::{ConditionState, ConditionStatus};
-use crate::nodes::{Defect, Report};
+use crate::nodes::Report;
 
 /// The defects that put data at risk, the worst first. A node repairs damaged files by itself, but not a replica that differs.
 const OF_DATA: [&str; 2] = [reason::REPLICA_DIFFERS, reason::DATA_DAMAGED];

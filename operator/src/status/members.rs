@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use flin_crds::{BootstrapPhase, FlinClusterStatus, MemberStatus, names};
+use flin_proto::admin::Member;
+use flin_proto::admin::member::State;
 
 use super::defects;
-use crate::nodes::{MemberState, ReportedMember};
 use crate::observe::{Observed, Pod};
 use crate::plan::DesiredState;
 use crate::units::replicas;
@@ -20,10 +21,10 @@ pub(super) fn members(
 ) -> Vec<MemberStatus> {
     let report = observed.report.as_ref();
     // A replaced member has the same name as its replacement, which is shown.
-    let reported: Vec<&ReportedMember> = report
+    let reported: Vec<&Member> = report
         .iter()
         .flat_map(|report| &report.members)
-        .filter(|member| member.state != MemberState::Replaced)
+        .filter(|member| member.state() != State::Replaced)
         .collect();
     let is_forming = state.bootstrap.phase == BootstrapPhase::Forming;
     let recorded_id = |name: &str| {
@@ -58,18 +59,16 @@ pub(super) fn members(
     nodes.into_iter().map(|(_, name)| member_status(name)).collect()
 }
 
-fn message(pod: Option<&Pod>, member: Option<&ReportedMember>) -> Option<String> {
+fn message(pod: Option<&Pod>, member: Option<&Member>) -> Option<String> {
     let Some(pod) = pod else { return Some("its pod does not exist".to_owned()) };
     pod.problem().map(str::to_owned).or_else(|| {
         let member = member?;
-        match member.state {
-            MemberState::Draining => {
+        match member.state() {
+            State::Draining => {
                 Some(format!("it is being drained, {} left", replicas(member.holds.into(), 0)))
             }
-            MemberState::Lost => Some("its replicas are being created on other nodes".to_owned()),
-            MemberState::Serving | MemberState::Replaced => {
-                defects::describe(member.defects.iter())
-            }
+            State::Lost => Some("its replicas are being created on other nodes".to_owned()),
+            State::Serving | State::Replaced => defects::describe(member.defects.iter()),
         }
     })
 }

@@ -3,9 +3,10 @@
 //! with every write of a client.
 
 use flin_crds::reason;
+use flin_proto::admin::Rebalance;
 
 use super::conditions::{ConditionState, ConditionStatus};
-use crate::nodes::{Rebalance, Report};
+use crate::nodes::Report;
 use crate::plan::SharedZones;
 use crate::units::replicas;
 
@@ -42,9 +43,9 @@ pub(super) fn assess(report: &Report, shared_zones: Option<&SharedZones>) -> Con
 /// The moves, splits and merges that are left, for a message; `None` if there are none.
 pub(super) fn remaining_work(report: &Report) -> Option<String> {
     let now = &report.rebalance;
-    let parts = [remaining_moves(report), report.raft_groups.remaining_handovers()];
+    let parts = [remaining_moves(report), report.remaining_handovers()];
     let mut message = parts.into_iter().flatten().reduce(|a, b| format!("{a}; {b}"))?;
-    if now.settings.paused {
+    if now.settings().paused {
         message += "; moves are paused by spec.rebalance.paused";
     } else if !now.blocked.is_empty() {
         message = format!("{message}; {}", now.blocked);
@@ -75,7 +76,7 @@ fn moving_reason(report: &Report) -> &'static str {
     let now = &report.rebalance;
     match is_halted(report) {
         _ if !now.stalled.is_empty() => reason::MOVES_STALLED,
-        true if now.settings.paused => reason::MOVES_PAUSED,
+        true if now.settings().paused => reason::MOVES_PAUSED,
         true => reason::MOVES_BLOCKED,
         false if now.moving == 0 && now.replicas_left == 0 => reason::RAFT_GROUPS_CHANGING,
         false => reason::REPLICAS_MOVING,
@@ -87,7 +88,7 @@ fn is_halted(report: &Report) -> bool {
     let now = &report.rebalance;
     now.moving == 0
         && report.raft_groups.handovers_running == 0
-        && (now.settings.paused || !now.blocked.is_empty())
+        && (now.settings().paused || !now.blocked.is_empty())
 }
 
 #[cfg(test)]
@@ -128,7 +129,7 @@ mod tests {
         let paused = |bytes| {
             state_of(|now| {
                 left(now, 9, bytes);
-                now.settings.paused = true;
+                now.settings.get_or_insert_default().paused = true;
                 now.blocked = "moves are paused, 9 replicas wait".to_owned();
             })
         };

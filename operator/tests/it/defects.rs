@@ -1,5 +1,5 @@
 use flin_crds::{Phase, RolloutPhase, ScalePhase};
-use flin_operator::nodes::Defect;
+use flin_proto::admin::Defect;
 use serde_json::json;
 
 use crate::rolling::{expect_restart, rollout};

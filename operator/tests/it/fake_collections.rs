@@ -7,8 +7,6 @@ use flin_operator::metrics::Metrics;
 use flin_operator::nodes::NodeError;
 use flin_operator::observe::ClusterEndpoint;
 use flin_operator::reconcile::Failures;
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use kube::runtime::controller::Action;
 use kube::runtime::{reflector, watcher};
 use serde_json::{Value, json};
@@ -37,21 +35,16 @@ pub struct CollectionTest<K: Collection> {
 
 impl<K: Collection> FakeCollections<K> {
     /// Does something, or returns the error.
-    fn respond<'a, T: Send + 'a>(
-        &self,
-        at: &ClusterEndpoint,
-        act: impl FnOnce() -> T,
-    ) -> BoxFuture<'a, Result<T, NodeError>> {
+    fn respond<T>(&self, at: &ClusterEndpoint, act: impl FnOnce() -> T) -> Result<T, NodeError> {
         assert_eq!(at.address, "10.96.0.7:6381");
         let refusal = self.refusal.lock().expect("not poisoned").clone();
-        let response = refusal.map_or_else(
+        refusal.map_or_else(
             || Ok(act()),
             |status| {
                 let (address, status) = (at.address.clone(), Box::new(status));
                 Err(NodeError::Call { call: "ask", address, status })
             },
-        );
-        async move { response }.boxed()
+        )
     }
 
     fn note(&self, done: String) {
@@ -59,21 +52,18 @@ impl<K: Collection> FakeCollections<K> {
     }
 }
 
+#[tonic::async_trait]
 impl<K: Collection<Observed: Clone>> Collections<K> for FakeCollections<K> {
-    fn get<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        _: &'a str,
-    ) -> BoxFuture<'a, Result<Option<K::Observed>, NodeError>> {
+    async fn get(&self, at: &ClusterEndpoint, _: &str) -> Result<Option<K::Observed>, NodeError> {
         self.respond(at, || self.found.lock().expect("not poisoned").clone())
     }
 
-    fn change<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-        change: &'a K::Change,
-    ) -> BoxFuture<'a, Result<K::Observed, NodeError>> {
+    async fn change(
+        &self,
+        at: &ClusterEndpoint,
+        key: &str,
+        change: &K::Change,
+    ) -> Result<K::Observed, NodeError> {
         self.respond(at, || {
             self.note(format!("change {key}"));
             let mut found = self.found.lock().expect("not poisoned");
@@ -82,11 +72,7 @@ impl<K: Collection<Observed: Clone>> Collections<K> for FakeCollections<K> {
         })
     }
 
-    fn delete<'a>(
-        &'a self,
-        at: &'a ClusterEndpoint,
-        key: &'a str,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
+    async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<(), NodeError> {
         self.respond(at, || {
             self.note(format!("delete {key}"));
             *self.found.lock().expect("not poisoned") = None;

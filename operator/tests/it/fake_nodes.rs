@@ -3,11 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use flin_operator::nodes::{
-    AdminCommand, Credentials, LoadedTls, MemberState, NodeError, Nodes, Report,
-};
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use flin_operator::nodes::{AdminCommand, Credentials, LoadedTls, NodeError, Nodes, Report};
+use flin_proto::admin::member::State;
 
 /// Nodes that return a given report.
 #[derive(Default)]
@@ -28,74 +25,70 @@ pub struct FakeNodes {
     pub stepped_down: Mutex<Vec<(String, bool)>>,
 }
 
+#[tonic::async_trait]
 impl Nodes for FakeNodes {
-    fn report<'a>(
-        &'a self,
-        address: &'a str,
-        _: &'a Credentials,
-    ) -> BoxFuture<'a, Result<Report, NodeError>> {
+    async fn report(&self, address: &str, _: &Credentials) -> Result<Report, NodeError> {
         let report = self.report.lock().expect("not poisoned").clone();
         let silent =
             NodeError::Prepare { address: address.to_owned(), reason: "silent".to_owned() };
-        async move { report.ok_or(silent) }.boxed()
+        report.ok_or(silent)
     }
 
-    fn loaded_tls<'a>(&'a self, ip: &'a str) -> BoxFuture<'a, std::io::Result<Option<LoadedTls>>> {
-        async move { Ok(self.tls.lock().expect("not poisoned").get(ip).cloned()) }.boxed()
+    async fn loaded_tls(&self, ip: &str) -> std::io::Result<Option<LoadedTls>> {
+        Ok(self.tls.lock().expect("not poisoned").get(ip).cloned())
     }
 
-    fn resolve<'a>(&'a self, _: &'a str) -> BoxFuture<'a, std::io::Result<()>> {
+    async fn resolve(&self, _: &str) -> std::io::Result<()> {
         let is_unknown = *self.is_unknown_to_dns.lock().expect("not poisoned");
-        async move { if is_unknown { Err(std::io::Error::other("no such name")) } else { Ok(()) } }
-            .boxed()
+        if is_unknown { Err(std::io::Error::other("no such name")) } else { Ok(()) }
     }
 
-    fn confirm_formed<'a>(
-        &'a self,
-        address: &'a str,
-        _: &'a Credentials,
-        cluster_id: &'a str,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
+    async fn confirm_formed(
+        &self,
+        address: &str,
+        _: &Credentials,
+        cluster_id: &str,
+    ) -> Result<(), NodeError> {
         if *self.refuse_confirmation.lock().expect("not poisoned") {
             let reason = "refused".to_owned();
             let refused = NodeError::Prepare { address: address.to_owned(), reason };
-            return async move { Err(refused) }.boxed();
+            return Err(refused);
         }
         self.confirmed.lock().expect("not poisoned").push(cluster_id.to_owned());
         if let Some(report) = self.report.lock().expect("not poisoned").as_mut() {
             report.formed = true;
         }
-        async { Ok(()) }.boxed()
+        Ok(())
     }
 
-    fn execute<'a>(
-        &'a self,
-        address: &'a str,
-        _: &'a Credentials,
-        cluster_id: &'a str,
-        command: &'a AdminCommand,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
+    async fn execute(
+        &self,
+        address: &str,
+        _: &Credentials,
+        cluster_id: &str,
+        command: &AdminCommand,
+    ) -> Result<(), NodeError> {
         if let Some(message) = self.refuse_orders.lock().expect("not poisoned").clone() {
             let status = Box::new(tonic::Status::failed_precondition(message));
             let refused = NodeError::Call { call: "execute", address: address.to_owned(), status };
-            return async move { Err(refused) }.boxed();
+            return Err(refused);
         }
         let mut report = self.report.lock().expect("not poisoned");
         let report = report.as_mut().expect("only nodes that answer are told");
         assert_eq!(report.cluster_id, cluster_id);
         self.commands.lock().expect("not poisoned").push(command.clone());
         take_effect(report, command);
-        async { Ok(()) }.boxed()
+        Ok(())
     }
 
-    fn step_down<'a>(
-        &'a self,
-        address: &'a str,
-        _: &'a Credentials,
+    async fn step_down(
+        &self,
+        address: &str,
+        _: &Credentials,
         undo: bool,
-    ) -> BoxFuture<'a, Result<u32, NodeError>> {
+    ) -> Result<u32, NodeError> {
         self.stepped_down.lock().expect("not poisoned").push((address.to_owned(), undo));
-        async { Ok(0) }.boxed()
+        Ok(0)
     }
 }
 
@@ -111,21 +104,19 @@ fn take_effect(report: &mut Report, command: &AdminCommand) {
         AdminCommand::SetRaftGroups(fixed) => {
             let groups = &mut report.raft_groups;
             (groups.fixed, groups.wanted) = (*fixed, fixed.unwrap_or(1));
-            groups.handovers_left = groups.count.abs_diff(groups.wanted);
-            report.rebalance.balanced = groups.handovers_left == 0;
+            report.rebalance.handovers_left = groups.count.abs_diff(groups.wanted);
+            report.rebalance.balanced = report.rebalance.handovers_left == 0;
         }
-        AdminCommand::SetRebalance(settings) => report.rebalance.settings = *settings,
+        AdminCommand::SetRebalance(settings) => report.rebalance.settings = Some(*settings),
         AdminCommand::SetDraining(nodes) => {
             report.rebalance.balanced = false;
             for member in &mut report.members {
-                member.state = match nodes.contains(&member.node_id) {
-                    true => MemberState::Draining,
-                    false => MemberState::Serving,
-                };
+                let drains = nodes.contains(&member.node_id);
+                member.set_state(if drains { State::Draining } else { State::Serving });
             }
         }
         AdminCommand::UpdateDraining { drain, undo } => {
-            let draining = report.members.iter().filter(|it| it.state == MemberState::Draining);
+            let draining = report.members.iter().filter(|it| it.state() == State::Draining);
             let kept = draining.map(|member| member.node_id).filter(|node| !undo.contains(node));
             let nodes = kept.chain(drain.iter().copied()).collect();
             take_effect(report, &AdminCommand::SetDraining(nodes));

@@ -1,7 +1,9 @@
 //! Evictions, restarts on request, pauses, hibernation and maintenance.
 
 use flin_crds::Phase;
-use flin_operator::nodes::{AdminCommand, MemberState, RebalanceSettings};
+use flin_operator::nodes::AdminCommand;
+use flin_proto::admin::RebalanceSettings;
+use flin_proto::admin::member::State;
 use serde_json::{Value, json};
 
 use crate::test_cluster::{
@@ -61,7 +63,7 @@ async fn only_the_broken_pod_can_be_evicted_while_replicas_are_missing() {
 async fn drained_node_is_exempt_from_the_budget_once_it_is_empty() {
     let test = TestCluster::running().await;
     test.change_report(|report| {
-        report.members[1].state = MemberState::Draining;
+        report.members[1].set_state(State::Draining);
         report.rebalance.moving = 1;
     });
     test.passes(1).await;

@@ -1,5 +1,6 @@
 use flin_crds::{Phase, RolloutPhase, RolloutStatus, RolloutStep};
 use flin_operator::nodes::AdminCommand;
+use flin_proto::admin::RebalanceSettings;
 use serde_json::{Value, json};
 
 use crate::test_cluster::{
@@ -100,7 +101,7 @@ async fn restarting_node_is_not_replaced() {
     let test = with_new_image().await;
     test.passes(2).await;
     let held = default_rebalance();
-    let held = flin_operator::nodes::RebalanceSettings { replace_after_seconds: 0, ..held };
+    let held = RebalanceSettings { replace_after_seconds: 0, ..held };
     assert_eq!(test.commands(), [AdminCommand::SetRebalance(held)]);
     test.change_spec(|spec| {
         spec.as_object_mut().expect("it is an object").remove("image");

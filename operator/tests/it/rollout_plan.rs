@@ -1,9 +1,11 @@
 //! Tests the plan of a rollout.
 
 use flin_crds::{RolloutPhase, RolloutStatus, RolloutStep};
-use flin_operator::nodes::{MemberState, Rebalance, Report, ReportedMember, Transfer};
+use flin_operator::nodes::Report;
 use flin_operator::observe::Pod;
 use flin_operator::plan::rollout::{Input, PodAction, Rollout, obstacle, plan};
+use flin_proto::admin::member::State;
+use flin_proto::admin::{Member, Rebalance, Transfer};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 const NOW: Timestamp = Timestamp::UNIX_EPOCH;
@@ -28,11 +30,8 @@ fn pod(ordinal: u32, revision: &str) -> Pod {
 
 /// Three healthy nodes with these revisions; the desired one is `new`.
 fn running(revisions: [&str; 3]) -> Case {
-    let member = |ordinal: u32| ReportedMember {
-        name: format!("demo-{ordinal}"),
-        alive: true,
-        ..ReportedMember::default()
-    };
+    let member =
+        |ordinal: u32| Member { name: format!("demo-{ordinal}"), alive: true, ..Member::default() };
     Case {
         pods: (0..3).zip(revisions).map(|(ordinal, revision)| pod(ordinal, revision)).collect(),
         report: Some(Report {
@@ -173,7 +172,7 @@ fn every_gate_delays_the_next_restart_and_is_named() {
         ("AllMembersServe", running(["old"; 3]).with(|report| report.members[0].alive = false)),
         (
             "AllMembersServe",
-            running(["old"; 3]).with(|report| report.members[0].state = MemberState::Draining),
+            running(["old"; 3]).with(|report| report.members[0].set_state(State::Draining)),
         ),
         ("AllPartitionsLed", running(["old"; 3]).with(|report| report.meta_led = false)),
         ("AllPartitionsLed", running(["old"; 3]).with(|report| report.leaderless = 1)),

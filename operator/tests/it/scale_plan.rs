@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use flin_crds::{ScalePhase, ScaleStatus};
-use flin_operator::nodes::{
-    AdminCommand, MemberState, Rebalance, Report, ReportedMember, Transfer,
-};
+use flin_operator::nodes::{AdminCommand, Report};
 use flin_operator::observe::Pod;
 use flin_operator::plan::scale::{Input, Scale, plan};
+use flin_proto::admin::member::State;
+use flin_proto::admin::{Member, Rebalance, Transfer};
 
-use MemberState::{Draining, Lost, Replaced, Serving};
+use State::{Draining, Lost, Replaced, Serving};
 
 /// The input of the plan.
 struct Case {
@@ -22,14 +22,14 @@ struct Case {
     report: Option<Report>,
 }
 
-fn member(ordinal: u32, state: MemberState, holds: u32) -> ReportedMember {
-    ReportedMember {
+fn member(ordinal: u32, state: State, holds: u32) -> Member {
+    Member {
         name: format!("demo-{ordinal}"),
         node_id: u64::from(ordinal) + 1,
         alive: !matches!(state, Lost | Replaced),
-        state,
+        state: state.into(),
         holds,
-        ..ReportedMember::default()
+        ..Member::default()
     }
 }
 
@@ -65,7 +65,7 @@ impl Case {
         self
     }
 
-    fn members(self, members: &[(u32, MemberState, u32)]) -> Self {
+    fn members(self, members: &[(u32, State, u32)]) -> Self {
         let members =
             members.iter().map(|(ordinal, state, holds)| member(*ordinal, *state, *holds));
         self.with(|report| report.members = members.collect())
@@ -155,7 +155,7 @@ fn scale_down_drains_removes_shrinks_and_ends() {
     Case { spec_replicas: 3, ..idle(5) }.expect_plan(5, Drains, &[]);
     in_progress(5, 3, Drains, 5, 3).expect_plan(5, Drains, &[drain(&[4, 5])]);
     let stay = [(0, Serving, 65), (1, Serving, 65), (2, Serving, 65)];
-    let with = |phase, go: &[(u32, MemberState, u32)]| {
+    let with = |phase, go: &[(u32, State, u32)]| {
         in_progress(5, 3, phase, 5, 3).members(&[&stay, go].concat())
     };
     with(Drains, &[(3, Draining, 0), (4, Draining, 1)]).expect_plan(5, Drains, &[]);
@@ -183,8 +183,8 @@ fn from_feature_level_4_on_a_drain_names_only_the_nodes_that_change() {
         let case = in_progress(6, spec_replicas, ScalePhase::Draining, 6, to).with(|report| {
             report.feature_level = 4;
             // A user drains the first node, and the operator the last one.
-            report.members[0].state = Draining;
-            report.members[5].state = Draining;
+            report.members[0].set_state(Draining);
+            report.members[5].set_state(Draining);
         });
         case.plan().commands
     };
@@ -224,7 +224,7 @@ fn reverted_change_is_applied_at_once() {
     use ScalePhase::{Draining as Drains, Idle, Joining, Rebalancing, Removing, Shrinking};
     let stay = [(0, Serving, 65), (1, Serving, 65), (2, Serving, 65)];
     let drained = [(3, Draining, 9), (4, Draining, 0)];
-    let down = |spec_replicas, phase, go: &[(u32, MemberState, u32)]| {
+    let down = |spec_replicas, phase, go: &[(u32, State, u32)]| {
         in_progress(5, spec_replicas, phase, 5, 3).members(&[&stay, go].concat())
     };
     let unequal = |report: &mut Report| report.rebalance.balanced = false;
@@ -386,7 +386,7 @@ fn message_says_that_moves_are_paused() {
     let scene = in_progress(5, 5, ScalePhase::Rebalancing, 3, 5).with(|report| {
         report.rebalance.balanced = false;
         report.rebalance.replicas_left = 9;
-        report.rebalance.settings.paused = true;
+        report.rebalance.settings.get_or_insert_default().paused = true;
     });
     let message = scene.plan().status.message.expect("it waits");
     assert_eq!(message, "9 replicas left to move; moves are paused by spec.rebalance.paused");
@@ -404,6 +404,7 @@ fn drain_counts_what_a_transfer_has_copied_and_names_a_slow_node() {
             bytes_per_second: 1 << 20,
             is_slow: true,
             is_stalled: false,
+            ..Transfer::default()
         }];
     });
     let status = scene.plan().status;

@@ -2,6 +2,8 @@ use std::collections::BTreeSet;
 
 use flin_crds::{Phase, ScalePhase};
 use flin_operator::nodes::AdminCommand;
+use flin_proto::admin::Member;
+use flin_proto::admin::member::State;
 use serde_json::{Value, json};
 
 use crate::test_cluster::{BUDGET, DEMO, TestCluster, requeued};
@@ -230,9 +232,7 @@ async fn drain_is_cancelled_although_its_status_was_lost() {
 #[tokio::test]
 async fn node_drained_by_a_user_stays_drained() {
     let test = TestCluster::running().await;
-    test.change_report(|report| {
-        report.members[1].state = flin_operator::nodes::MemberState::Draining
-    });
+    test.change_report(|report| report.members[1].set_state(State::Draining));
     test.passes(3).await;
     assert_eq!(test.commands(), []);
     assert_eq!(disruptions_allowed(&test), 1, "no replica is missing or moves");
@@ -369,17 +369,13 @@ async fn waiting_for_a_missing_node_is_reported_once() {
 async fn node_with_an_empty_disk_replaces_the_old_one() {
     let test = TestCluster::running().await;
     test.change_report(|report| {
-        report.members[1].state = flin_operator::nodes::MemberState::Replaced;
+        report.members[1].set_state(State::Replaced);
         report.members[1].alive = false;
         report.under_replicated = 64;
         report.rebalance.balanced = false;
         report.rebalance.replicas_left = 64;
-        let fresh = flin_operator::nodes::ReportedMember {
-            name: "demo-1".to_owned(),
-            node_id: 4,
-            alive: true,
-            ..Default::default()
-        };
+        let fresh =
+            Member { name: "demo-1".to_owned(), node_id: 4, alive: true, ..Default::default() };
         report.members.push(fresh);
     });
     test.passes(2).await;

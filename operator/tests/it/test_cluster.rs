@@ -7,13 +7,12 @@ use std::time::Duration;
 use flin_crds::{FlinCluster, FlinClusterStatus};
 use flin_operator::failpoint::Failpoints;
 use flin_operator::metrics::Metrics;
-use flin_operator::nodes::{
-    AdminCommand, MemberState, Nodes, RaftGroups, Rebalance, RebalanceSettings, Report,
-    ReportedMember,
-};
+use flin_operator::nodes::{AdminCommand, Nodes, RaftGroups, Report};
 use flin_operator::platform::Platform;
 use flin_operator::reconcile::{Context, Error, reconcile};
 use flin_operator::validate::Defaults;
+use flin_proto::admin::member::State;
+use flin_proto::admin::{Member, Rebalance, RebalanceSettings};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::controller::Action;
 use serde_json::{Value, json};
@@ -115,12 +114,7 @@ impl TestCluster {
                     let last = report.members.iter().map(|member| member.node_id).max();
                     let node_id = last.unwrap_or_default().max(9) + 1;
                     let alive = true;
-                    report.members.push(ReportedMember {
-                        name,
-                        node_id,
-                        alive,
-                        ..ReportedMember::default()
-                    });
+                    report.members.push(Member { name, node_id, alive, ..Member::default() });
                     report.rebalance.balanced = false;
                     report.rebalance.replicas_left = 30;
                 }
@@ -137,7 +131,7 @@ impl TestCluster {
                 ..Rebalance::default()
             };
             for member in &mut report.members {
-                let serves = member.state == MemberState::Serving;
+                let serves = member.state() == State::Serving;
                 member.holds = if serves { 65 } else { 0 };
             }
         });
@@ -342,14 +336,14 @@ pub fn default_rebalance() -> RebalanceSettings {
 }
 
 pub fn healthy(cluster_id: &str) -> Report {
-    let member = |node_id: u64| ReportedMember {
+    let member = |node_id: u64| Member {
         name: format!("demo-{}", node_id - 1),
         node_id,
         alive: true,
         replicas: 64,
         leaders: 21,
         holds: 65,
-        ..ReportedMember::default()
+        ..Member::default()
     };
     Report {
         address: "10.0.0.1:6381".to_owned(),
@@ -360,7 +354,7 @@ pub fn healthy(cluster_id: &str) -> Report {
         meta_led: true,
         rebalance: Rebalance {
             balanced: true,
-            settings: default_rebalance(),
+            settings: Some(default_rebalance()),
             ..Rebalance::default()
         },
         raft_groups: RaftGroups { count: 64, ..RaftGroups::default() },

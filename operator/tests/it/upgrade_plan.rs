@@ -1,8 +1,10 @@
 //! Tests the plan of an upgrade.
 
 use flin_crds::{Upgrade as Settings, UpgradeStatus};
-use flin_operator::nodes::{MemberState, Report, ReportedMember};
+use flin_operator::nodes::Report;
 use flin_operator::plan::upgrade::{Input, Upgrade, plan};
+use flin_proto::admin::Member;
+use flin_proto::admin::member::State;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
@@ -24,14 +26,14 @@ fn time(seconds: i64) -> Time {
 /// Three healthy nodes of these versions in a cluster of level 1. 0.1.0 knows level 1, others level
 /// 2; an empty version is unknown.
 fn nodes(versions: [&str; 3]) -> Case {
-    let member = |version: &str| ReportedMember {
+    let member = |version: &str| Member {
         version: version.to_owned(),
         feature_level: match version {
             "" => 0,
             "0.1.0" => 1,
             _ => 2,
         },
-        ..ReportedMember::default()
+        ..Member::default()
     };
     let report = Report {
         feature_level: 1,
@@ -152,7 +154,7 @@ fn different_versions_are_listed_from_the_oldest() {
 #[test]
 fn node_that_was_replaced_does_not_count() {
     let case = nodes(["0.1.0", "0.2.0", "0.2.0"]).with_settings(0, Some("0.2.0"));
-    assert!(case.with(|report| report.members[0].state = MemberState::Replaced).plan().finalize);
+    assert!(case.with(|report| report.members[0].set_state(State::Replaced)).plan().finalize);
 }
 
 #[test]

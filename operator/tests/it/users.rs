@@ -8,8 +8,6 @@ use flin_operator::nodes::NodeError;
 use flin_operator::observe::ClusterEndpoint;
 use flin_operator::user::{Context, Users, delete_orphans, keep_deleting_orphans, reconcile};
 use flin_proto::admin::{DeleteUserRequest, PutUserRequest, User};
-use futures::FutureExt;
-use futures::future::{BoxFuture, ready};
 use kube::runtime::{reflector, watcher};
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -46,28 +44,21 @@ impl FakeUsers {
     }
 }
 
+#[tonic::async_trait]
 impl Users for FakeUsers {
-    fn list<'a>(&'a self, _: &'a ClusterEndpoint) -> BoxFuture<'a, Result<Vec<User>, NodeError>> {
+    async fn list(&self, _: &ClusterEndpoint) -> Result<Vec<User>, NodeError> {
         let user = self.state().user.clone();
         let listed =
             user.map(|it| User { name: it.name, managed_by: it.managed_by, ..User::default() });
-        ready(Ok(Vec::from_iter(listed))).boxed()
+        Ok(Vec::from_iter(listed))
     }
 
-    fn put<'a>(
-        &'a self,
-        _: &'a ClusterEndpoint,
-        user: PutUserRequest,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
-        ready(self.set(Some(user))).boxed()
+    async fn put(&self, _: &ClusterEndpoint, user: PutUserRequest) -> Result<(), NodeError> {
+        self.set(Some(user))
     }
 
-    fn delete<'a>(
-        &'a self,
-        _: &'a ClusterEndpoint,
-        _: DeleteUserRequest,
-    ) -> BoxFuture<'a, Result<(), NodeError>> {
-        ready(self.set(None)).boxed()
+    async fn delete(&self, _: &ClusterEndpoint, _: DeleteUserRequest) -> Result<(), NodeError> {
+        self.set(None)
     }
 }
 

@@ -1,8 +1,10 @@
 //! Nodes that start for the first time. They do not count as missing until each has been ready
 //! once.
 
+use flin_proto::admin::member::State;
+
 use super::{Input, join_names, pod_names};
-use crate::nodes::{MemberState, Report};
+use crate::nodes::Report;
 use crate::observe::Pod;
 
 /// The names of the nodes that start for the first time, by ordinal.
@@ -19,7 +21,7 @@ impl JoiningNodes {
     pub(super) fn find(input: &Input<'_>, report: &Report, count: u32) -> Self {
         let member = |name: &String| {
             let mut members = report.members.iter();
-            members.find(|member| member.name == *name && member.state != MemberState::Replaced)
+            members.find(|member| member.name == *name && member.state() != State::Replaced)
         };
         let is_healthy = |name: &String| {
             let is_ready = input.pods.iter().any(|pod| pod.name == *name && pod.ready);

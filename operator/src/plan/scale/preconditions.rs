@@ -1,7 +1,9 @@
 //! What must hold before a change of the number of nodes or replicas starts.
 
+use flin_proto::admin::member::State;
+
 use super::{Planner, is_under_way, join_names};
-use crate::nodes::{MemberState, Report};
+use crate::nodes::Report;
 use crate::plan::capacity::{self, Distribution};
 use crate::plan::rejection::Rejection;
 
@@ -65,7 +67,7 @@ impl Planner<'_> {
         let (current, replication_factor) =
             (self.report.replication_factor, self.input.replication_factor);
         let nodes =
-            self.remaining_members().filter(|member| member.state == MemberState::Serving).count();
+            self.remaining_members().filter(|member| member.state() == State::Serving).count();
         if usize::try_from(replication_factor).unwrap_or(usize::MAX) > nodes {
             return Err(UnmetPrecondition::Wait(format!(
                 "spec.replicationFactor is {replication_factor} and each partition has {current} replicas: waiting for \
