@@ -127,6 +127,8 @@ pub struct RecordedProgress {
     pub rollout: RolloutStatus,
     /// The feature level, and an upgrade that is not final yet.
     pub upgrade: UpgradeStatus,
+    /// The oldest version that a node ran when the nodes last reported.
+    pub version: Option<String>,
     /// Whether the API server refused an object.
     pub was_refused: bool,
     /// Whether it refused the pod or the volume claim of a node.
@@ -148,6 +150,7 @@ impl RecordedProgress {
             was_pod_refused: status.conditions.iter().any(|one| one.reason == reason::POD_REFUSED),
             maintenance: status.node_in_maintenance.clone(),
             upgrade: status.upgrade.clone().unwrap_or_default(),
+            version: status.version.clone(),
         }
     }
 }

@@ -50,7 +50,7 @@ pub struct DesiredObjects {
     pub external_services: BTreeMap<u32, Service>,
     /// The PodDisruptionBudget.
     pub disruption_budget: PodDisruptionBudget,
-    /// The StatefulSet of the nodes; `None` while the Secret with their passwords is missing.
+    /// The StatefulSet of the nodes; `None` while they lack passwords or a permitted image.
     pub statefulset: Option<StatefulSet>,
 }
 
@@ -75,7 +75,7 @@ pub fn desired_objects(
         external_services: external_service::external_services(cluster, state.scale.replicas),
         disruption_budget: disruption_budget::disruption_budget(cluster, state),
         statefulset: state
-            .has_passwords()
+            .writes_statefulset()
             .then(|| statefulset::statefulset(cluster, state))
             .transpose()?,
     })

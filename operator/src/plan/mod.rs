@@ -44,6 +44,7 @@ use crate::nodes::{AdminCommand, Report};
 use crate::observe::{Observed, ObservedPasswords, SecretProblem};
 use crate::pod_config::{self, Origin, PodConfig, VolumeTemplate};
 use crate::validate::{PasswordSource, ValidatedCluster};
+use crate::version::Version;
 
 /// What a pass does.
 #[derive(Clone, Debug, PartialEq)]
@@ -149,6 +150,15 @@ impl DesiredState {
     #[must_use]
     pub fn has_passwords(&self) -> bool {
         self.passwords_problem.is_none()
+    }
+
+    /// Whether the StatefulSet is written. It needs passwords, and an image that nodes may run.
+    #[must_use]
+    pub fn writes_statefulset(&self) -> bool {
+        let lacks_image = |rejection: &Rejection| {
+            matches!(rejection, Rejection::VersionTooNew { has_statefulset: false, .. })
+        };
+        self.has_passwords() && !self.rejections.iter().any(lacks_image)
     }
 }
 
@@ -323,16 +333,28 @@ fn plan_pod_config(
         pod_config.keep_units_of(set);
         pod_config.take_restart_of(set, &Origin::of(Some(set), &cluster.volume));
     }
+
+    // No node would start with a rejected image, so all keep theirs.
     let current_image = set.and_then(pod_config::image);
     let oldest_version = oldest_version(cluster, report);
-    let too_old = rejection::of_image(&pod_config.image, current_image, oldest_version);
-    let image_rejection = too_old.or_else(|| {
-        let current = current_image.filter(|_| cluster.is_formed())?;
-        rejection::of_upgrade(&pod_config.image, current, feature_level(cluster, report))
-    });
+    let mut image_rejection = rejection::of_image(&pod_config.image, current_image, oldest_version);
     if image_rejection.is_some() {
-        // No node would start with it, so all keep their image.
         current_image.unwrap_or(&cluster.default_image).clone_into(&mut pod_config.image);
+    }
+
+    // A deleted StatefulSet may have left its pods running. If it has not, a start of all nodes
+    // with a newer version would finalize the upgrade at once, with no way back.
+    let current_version = match current_image {
+        Some(image) => Version::of_image(image),
+        None => cluster.recorded.version.as_deref().and_then(Version::parse),
+    };
+    let level = feature_level(cluster, report);
+    if cluster.is_formed() && rejection::is_too_new(&pod_config.image, current_version, level) {
+        let (image, has_statefulset) = (pod_config.image.clone(), set.is_some());
+        image_rejection = Some(Rejection::VersionTooNew { image, has_statefulset });
+        if let Some(current) = current_image {
+            current.clone_into(&mut pod_config.image);
+        }
     }
     (pod_config, image_rejection)
 }

@@ -68,6 +68,8 @@ pub enum Rejection {
     VersionTooNew {
         /// The image.
         image: String,
+        /// Whether a StatefulSet says which image the nodes keep. The status does not.
+        has_statefulset: bool,
     },
 }
 
@@ -120,13 +122,19 @@ impl Rejection {
                 "the image {image} is older than version {oldest}, which the data of this cluster needs since its \
                  last upgrade became final: no node was changed. Set spec.image to version {oldest} or newer"
             ),
-            Self::VersionTooNew { image } => format!(
-                "a rolling upgrade to the image {image} begins at a finalized \
-                 {INTERMEDIATE_VERSION}: no node was changed. Set spec.image to version \
-                 {INTERMEDIATE_VERSION} and spec.upgrade.finalizeVersion to \
-                 {INTERMEDIATE_VERSION}, and set this image when status.upgrade.featureLevel is \
-                 {INTERMEDIATE_LEVEL}"
-            ),
+            Self::VersionTooNew { image, has_statefulset } => {
+                let effect = match has_statefulset {
+                    true => "no node was changed",
+                    false => "the missing StatefulSet is not created",
+                };
+                format!(
+                    "a rolling upgrade to the image {image} begins at a finalized \
+                     {INTERMEDIATE_VERSION}: {effect}. Set spec.image to version \
+                     {INTERMEDIATE_VERSION} and spec.upgrade.finalizeVersion to \
+                     {INTERMEDIATE_VERSION}, and set this image when status.upgrade.featureLevel \
+                     is {INTERMEDIATE_LEVEL}"
+                )
+            }
         }
     }
 }
@@ -144,17 +152,15 @@ pub(super) fn of_image(
         .then(|| Rejection::VersionTooOld { image: image.to_owned(), oldest: oldest.to_owned() })
 }
 
-/// Rejects an image to which a formed cluster cannot be rolled from its `current` one. If its
-/// feature `level` is unknown, the tag of the current image decides.
-pub(super) fn of_upgrade(image: &str, current: &str, level: Option<u32>) -> Option<Rejection> {
-    let is_gated = |image: &str| Version::of_image(image) >= Version::parse(GATED_VERSION);
-    let has_old_tag = Version::of_image(current)
-        .is_some_and(|version| Some(version) < Version::parse(INTERMEDIATE_VERSION));
-    let is_behind = level.map_or(has_old_tag, |level| level < INTERMEDIATE_LEVEL);
+/// Whether a formed cluster cannot be rolled to `image` from its `current` version. If its feature
+/// `level` is unknown, that version decides.
+pub(super) fn is_too_new(image: &str, current: Option<Version>, level: Option<u32>) -> bool {
+    let is_gated = |version| version >= Version::parse(GATED_VERSION);
+    let is_old = current.is_some() && current < Version::parse(INTERMEDIATE_VERSION);
+    let is_behind = level.map_or(is_old, |level| level < INTERMEDIATE_LEVEL);
 
     // Nodes that all started with a gated version on old volumes raise the level by themselves.
-    (is_behind && is_gated(image) && !is_gated(current))
-        .then(|| Rejection::VersionTooNew { image: image.to_owned() })
+    is_behind && is_gated(Version::of_image(image)) && !is_gated(current)
 }
 
 #[cfg(test)]
@@ -174,8 +180,9 @@ mod tests {
             ("flin:0.2.0", Some(2), "flin:stable", false),
             ("flin:0.4.0", Some(2), "flin:0.4.1", false),
         ] {
-            let rejection = of_upgrade(image, current, level);
-            assert_eq!(rejection.is_some(), is_rejected, "{current} at {level:?} to {image}");
+            let version = Version::of_image(current);
+            let case = format!("{current} at {level:?} to {image}");
+            assert_eq!(is_too_new(image, version, level), is_rejected, "{case}");
         }
     }
 }

@@ -255,6 +255,61 @@ async fn refused_image_is_taken_once_0_3_0_is_finalized() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn deleted_statefulset_is_not_created_with_an_image_that_skips_0_3_0() {
+    let mut test = finalized().await;
+    set_image(&test, TOO_NEW);
+    test.passes(2).await;
+
+    // Its pods stay, as with `kubectl delete --cascade=orphan`.
+    test.api.remove(STATEFULSET);
+    test.restart_operator();
+    test.passes(3).await;
+    assert_eq!((test.api.get(STATEFULSET), test.pods()), (None, vec![0, 1, 2]));
+    assert_eq!(test.condition_summary("Progressing"), "False VersionTooNew");
+    assert_eq!(test.condition_summary("Stalled"), "True VersionTooNew");
+    assert_eq!(test.condition("Ready").status, "False");
+    let message = test.condition("Progressing").message;
+    assert!(message.contains("the missing StatefulSet is not created"), "{message}");
+    test.assert_at_rest().await;
+
+    set_image(&test, INTERMEDIATE);
+    test.passes(1).await;
+    assert_eq!(image_of_the_template(&test), INTERMEDIATE);
+    assert_ne!(test.condition("Progressing").reason, "VersionTooNew");
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_statefulset_is_not_created_with_a_default_image_that_skips_0_3_0() {
+    // The default is used if the spec names no image, or one that cannot read the data.
+    let too_old = finalized().await;
+    set_image(&too_old, OLD);
+    for mut test in [TestCluster::running().await, too_old] {
+        test.node_image = TOO_NEW.to_owned();
+        test.restart_operator();
+        test.api.remove(STATEFULSET);
+        test.passes(2).await;
+        assert_eq!(test.api.get(STATEFULSET), None);
+        assert_eq!(test.condition_summary("Progressing"), "False VersionTooNew");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_statefulset_is_created_with_an_image_that_the_nodes_may_run() {
+    // Nodes that all run 0.4.0 on old volumes raise the level by themselves.
+    for (version, feature_level) in [("0.3.0", 3), ("0.4.0", 2)] {
+        let test = TestCluster::running().await;
+        test.run_versions([version; 3]);
+        test.change_report(|report| report.feature_level = feature_level);
+        test.passes(2).await;
+
+        test.api.remove(STATEFULSET);
+        set_image(&test, TOO_NEW);
+        test.passes(1).await;
+        assert_eq!(image_of_the_template(&test), TOO_NEW, "{version}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn too_old_image_without_a_version_stops_at_the_first_node() {
     let test = finalized().await;
     set_image(&test, "flin-node:stable");
