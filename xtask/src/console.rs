@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 
 use crate::cargo;
-use crate::libtest::{self, Tests};
+use crate::libtest::{self, Failure, Tests};
 use crate::progress::Step;
 use crate::server::{Kind, ServerOptions};
 use crate::shell::{Run, find, run};
@@ -117,7 +117,8 @@ fn folder(workspace: &Workspace) -> PathBuf {
 /// Counts the results in the Test Anything Protocol.
 fn read_tap(log: &str) -> Tests {
     let failed = log.lines().filter_map(|line| line.strip_prefix("not ok ")?.split_once(" - "));
-    let failures: Vec<_> = failed.map(|(_, name)| format!("console: {name}")).collect();
+    let failures: Vec<_> =
+        failed.map(|(_, name)| Failure::new(format!("console: {name}"), "")).collect();
     let ok = log.lines().filter_map(|line| line.strip_prefix("ok ")?.split_once(" - "));
     let (skipped, passed): (Vec<_>, Vec<_>) =
         ok.map(|(_, name)| format!("console: {name}")).partition(|name| name.contains(" # SKIP"));
@@ -138,7 +139,7 @@ mod tests {
     fn results_are_counted_and_failures_named() {
         let tests = read_tap("ok 1 - a\n  ---\nnot ok 2 - b - c\nok 3 - d\n1..3\n# tests 3\n");
         assert_eq!((tests.passed, tests.failed, tests.programs), (2, 1, 1));
-        assert_eq!(tests.failures, ["console: b - c"]);
+        assert_eq!(tests.failures, [Failure::new("console: b - c", "")]);
         let tests = read_tap("ok 1 - a # SKIP no browser\n1..1\n# tests 1\n");
         assert_eq!((tests.passed, tests.skipped), (0, vec!["console: a # SKIP no browser".into()]));
     }

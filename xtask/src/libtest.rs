@@ -21,16 +21,30 @@ const SKIPPED: &str = "SKIPPED: ";
 /// How the reason of an ignored test begins if the long tier runs it.
 const LONG: &str = "long: ";
 
-/// How many tests did what, and the names of those that failed.
+/// How many tests did what, and which of them failed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Tests {
     pub(crate) passed: usize,
     pub(crate) failed: usize,
-    pub(crate) failures: Vec<String>,
+    pub(crate) failures: Vec<Failure>,
     /// The name and the reason of each test that could not run.
     pub(crate) skipped: Vec<String>,
     /// How many programs reported a result. With none, nothing ran, whatever the counts are.
     pub(crate) programs: usize,
+}
+
+/// A test that failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Failure {
+    pub(crate) name: String,
+    /// What it said: the location and message of a panic, or an error. It may be long, or empty.
+    pub(crate) cause: String,
+}
+
+impl Failure {
+    pub(crate) fn new(name: impl Into<String>, cause: impl Into<String>) -> Self {
+        Self { name: name.into(), cause: cause.into() }
+    }
 }
 
 impl AddAssign<&Tests> for Tests {
@@ -56,22 +70,47 @@ pub(crate) fn read(log: &str) -> Tests {
         let line = line.trim();
         if let Some(result) = line.strip_prefix("test result: ") {
             add_result(&mut tests, result);
-        } else if let Some(name) = failure(line) {
-            tests.failures.push(name.to_owned());
         } else if let Some((name, reason)) = ignored(line).filter(|(_, why)| !why.starts_with(LONG))
         {
             tests.skipped.push(format!("{name}: {reason}"));
         }
     }
 
+    // Tests of different programs can have the same name.
+    for program in log.split("test result: ") {
+        let names = program.lines().filter_map(|line| failure(line.trim()));
+        tests.failures.extend(names.map(|name| Failure::new(name, cause(program, name))));
+    }
+
     for (name, reason) in skips(log) {
-        if let Some(at) = tests.failures.iter().position(|failure| failure == name) {
+        if let Some(at) = tests.failures.iter().position(|failure| failure.name == name) {
             tests.failures.remove(at);
             tests.failed = tests.failed.saturating_sub(1);
             tests.skipped.push(format!("{name}: {reason}"));
         }
     }
     tests
+}
+
+/// Why the test `name` failed, from the output of its program.
+fn cause(program: &str, name: &str) -> String {
+    // The last panic of its thread has ended the test; a property test panics for each input that
+    // it shrinks. An example in a comment, or a test that returns an error, has only its output.
+    let panic = program.rsplit_once(&format!("thread '{name}' "));
+    let output = program.split_once(&format!("---- {name} stdout ----"));
+    let said = match (panic, output) {
+        (Some((_, panic)), _) => &panic[panic.find("panicked at ").unwrap_or(0)..],
+        (None, Some((_, output))) => output,
+        (None, None) => "",
+    };
+
+    let is_of_harness = |line: &str| {
+        let starts = ["---- ", "failures:", "note: run with `RUST_BACKTRACE", "stack backtrace:"];
+        starts.iter().any(|start| line.starts_with(start))
+            || (line.starts_with("test ") && line.contains(" ... "))
+    };
+    let lines: Vec<_> = said.lines().take_while(|line| !is_of_harness(line)).collect();
+    lines.join("\n").trim().to_owned()
 }
 
 /// The names and reasons of the tests that panicked with [`SKIPPED`].
@@ -136,9 +175,11 @@ pub(crate) fn failure_output(log: &str) -> String {
 }
 
 /// Reads what `flin-e2e run` prints: a line for each scenario, `ok      install    2.1 s  ...`.
+/// The error of a failed one follows its line, indented.
 pub(crate) fn read_scenarios(log: &str) -> Tests {
     let mut tests = Tests::default();
-    for line in log.lines() {
+    let mut lines = log.lines();
+    while let Some(line) = lines.next() {
         if line.starts_with("ok      ") {
             tests.passed += 1;
         } else if let Some((name, reason)) =
@@ -148,7 +189,10 @@ pub(crate) fn read_scenarios(log: &str) -> Tests {
         } else if let Some(rest) = line.strip_prefix("FAILED  ") {
             tests.failed += 1;
             let name = rest.split("  ").next().unwrap_or(rest);
-            tests.failures.push(format!("scenario {}", name.trim()));
+            let error: Vec<_> = lines.clone().map_while(|it| it.strip_prefix("        ")).collect();
+            tests
+                .failures
+                .push(Failure::new(format!("scenario {}", name.trim()), error.join("\n")));
         }
     }
     tests.programs = usize::from(tests.passed + tests.failed + tests.skipped.len() > 0);
@@ -222,7 +266,58 @@ test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; fini
     fn results_of_all_programs_are_added() {
         let tests = read(LOG);
         assert_eq!((tests.passed, tests.failed, tests.skipped.len(), tests.programs), (3, 1, 0, 2));
-        assert_eq!(tests.failures, ["apply::expired_key_is_absent"]);
+        assert_eq!(tests.failures, [Failure::new("apply::expired_key_is_absent", "")]);
+    }
+
+    const PANIC_LOG: &str = "\
+test a ... FAILED
+test a::b ... FAILED
+test c ... FAILED
+
+failures:
+
+---- a stdout ----
+a line that the test printed
+
+thread 'a' (17) panicked at src/a.rs:1:5:
+an input that is shrunk
+note: run with `RUST_BACKTRACE=1` environment variable to display a backtrace
+
+thread 'a' (17) panicked at src/a.rs:2:5:
+assertion `left == right` failed
+  left: 1
+ right: 2
+
+---- a::b stdout ----
+
+thread 'a::b' panicked at src/b.rs:3:5:
+no leader
+stack backtrace:
+   0: rust_begin_unwind
+
+---- c stdout ----
+Error: no such file
+
+failures:
+    a
+    a::b
+    c
+
+test result: FAILED. 0 passed; 3 failed
+";
+
+    #[test]
+    fn each_failure_has_its_own_panic_or_error() {
+        // This program runs with `--nocapture`.
+        let other = "thread 'a' (3) panicked at src/other.rs:4:5:\ntoo late\ntest a ... FAILED\n";
+        let assertion = "assertion `left == right` failed\n  left: 1\n right: 2";
+        let expected = [
+            Failure::new("a", format!("panicked at src/a.rs:2:5:\n{assertion}")),
+            Failure::new("a::b", "panicked at src/b.rs:3:5:\nno leader"),
+            Failure::new("c", "Error: no such file"),
+            Failure::new("a", "panicked at src/other.rs:4:5:\ntoo late"),
+        ];
+        assert_eq!(read(&format!("{PANIC_LOG}{other}")).failures, expected);
     }
 
     const SKIP_LOG: &str = "\
@@ -287,7 +382,9 @@ error: test failed, to rerun pass `-p flin-backup --test it`
                    FAILED  clean up\n";
         let tests = read_scenarios(log);
         assert_eq!((tests.passed, tests.failed, tests.programs), (1, 2, 1));
-        assert_eq!(tests.failures, ["scenario durability", "scenario clean up"]);
+        let failures =
+            [Failure::new("scenario durability", "why"), Failure::new("scenario clean up", "")];
+        assert_eq!(tests.failures, failures);
         assert_eq!(tests.skipped, ["scenario backup-settings: rclone is missing"]);
         assert_eq!(read_scenarios("could not connect").programs, 0);
     }

@@ -10,6 +10,12 @@ use anyhow::{Result, ensure};
 use crate::libtest::Tests;
 use crate::progress::{Progress, Step, error_chain, format_duration};
 
+/// The summary says why for so many failed tests, and only names the others.
+const CAUSES_MAX: usize = 10;
+/// How much of each cause it shows.
+const CAUSE_LINES_MAX: usize = 10;
+const CAUSE_CHARS_MAX: usize = 1_500;
+
 /// How a stage ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Outcome {
@@ -93,7 +99,8 @@ impl<'a> Stages<'a> {
 
     fn judge(&self, tests: &Tests) -> Result<()> {
         let Tests { failed, failures, skipped, programs, .. } = tests;
-        ensure!(*failed == 0, "{failed} tests failed:\n  {}", failures.join("\n  "));
+        let names: Vec<_> = failures.iter().map(|failure| failure.name.as_str()).collect();
+        ensure!(*failed == 0, "{failed} tests failed:\n  {}", names.join("\n  "));
         ensure!(*programs > 0, "no test ran");
         ensure!(
             skipped.is_empty() || !self.denies_skips,
@@ -131,15 +138,19 @@ impl<'a> Stages<'a> {
         self.rows().iter().all(|row| row.outcome == Outcome::Passed)
     }
 
-    /// The table of stages, every test that failed or was skipped, and the totals.
+    /// The table of stages, the skipped and failed tests with their causes, and the totals.
     fn summary(&self, command: &str) -> String {
         let rows = self.rows();
         let mut text = table(&rows);
 
         let mut all = Tests::default();
         rows.iter().filter_map(|row| row.tests.as_ref()).for_each(|tests| all += tests);
-        for (verdict, tests) in [("skipped", &all.skipped), ("failed", &all.failures)] {
-            text.extend(tests.iter().map(|test| format!("{verdict}: {test}\n")));
+        text.extend(all.skipped.iter().map(|test| format!("skipped: {test}\n")));
+        for (number, failure) in all.failures.iter().enumerate() {
+            let _ = writeln!(text, "failed: {}", failure.name);
+            if number < CAUSES_MAX {
+                text += &excerpt(&failure.cause);
+            }
         }
 
         let verdict = match rows.iter().filter(|row| row.outcome != Outcome::Passed).count() {
@@ -171,6 +182,18 @@ fn table(rows: &[Row]) -> String {
     text
 }
 
+/// The beginning of the cause of a failure, indented.
+fn excerpt(cause: &str) -> String {
+    let lines: Vec<_> = cause.lines().filter(|line| !line.trim().is_empty()).collect();
+    let whole = lines.join("\n");
+    let first_lines = lines[..lines.len().min(CAUSE_LINES_MAX)].join("\n");
+    let mut shown: String = first_lines.chars().take(CAUSE_CHARS_MAX).collect();
+    if shown.len() < whole.len() {
+        shown += " ...";
+    }
+    shown.lines().map(|line| format!("    {line}\n")).collect()
+}
+
 fn indented(text: &str) -> String {
     text.lines().map(|line| format!("            {line}")).collect::<Vec<_>>().join("\n")
 }
@@ -178,6 +201,7 @@ fn indented(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::libtest::Failure;
     use crate::workspace::Workspace;
 
     fn progress() -> Progress {
@@ -195,14 +219,32 @@ mod tests {
         let stages = Stages::new(&progress);
         stages.check("example check", |_| Ok(()));
         stages.tests("example tests", |_| {
-            let failures = vec!["a::b".into()];
+            let failures = vec![Failure::new("a::b", "panicked at a.rs:1:5:\nno leader")];
             Ok(Tests { passed: 3, failed: 1, programs: 1, failures, ..Tests::default() })
         });
         stages.not_run("scenarios", "no cluster");
         let summary = stages.summary("test");
-        assert!(summary.contains("failed: a::b\n\n3 stages in "), "{summary}");
+        let failure = "failed: a::b\n    panicked at a.rs:1:5:\n    no leader\n\n3 stages in ";
+        assert!(summary.contains(failure), "{summary}");
         assert!(summary.ends_with(", 2 FAILED\ntest: 3 passed, 1 failed, 0 skipped"), "{summary}");
         assert!(!stages.passed());
+    }
+
+    #[test]
+    fn summary_of_many_long_failures_stays_short() {
+        let progress = progress();
+        let stages = Stages::new(&progress);
+        let failure = |number| Failure::new(format!("test_{number}"), "why\n".repeat(50));
+        let failures = (0..12).map(failure).collect();
+        stages.tests("example tests", |_| {
+            Ok(Tests { failed: 12, programs: 1, failures, ..Tests::default() })
+        });
+
+        let summary = stages.summary("test");
+        assert_eq!(summary.matches("    why").count(), CAUSES_MAX * CAUSE_LINES_MAX);
+        assert!(summary.contains("why ...\nfailed: test_10\nfailed: test_11\n"), "{summary}");
+        let cut = format!("    {} ...\n", "ä".repeat(CAUSE_CHARS_MAX));
+        assert_eq!(excerpt(&"ä".repeat(2_000)), cut);
     }
 
     #[test]

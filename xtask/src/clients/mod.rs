@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 
-use crate::libtest::Tests;
+use crate::libtest::{Failure, Tests};
 use crate::progress::Step;
 use crate::server::{Kind, Server, ServerOptions};
 use crate::workspace::Workspace;
@@ -131,7 +131,8 @@ fn run_all(
                 } else {
                     print!("{result}");
                     tests.failed += 1;
-                    tests.failures.push(format!("{client_run} against {}", server.name()));
+                    let name = format!("{client_run} against {}", server.name());
+                    tests.failures.push(Failure::new(name, result));
                 }
             }
         }

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 
 use crate::cargo::cargo_without_rocksdb;
-use crate::libtest::Tests;
+use crate::libtest::{Failure, Tests};
 use crate::parallel::on_each_core;
 use crate::progress::{Progress, Step};
 use crate::shell::{run, tail_of_file};
@@ -93,7 +93,7 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step, seconds: u32) -> Result<
             Err(error) => {
                 println!("{error}");
                 tests.failed += 1;
-                tests.failures.push(format!("fuzz::{target}"));
+                tests.failures.push(Failure::new(format!("fuzz::{target}"), error.to_string()));
             }
         }
     }

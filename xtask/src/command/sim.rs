@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::cargo::{build, cargo};
-use crate::libtest::{self, Tests};
+use crate::libtest::{self, Failure, Tests};
 use crate::packages::{self, Purpose};
 use crate::progress::{Progress, Step};
 use crate::rocksdb;
@@ -108,11 +108,22 @@ fn play(workspace: &Workspace, seeds: u64) -> Run {
 
 /// The results in the output of the program.
 fn count(said: &str) -> Tests {
-    let failures: Vec<String> = said
-        .lines()
-        .filter_map(|line| line.strip_prefix("seed ")?.split_once(" FAILED"))
-        .map(|(seed, _)| format!("sim::seed_{seed}"))
-        .collect();
+    let mut failures = Vec::new();
+    let mut lines = said.lines();
+    while let Some(line) = lines.next() {
+        let failed = line.strip_prefix("seed ").and_then(|rest| rest.split_once(" FAILED: "));
+        let Some((seed, violations)) = failed else { continue };
+
+        // Violations can have several lines. They end at the next seed, count of seeds or panic.
+        let is_more = |line: &&str| {
+            !line.starts_with("seed ") && !line.contains(" seeds") && !line.starts_with("thread '")
+        };
+        let mut cause = Vec::from_iter(panic_location(said, violations));
+        cause.push(violations);
+        cause.extend(lines.clone().take_while(is_more));
+        failures.push(Failure::new(format!("sim::seed_{seed}"), cause.join("\n")));
+    }
+
     let seeds = said.lines().find_map(|line| {
         let (seeds, rest) = line.split_once(" seeds, ")?;
         rest.contains(" failed; ").then(|| seeds.parse::<usize>().ok())?
@@ -122,16 +133,35 @@ fn count(said: &str) -> Tests {
     Tests { programs: 1, passed, failed, failures, ..Tests::default() }
 }
 
+/// Where the panic among `violations` happened. They have only its message; the location is above
+/// the same message elsewhere in the output.
+fn panic_location<'a>(said: &'a str, violations: &str) -> Option<&'a str> {
+    let (_, message) = violations.split_once("a node panicked: ")?;
+    let mut pairs = said.lines().zip(said.lines().skip(1));
+    let (panic, _) =
+        pairs.find(|(line, next)| line.contains(" panicked at ") && message.starts_with(next))?;
+    Some(&panic[panic.find("panicked at ")?..])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn seeds_count_as_tests() {
-        let said = "2 recorded seeds, then 100 from 5 on\nseed 7 FAILED: two leaders\n100 of 102 seeds\n\n\
+        let said = "2 recorded seeds, then 100 from 5 on\nseed 7 FAILED: two leaders\n  left: 1\n100 of 102 seeds\n\n\
                     102 seeds, 1 failed; 9 operations checked (0 of unknown outcome) in 3 s of simulated time\n";
         let tests = count(said);
         assert_eq!((tests.passed, tests.failed), (101, 1));
-        assert_eq!(tests.failures, ["sim::seed_7"]);
+        assert_eq!(tests.failures, [Failure::new("sim::seed_7", "two leaders\n  left: 1")]);
+    }
+
+    #[test]
+    fn seed_that_panics_has_the_location() {
+        let said = "thread '<unnamed>' (8) panicked at a.rs:1:5:\nother\n\
+                    thread '<unnamed>' (9) panicked at b.rs:2:5:\nno entry\n\
+                    seed 7 FAILED: a node panicked: no entry\n100 of 102 seeds\n";
+        let cause = "panicked at b.rs:2:5:\na node panicked: no entry";
+        assert_eq!(count(said).failures, [Failure::new("sim::seed_7", cause)]);
     }
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::libtest::Tests;
+use crate::libtest::{Failure, Tests};
 use crate::programs::{Language, Programs};
 use crate::progress::{Step, error_chain};
 use crate::server::{Kind, ServerOptions};
@@ -67,7 +67,7 @@ pub(crate) fn local(workspace: &Workspace, step: &Step, servers: &ServerOptions)
             Err(error) => {
                 step.append(&format!("{page}: {}\n", error_chain(&error)))?;
                 tests.failed += 1;
-                tests.failures.push(format!("{page}: {error}"));
+                tests.failures.push(Failure::new(page, error_chain(&error)));
             }
         }
     }

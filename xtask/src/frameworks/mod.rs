@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use crate::libtest::Tests;
+use crate::libtest::{Failure, Tests};
 use crate::progress::{Step, error_chain};
 use crate::server::{Kind, Server, ServerOptions};
 use crate::workspace::Workspace;
@@ -109,7 +109,8 @@ fn report(step: &Step, name: String, outcome: Result<String>) -> Result<Tests> {
         Err(error) => {
             println!("FAILED  {name}: {}", error_chain(&error));
             step.append(&format!("FAILED  {name}\n"))?;
-            Ok(Tests { failed: 1, failures: vec![name], ..tests })
+            let failures = vec![Failure::new(name, error_chain(&error))];
+            Ok(Tests { failed: 1, failures, ..tests })
         }
     }
 }

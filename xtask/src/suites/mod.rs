@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::libtest::Tests;
+use crate::libtest::{Failure, Tests};
 use crate::parallel::on_each_core;
 use crate::progress::{Step, error_chain};
 use crate::server::{Kind, ServerOptions};
@@ -40,7 +40,8 @@ impl Runner<'_> {
         for (suite, tests) in on_each_core(suites, |suite| self.check(suite)) {
             all += &tests.unwrap_or_else(|error| {
                 println!("FAILED  {}: {}", suite.name, error_chain(&error));
-                Tests { failed: 1, failures: vec![suite.name.clone()], ..Tests::default() }
+                let failures = vec![Failure::new(&suite.name, error_chain(&error))];
+                Tests { failed: 1, failures, ..Tests::default() }
             });
         }
         Ok(all)
@@ -67,7 +68,7 @@ impl Runner<'_> {
         }
         let describe = |test: &String| {
             let remark = if on_redis.failed.contains(test) { " (fails on Redis too)" } else { "" };
-            format!("{}: {test}{remark}", suite.name)
+            Failure::new(format!("{}: {test}{remark}", suite.name), "")
         };
         let failures = unexpected.iter().map(describe).collect();
         Ok(Tests { passed, failed, failures, programs: 1, ..Tests::default() })
