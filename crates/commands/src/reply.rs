@@ -32,14 +32,6 @@ pub(crate) fn ok_or_null(reply: Reply) -> Value {
     if reply == Reply::Ok { Value::OK } else { Value::Null }
 }
 
-/// OK in place of a number.
-pub(crate) fn ok(reply: Reply) -> Value {
-    match reply {
-        Reply::Int(_) => Value::OK,
-        reply => plain(reply),
-    }
-}
-
 /// The first of several; null if there is none.
 pub(crate) fn first(reply: Reply) -> Value {
     match reply {

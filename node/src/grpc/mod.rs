@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use flin_dispatch::Services;
 use flin_dispatch::client_memory::ClientMemory;
-use flin_groups::routing::requests::Requests;
 use flin_proto::admin::admin_server::AdminServer;
 use flin_proto::admin::users_server::UsersServer;
 use flin_proto::keys::keys_server::KeysServer;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_acl::User;
 use flin_dispatch::{Caller, Client};
-use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_commands::Command;
 use futures::future::{BoxFuture, OptionFuture};

@@ -29,7 +29,6 @@ use flin_commands::{Mode};
 use flin_dispatch::{Services};
 use flin_groups::clock::Clock;
 use flin_groups::metrics::RaftMetrics;
-use flin_groups::routing::requests::Requests;
 use flin_resp::Limits;
 use rustix::net::sockopt;
 use tokio::io::AsyncWriteExt;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_dispatch::client_memory::MemoryReservation;
-use flin_commands::errors;
 use flin_commands::redis::pubsub::check_name;
 use flin_proto::peer::{BrokerRequest, SubscriptionKind};
 use flin_resp::Value;

@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn required_arguments_match_the_arity_of_every_command() {
-        for command in crate::commands::all() {
+        for command in crate::Command::all() {
             let words: usize = parse(command.syntax).iter().map(words_min).sum();
             assert_eq!(words + 1, command.arity.unsigned_abs() as usize, "{}", command.name);
         }

@@ -235,3 +235,20 @@ pub fn receipts_by_shard<'r>(
     }
     Ok(found.into_iter().map(|(shard, receipts)| (shard, write(receipts))).collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn receipt_leads_to_the_shard_that_gave_it() {
+        let ack = |receipts| QueueWrite::Acknowledge { receipts };
+        let of = |ids: &[u64]| ack(ids.iter().map(|id| Receipt { id: *id, delivery: 1 }).collect());
+
+        let found = receipts_by_shard(["7-1", "8-1-3", "9-1", "9-1-0"], ack);
+        assert_eq!(found, Ok(BTreeMap::from([(0, of(&[7, 9, 9])), (3, of(&[8]))])));
+        for text in ["", "7", "7-1-", "7-1-x", "7-1-2-3", "7-1-32"] {
+            assert_eq!(receipts_by_shard([text], ack), Err(Refusal::MalformedReceipt), "{text}");
+        }
+    }
+}

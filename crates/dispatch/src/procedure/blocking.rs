@@ -95,7 +95,7 @@ impl Run<'_> {
         let (since, node) = (self.clock().now(), self.context.topology.node);
         let several = sources.iter().any(takes_several);
         takes.then(|| {
-            WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), takes_several)
+            WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), several)
         })
     }
 

@@ -7,7 +7,7 @@ use flin_dispatch::keyspace::Keyspace;
 use flin_commands::redis::pubsub::check_name;
 use flin_commands::{Mode, errors};
 use flin_data::operation::Write;
-use flin_groups::routing::requests::{Requests, Topology};
+use flin_groups::routing::requests::Topology;
 use flin_proto::peer::{BrokerRequest, SubscriptionKind, SubscriptionQuery};
 use flin_resp::Value;
 use flin_commands::Command;

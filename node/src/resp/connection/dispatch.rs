@@ -5,7 +5,6 @@ use flin_dispatch::client_memory::MemoryReservation;
 use flin_commands::errors::{self, NOAUTH};
 use flin_dispatch::pipeline::Pipeline;
 use flin_commands::{Call, Exec, Step};
-use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_commands::{Command};
 

@@ -4,8 +4,6 @@ use std::io;
 
 use bytes::BytesMut;
 use flin_dispatch::client_memory::progress_timeout;
-use flin_commands::errors;
-use flin_groups::routing::requests::Requests;
 use flin_resp::RequestDecoder;
 use futures::FutureExt as _;
 use rustix::io::ioctl_fionread;

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use flin_commands::errors;
 use flin_dispatch::pipeline::Pipeline;
-use flin_groups::routing::requests::Requests;
 use flin_resp::Value;
 use flin_commands::Command;
 

@@ -4,7 +4,6 @@ use std::io;
 
 use bytes::{Buf, BytesMut};
 use flin_dispatch::client_memory::progress_timeout;
-use flin_groups::routing::requests::Requests;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 

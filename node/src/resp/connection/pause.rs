@@ -3,7 +3,6 @@
 use std::io;
 
 use bytes::Bytes;
-use flin_groups::routing::requests::Requests;
 use flin_commands::{Command, Flag};
 
 use super::{Connection, pubsub};

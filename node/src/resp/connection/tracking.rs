@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use flin_dispatch::pipeline::Pipeline;
-use flin_groups::routing::requests::Requests;
 use flin_resp::Protocol;
 use flin_commands::Command;
 

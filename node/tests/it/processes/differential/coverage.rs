@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use flin_commands::Command;
 use flin_resp::{Protocol, Value};
 
 use super::connection::Connection;
