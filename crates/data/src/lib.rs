@@ -30,6 +30,7 @@ mod queue;
 pub mod read;
 mod refusal;
 mod reply;
+mod reply_form;
 pub mod restore;
 pub mod slot;
 mod sorted_set;
@@ -40,3 +41,4 @@ pub mod transaction;
 
 pub use codec::Malformed;
 pub use reply::UnexpectedReply;
+pub use reply_form::ReplyForm;

@@ -1,6 +1,7 @@
 //! Numbered databases: one keyspace, in which the keys of all databases but the first have a prefix.
 
 pub(crate) mod operation;
+pub(crate) mod results;
 
 use bytes::Bytes;
 

@@ -16,6 +16,7 @@ pub use waiter::{WaiterId, WaiterRequest, WaiterStep};
 pub use write::Write;
 
 pub use crate::database::operation::{Browse, DatabaseRead, DatabaseWrite};
+pub use crate::database::results::{BrowsePage, BrowseRow};
 pub use crate::keys::Kind;
 pub use crate::limits::{
     COMMAND_BYTES_MAX, GROUPS_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES_MAX,
@@ -28,6 +29,9 @@ pub use crate::queue::inspection::{Inspection, MessagePosition, MessageState};
 pub use crate::queue::operation::{
     MESSAGES_MAX, Message, PRIORITY_MAX, QueueRead, QueueWrite, Receipt,
 };
+pub use crate::queue::results::{
+    MessageDescription, MessagePage, QueueLengths, QueueMessage, Redriven,
+};
 pub use crate::queue::settings::{QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueSetting, QueueSettings};
 pub use crate::refusal::Refusal;
 pub use crate::reply::{KeyPage, PairPage, Reply};
@@ -38,6 +42,7 @@ pub use crate::stream::operation::{
     Claim, ConsumerGroupWrite, Delivered, ENTRIES_MAX, EntryId, NewEntryId, Producer,
     STREAM_LIMITS, StartPosition, StreamRead, StreamWrite, Trim, TrimStrategy,
 };
+pub use crate::stream::results::{StreamEntry, StreamGroup, StreamSummary};
 pub use crate::string::bitmap::{BitField, BitFieldAction, BitRange, Overflow};
 pub use crate::string::content::{BitmapRead, StringWrite};
 pub use crate::string::float::LongDouble;
@@ -45,4 +50,7 @@ pub use crate::string::hyperloglog::HyperLogLog;
 pub use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
 pub use crate::topic::operation::{
     Position, Start, TopicGroupWrite, TopicRead, TopicWrite, shard_key,
+};
+pub use crate::topic::results::{
+    AssignedShard, GroupDescription, MemberDescription, ShardDescription,
 };

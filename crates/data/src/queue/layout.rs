@@ -17,6 +17,7 @@ use crate::codec::{self, Decoder, Wire, wire};
 use crate::collection::Elements;
 use crate::queue::inspection::MessageState;
 use crate::queue::operation::{MESSAGES_MAX, Message, PRIORITY_MAX, Receipt};
+use crate::queue::results::QueueMessage;
 use crate::queue::state::QueueState;
 use crate::reply::Reply;
 use flin_storage::engine::{EngineError, Result};
@@ -206,13 +207,7 @@ pub(super) fn message_reply(
     note: Option<Bytes>,
 ) -> Result<Reply> {
     let (headers, payload) = load_body(queue, id)?;
-    Ok(Reply::Array(vec![
-        Reply::Int(id as i64),
-        Reply::of_value(note),
-        Reply::Bytes(payload),
-        Reply::Int(i64::from(status.deliveries)),
-        Reply::Array(headers.into_iter().map(Reply::Bytes).collect()),
-    ]))
+    Ok(Reply::of(QueueMessage { id, note, payload, deliveries: status.deliveries, headers }))
 }
 
 pub(super) fn receipt(id: u64, delivery: u32) -> Bytes {

@@ -5,5 +5,6 @@ pub(crate) mod inspection;
 mod layout;
 pub(crate) mod operation;
 pub(crate) mod read;
+pub(crate) mod results;
 pub(crate) mod settings;
 pub(crate) mod state;

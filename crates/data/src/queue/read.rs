@@ -14,7 +14,7 @@ use crate::queue::layout::{
     Timer, id_of, load_status, message_reply, next_ready, parse_timer, timer,
 };
 use crate::queue::operation::{MESSAGES_MAX, QueueRead};
-use crate::queue::settings::QueueSetting;
+use crate::queue::results::QueueLengths;
 use crate::queue::state::QueueState;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::reply::Reply;
@@ -34,10 +34,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
         QueueRead::Dead { count } => messages(&queue, dead_messages(&queue, *count)?)?,
         QueueRead::Lengths => lengths(&queue, &state, view.now.0)?,
         QueueRead::Inspect(inspection) => inspect::read(&queue, &state, view.now.0, inspection)?,
-        QueueRead::Settings => {
-            let value = |setting| Reply::of_count(state.settings.get(setting));
-            Reply::Array(QueueSetting::ALL.map(value).to_vec())
-        }
+        QueueRead::Settings => Reply::of(state.settings),
     })
 }
 
@@ -87,7 +84,7 @@ fn lengths(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<Reply> 
     let ready = state.ready_count() + leases_ended + delays_ended;
     let leased = state.leased.saturating_sub(leases_ended);
     let delayed = state.delayed.saturating_sub(delays_ended);
-    Ok(Reply::Array([ready, leased, delayed, state.dead].map(Reply::of_count).to_vec()))
+    Ok(Reply::of(QueueLengths { ready, leased, delayed, dead: state.dead }))
 }
 
 /// How many leases and how many delays have ended by `now`, although their timers have not fired yet.

@@ -86,7 +86,18 @@ impl QueueSettings {
         self.0[setting as usize]
     }
 
-    pub(crate) fn set(&mut self, setting: QueueSetting, value: u64) {
+    /// Every setting with its value, by number.
+    pub fn all(&self) -> [(QueueSetting, u64); QueueSetting::ALL.len()] {
+        QueueSetting::ALL.map(|setting| (setting, self.get(setting)))
+    }
+
+    /// The number of shards, which is at most [`QUEUE_SHARDS_MAX`].
+    pub fn shards(&self) -> u32 {
+        self.get(QueueSetting::Shards) as u32
+    }
+
+    /// Changes a setting. The caller has checked the value.
+    pub fn set(&mut self, setting: QueueSetting, value: u64) {
         self.0[setting as usize] = value;
     }
 

@@ -12,8 +12,9 @@ use crate::codec::{Decoder, Encoder, Malformed, Wire};
 use crate::collection::{Elements, Stored, load};
 use crate::limits::RUN_REPLY_BYTES;
 use crate::reply::Reply;
-use crate::stream::layout::{Entry, StreamState, entry, entry_reply, id_of, id_reply};
+use crate::stream::layout::{Entry, StreamState, entry, id_of};
 use crate::stream::operation::{ENTRIES_MAX, EntryId};
+use crate::stream::results::entry_reply;
 use flin_storage::engine::{EngineError, Result};
 
 /// About the bytes that a field of a batch takes in a reply besides its content, so that empty fields count too.
@@ -277,7 +278,7 @@ pub(super) fn batches(
                 count += last.sequence - next.sequence + 1;
                 let skipped = Reply::of_count(next.sequence - start.sequence);
                 let frame = Reply::Bytes(batch.frame().clone());
-                found.push(Reply::Array(vec![id_reply(next), skipped, frame]));
+                found.push(Reply::Array(vec![Reply::of(next), skipped, frame]));
             }
             Err(error) => failed = Some(error),
         }

@@ -20,7 +20,6 @@ use bytes::{BufMut, Bytes};
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::collection::Elements;
-use crate::reply::Reply;
 use crate::stream::operation::{EntryId, STREAM_LIMITS};
 use flin_storage::engine::Result;
 
@@ -258,18 +257,6 @@ pub(super) fn id_of(element: &[u8]) -> EntryId {
     let half = |bytes: &[u8]| bytes.last_chunk::<8>().map_or(0, |half| u64::from_be_bytes(*half));
     let (ms, sequence) = element.split_at(element.len().saturating_sub(ID_BYTES / 2));
     EntryId { ms: half(ms), sequence: half(sequence) }
-}
-
-/// An entry in a reply; `None` for the fields of one that was deleted.
-pub(super) fn entry_reply(id: EntryId, fields: Option<Vec<Bytes>>) -> Reply {
-    let fields = fields
-        .map_or(Reply::Nil, |fields| Reply::Array(fields.into_iter().map(Reply::Bytes).collect()));
-    Reply::Array(vec![id_reply(id), fields])
-}
-
-/// An entry id in a reply.
-pub(crate) fn id_reply(id: EntryId) -> Reply {
-    Reply::Bytes(id.to_string().into())
 }
 
 /// The ids of the first `count` elements from `from` on whose keys differ from it only in the id.

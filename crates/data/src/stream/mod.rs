@@ -6,3 +6,4 @@ mod entries;
 pub(crate) mod layout;
 pub(crate) mod operation;
 pub(crate) mod read;
+pub(crate) mod results;

@@ -17,10 +17,10 @@ use crate::stream::entries::{
     first_ids, visit_ids,
 };
 use crate::stream::layout::{
-    Consumer, Entry, GROUPS, Group, Pending, StreamState, consumers, entry, entry_reply, group,
-    id_of, id_reply, pending,
+    Consumer, Entry, GROUPS, Group, Pending, StreamState, consumers, entry, group, id_of, pending,
 };
 use crate::stream::operation::{EntryId, StreamRead};
+use crate::stream::results::{StreamGroup, StreamSummary, entry_reply};
 use flin_storage::engine::Result;
 
 /// The most pending entries that are looked up at a time.
@@ -51,7 +51,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
     let existing = || stream.state.ok_or(Refusal::NoSuchKey);
     Ok(match read {
         StreamRead::Length => Reply::of_count(state.entries),
-        StreamRead::Last => id_reply(state.last),
+        StreamRead::Last => Reply::of(state.last),
         StreamRead::Range { from, to, count, reversed } => {
             let count = count.map_or(usize::MAX, |count| count as usize);
             let limit = ReadLimit { entries: count, bytes: REPLY_BYTES_MAX };
@@ -81,14 +81,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             let Lag { entries, oldest_ms, .. } = stream.lag(&state, *id)?;
             Reply::Array([entries, oldest_ms].map(Reply::of_count).to_vec())
         }
-        StreamRead::Summary => match stream.state {
-            None => Reply::Nil,
-            Some(state) => {
-                let sizes = [state.entries, state.bytes].into_iter().map(Reply::of_count);
-                let limits = state.limits.into_iter().map(Reply::of_count);
-                Reply::Array(sizes.chain([id_reply(state.last)]).chain(limits).collect())
-            }
-        },
+        StreamRead::Summary => Reply::of(stream.state.map(summary)),
         StreamRead::Info => stream.info(existing()?)?,
         StreamRead::Groups => stream.groups(existing()?)?,
         StreamRead::Consumers { group } => {
@@ -116,7 +109,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             let replies = entries.into_iter().map(|(id, entry)| {
                 let idle_ms = view.now.0.saturating_sub(entry.delivered_ms);
                 let numbers = [idle_ms, entry.deliveries].map(Reply::of_count);
-                let names = [id_reply(id), Reply::Bytes(entry.consumer)];
+                let names = [Reply::of(id), Reply::Bytes(entry.consumer)];
                 Reply::Array(names.into_iter().chain(numbers).collect())
             });
             Reply::Array(replies.collect())
@@ -212,10 +205,10 @@ impl Stream<'_> {
             // The sizes of Redis's radix tree. Flin has none, but clients expect these fields.
             Reply::Int(0),
             Reply::Int(0),
-            id_reply(state.last),
-            id_reply(state.deleted),
+            Reply::of(state.last),
+            Reply::of(state.deleted),
             Reply::of_count(state.shown_added()),
-            id_reply(first_id),
+            Reply::of(first_id),
             Reply::of_count(state.groups),
             optional_reply(oldest),
             optional_reply(newest),
@@ -264,17 +257,16 @@ impl Stream<'_> {
         let mut replies = Vec::new();
         for (name, group) in groups {
             let read = added_until(&self.elements, &state, group.last)?;
+            let read = read.saturating_add_signed(group.read_offset);
             let lag = self.lag(&state, group.last)?;
-            replies.push(Reply::Array(vec![
-                Reply::Bytes(name),
-                Reply::of_count(group.consumers),
-                Reply::of_count(group.pending),
-                id_reply(group.last),
-                Reply::of_count(
-                    read.saturating_add_signed(group.read_offset).min(state.shown_added()),
-                ),
-                if lag.is_exact { Reply::of_count(lag.entries) } else { Reply::Nil },
-            ]));
+            replies.push(Reply::of(StreamGroup {
+                name,
+                consumers: group.consumers,
+                pending: group.pending,
+                last_id: group.last,
+                entries_read: read.min(state.shown_added()),
+                lag: lag.is_exact.then_some(lag.entries),
+            }));
         }
         Ok(Reply::Array(replies))
     }
@@ -315,8 +307,8 @@ impl Stream<'_> {
         }
         Ok(Reply::Array(vec![
             Reply::of_count(count),
-            id_reply(first),
-            id_reply(last),
+            Reply::of(first),
+            Reply::of(last),
             Reply::Array(by_consumer),
         ]))
     }
@@ -359,6 +351,12 @@ impl Stream<'_> {
         })?;
         Ok(found)
     }
+}
+
+fn summary(state: StreamState) -> StreamSummary {
+    let StreamState { entries, bytes, last: last_id, .. } = state;
+    let [max_length, retention_ms, max_bytes, compact] = state.limits;
+    StreamSummary { entries, bytes, last_id, max_length, retention_ms, max_bytes, compact }
 }
 
 fn entries_reply(entries: Vec<(EntryId, Entry)>) -> Reply {

@@ -13,9 +13,9 @@ use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::collection::{Elements, Stored};
 use crate::limits::SHARDS_MAX;
 use crate::reply::Reply;
-use crate::stream::layout::id_reply;
 use crate::stream::operation::EntryId;
 use crate::topic::operation::{Start, shard_key};
+use crate::topic::results::{AssignedShard, GroupDescription, MemberDescription, ShardDescription};
 use flin_storage::engine::Result;
 
 /// What a topic keeps in its record, behind the extent.
@@ -173,38 +173,29 @@ impl Group {
 
     /// The shards of a member as in the reply to a join. The last ones are marked as wanted by others if it has too many.
     pub fn assignment_reply(&self, topic: &[u8], member: usize) -> Reply {
-        let own = self.shards.iter().enumerate().filter(|(_, s)| s.owner == Some(member));
-        let own: Vec<_> = own.collect();
-        let kept = own.len() - self.surplus(member);
-        let shards = own.into_iter().enumerate().map(|(position, (index, shard))| {
-            let index = u32::try_from(index).unwrap_or(u32::MAX);
-            Reply::Array(vec![
-                Reply::Int(i64::from(index)),
-                Reply::Bytes(shard_key(topic, index)),
-                Reply::of_count(shard.generation),
-                id_reply(shard.committed),
-                Reply::Int(i64::from(position >= kept)),
-            ])
+        let own = self.shards.iter().zip(0..).filter(|(it, _)| it.owner == Some(member));
+        let kept = own.clone().count() - self.surplus(member);
+        let shards = own.enumerate().map(|(index, (assignment, shard))| AssignedShard {
+            shard,
+            stream: shard_key(topic, shard),
+            generation: assignment.generation,
+            position: assignment.committed,
+            wanted: index >= kept,
         });
-        Reply::Array(shards.collect())
+        Reply::Array(shards.map(Reply::of).collect())
     }
 
     /// The whole group as in the reply to a read.
     pub fn reply(&self, name: Bytes, now_ms: u64) -> Reply {
         let members = self.members.iter().zip(self.shard_counts()).map(|(member, count)| {
-            Reply::Array(vec![
-                Reply::Bytes(member.name.clone()),
-                Reply::of_size(count),
-                Reply::of_count(now_ms.saturating_sub(member.seen_ms)),
-            ])
+            let idle_ms = now_ms.saturating_sub(member.seen_ms);
+            MemberDescription { name: member.name.clone(), shards: count as u32, idle_ms }
         });
-        let shards = self.shards.iter().enumerate().map(|(index, shard)| {
-            let owner = shard.owner.map(|owner| self.members[owner].name.clone());
-            let committed = id_reply(shard.committed);
-            Reply::Array(vec![Reply::of_size(index), Reply::of_value(owner), committed])
+        let shards = self.shards.iter().zip(0..).map(|(assignment, shard)| {
+            let owner = assignment.owner.map(|owner| self.members[owner].name.clone());
+            ShardDescription { shard, owner, position: assignment.committed }
         });
-        let (members, shards) = (Reply::Array(members.collect()), Reply::Array(shards.collect()));
-        Reply::Array(vec![Reply::Bytes(name), members, shards])
+        Reply::of(GroupDescription { name, members: members.collect(), shards: shards.collect() })
     }
 }
 

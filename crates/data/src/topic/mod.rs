@@ -4,3 +4,4 @@ pub(crate) mod apply;
 mod group;
 pub(crate) mod operation;
 pub(crate) mod read;
+pub(crate) mod results;

@@ -25,6 +25,7 @@ mod queues;
 mod recorded_logs;
 mod removed;
 mod replies;
+mod results;
 mod runs;
 mod sorted_sets;
 mod strategies;

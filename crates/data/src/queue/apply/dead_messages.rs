@@ -6,6 +6,7 @@ use super::Queue;
 use crate::collection::Elements;
 use crate::queue::layout::{DEAD_EXAMINED_MAX, Status, dead, id_of, load_status, reason_contains};
 use crate::queue::operation::MESSAGES_MAX;
+use crate::queue::results::Redriven;
 use crate::reply::Reply;
 use flin_storage::engine::Result;
 
@@ -25,12 +26,11 @@ impl Queue<'_> {
             }
             ControlFlow::Continue(())
         })?;
-        let redriven = found.len();
+        let redriven = found.len() as u64;
         for (id, reason_bytes) in found {
             self.revive(id, reason_bytes)?;
         }
-        let last = Reply::of_count(if has_more { last } else { 0 });
-        Ok(Reply::Array(vec![Reply::of_size(redriven), last]))
+        Ok(Reply::of(Redriven { count: redriven, last: if has_more { last } else { 0 } }))
     }
 
     pub(super) fn redrive_one(&mut self, id: u64) -> Result<Reply> {

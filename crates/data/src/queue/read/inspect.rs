@@ -12,6 +12,7 @@ use crate::queue::layout::{
     DEAD_EXAMINED_MAX, Status, Timer, dead, id_of, load_body, load_status, parse_timer, ready,
     reason_contains, timer,
 };
+use crate::queue::results::{MessageDescription, MessagePage};
 use crate::queue::state::{QueueState, RANKS};
 use crate::reply::Reply;
 use flin_storage::engine::Result;
@@ -48,7 +49,8 @@ pub(super) fn read(
             None => Ok(Reply::Nil),
             Some(status) => {
                 let (headers, payload) = load_body(queue, *id)?;
-                Ok(describe(*id, status, now, queue.get(&dead(*id))?, Some(payload), headers))
+                let reason = queue.get(&dead(*id))?;
+                Ok(Reply::of(describe(*id, status, now, reason, Some(payload), headers)))
             }
         },
         Inspection::Reasons { containing } => reasons(queue, containing),
@@ -175,8 +177,7 @@ impl Page {
             let payload = body.transpose()?.map(|(_, payload)| preview(&payload));
             messages.push(describe(id, status, self.now, reason, payload, Vec::new()));
         }
-        let next = self.next.map(|next| [next.order, next.id].map(Reply::of_count).to_vec());
-        Ok(Reply::Array(vec![next.map_or(Reply::Nil, Reply::Array), Reply::Array(messages)]))
+        Ok(Reply::of(MessagePage { next: self.next, messages }))
     }
 }
 
@@ -213,12 +214,19 @@ fn describe(
     reason: Option<Bytes>,
     payload: Option<Bytes>,
     headers: Vec<Bytes>,
-) -> Reply {
-    let Status { priority, state, deliveries, until, expires, bytes, .. } = status;
+) -> MessageDescription {
+    let Status { state, deliveries, until: until_ms, expires: expires_ms, bytes, .. } = status;
     let waits = matches!(state, MessageState::Delayed | MessageState::Leased);
-    let state = if waits && until <= now { MessageState::Ready } else { state };
-    let numbers = [id, state as u64, priority.into(), deliveries.into(), until, expires, bytes];
-    let headers = Reply::Array(headers.into_iter().map(Reply::Bytes).collect());
-    let content = [Reply::of_value(reason), Reply::of_value(payload), headers];
-    Reply::Array(numbers.map(Reply::of_count).into_iter().chain(content).collect())
+    MessageDescription {
+        id,
+        state: if waits && until_ms <= now { MessageState::Ready } else { state },
+        priority: status.priority.into(),
+        deliveries,
+        until_ms,
+        expires_ms,
+        bytes,
+        reason,
+        payload,
+        headers,
+    }
 }

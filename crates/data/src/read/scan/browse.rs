@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::scan_default_database;
 use crate::database::Database;
 use crate::database::operation::Browse;
+use crate::database::results::BrowseRow;
 use crate::keys::{EngineKey, Kind, Record, prefix_end, unreadable_record, user_key_of_data};
 use crate::limits::PAGE_BYTES_MAX;
 use crate::read::view::{PartitionView, ReadResult};
@@ -91,18 +92,19 @@ fn row(
     name: Bytes,
     record: Option<Record>,
 ) -> ReadResult<Reply> {
-    let key = request.database.key(&name);
-    let mut row = vec![
-        Reply::Bytes(name),
-        Reply::Type(record.as_ref().map(|record| record.kind)),
-        Reply::of_count(record.as_ref().and_then(|record| record.expires).map_or(0, |at| at.0)),
-        Reply::of_count(record.as_ref().map_or(0, Record::data_bytes)),
-    ];
-    if request.with_values {
-        let record = record.filter(|record| record.kind == Kind::String);
-        row.push(Reply::of_value(
-            record.map(|record| string::read::whole(view, &key, record)).transpose()?,
-        ));
+    let kind = record.as_ref().map(|record| record.kind);
+    let expires_ms = record.as_ref().and_then(|record| record.expires).map_or(0, |at| at.0);
+    let bytes = record.as_ref().map_or(0, Record::data_bytes);
+    let record = record.filter(|record| request.with_values && record.kind == Kind::String);
+    let value =
+        record.map(|record| string::read::whole(view, &request.database.key(&name), record));
+
+    // The field for the value is only sent if it was asked for.
+    let mut row = Reply::of(BrowseRow { value: value.transpose()?, name, kind, expires_ms, bytes });
+    if !request.with_values
+        && let Reply::Array(fields) = &mut row
+    {
+        fields.pop();
     }
-    Ok(Reply::Array(row))
+    Ok(row)
 }

@@ -10,10 +10,9 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::claimable::longest_idle;
 use crate::stream::entries::{ReadLimit, added_until, entries};
-use crate::stream::layout::{
-    Group, Pending, entry_reply, group, id_reply, pending, pending_of_consumer,
-};
+use crate::stream::layout::{Group, Pending, group, pending, pending_of_consumer};
 use crate::stream::operation::{Claim, ConsumerGroupWrite, ENTRIES_MAX, EntryId, StartPosition};
+use crate::stream::results::entry_reply;
 use flin_storage::engine::Result;
 
 /// XAUTOCLAIM examines at most this many pending entries for each that it may return, as in Redis.
@@ -277,7 +276,7 @@ impl ConsumerGroup<'_, '_> {
         self.consumer(consumer)?.seen_ms = now_ms;
         self.assign(id, old.as_ref(), new)?;
         let reply =
-            if claim.names_only { id_reply(id) } else { entry_reply(id, Some(entry.fields)) };
+            if claim.names_only { Reply::of(id) } else { entry_reply(id, Some(entry.fields)) };
         Ok(Claimed::Yes(reply))
     }
 
@@ -305,9 +304,9 @@ impl ConsumerGroup<'_, '_> {
                     claimed.push(entry);
                 }
                 Claimed::No => {}
-                Claimed::Deleted => deleted.push(id_reply(id)),
+                Claimed::Deleted => deleted.push(Reply::of(id)),
             }
         }
-        Ok(Reply::Array(vec![id_reply(next), Reply::Array(claimed), Reply::Array(deleted)]))
+        Ok(Reply::Array(vec![Reply::of(next), Reply::Array(claimed), Reply::Array(deleted)]))
     }
 }

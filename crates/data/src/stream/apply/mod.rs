@@ -21,9 +21,7 @@ use crate::reply::Reply;
 use crate::stream::entries::{
     StoredEntries, batch_of, entries_around, first_ids, unpack, visit_ids,
 };
-use crate::stream::layout::{
-    Entry, StreamState, entry, id_of, id_reply, key_of_entry, last_entry_of_key,
-};
+use crate::stream::layout::{Entry, StreamState, entry, id_of, key_of_entry, last_entry_of_key};
 use crate::stream::operation::{
     ENTRIES_MAX, EntryId, NewEntryId, Producer, StreamWrite, Trim, TrimStrategy,
 };
@@ -142,7 +140,7 @@ impl Stream<'_> {
         if let Some(trim) = trim {
             self.trim(trim)?;
         }
-        Ok(Ok(id_reply(id)))
+        Ok(Ok(Reply::of(id)))
     }
 
     fn set_last_id(&mut self, id: EntryId, added: Option<u64>, deleted: EntryId) -> WriteResult {
@@ -223,7 +221,7 @@ impl Stream<'_> {
         self.state = Some(state);
         self.store(last, StoredEntries::Batch(number, batch));
         self.enforce_limits()?;
-        Ok(Ok(Reply::Array(vec![id_reply(first), id_reply(last)])))
+        Ok(Ok(Reply::Array(vec![Reply::of(first), Reply::of(last)])))
     }
 
     /// Records the producer's sequence number. Returns the result of the write if it must not be done: it is a repetition, or out of
