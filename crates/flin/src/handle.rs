@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::ReplyForm;
 use flin_data::operation::{
     COMMAND_BYTES_MAX, Condition, ExpireCondition, ExpireTime, Read, Refusal, Reply, TtlUnit, Write,
 };
@@ -58,7 +59,7 @@ impl Flin {
 
     /// Returns the value of `key`; `None` if there is no such key, or it has expired.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        Ok(value(self.database.read(&Read::Get { key: bytes(key) })?))
+        Ok(parse(self.database.read(&Read::Get { key: bytes(key) })?))
     }
 
     /// Returns the values of `keys`, all as of the same moment. Together they are at most 64 MiB.
@@ -67,8 +68,7 @@ impl Flin {
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Bytes>>> {
         let keys = keys.into_iter().map(bytes).collect();
-        let values = array(self.database.read_snapshot(&Read::GetMany { keys })?);
-        Ok(values.into_iter().map(value).collect())
+        Ok(parse(self.database.read_snapshot(&Read::GetMany { keys })?))
     }
 
     /// Returns whether `key` exists.
@@ -134,7 +134,7 @@ impl Flin {
 
     /// Deletes `key` and returns its value. If several threads take the same key, only one gets the value.
     pub fn take(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        Ok(value(self.database.write(Write::GetDel { key: bytes(key) })?))
+        Ok(parse(self.database.write(Write::GetDel { key: bytes(key) })?))
     }
 
     /// Adds `by` to the counter `key` and returns the sum. A missing counter is 0. A counter keeps
@@ -171,7 +171,7 @@ impl Flin {
         let write = Write::CompareAndSet { key: bytes(key), expected, value };
         Ok(match self.database.write(write)? {
             Reply::Ok => Swap::Done,
-            found => Swap::Found(self::value(found)),
+            found => Swap::Found(parse(found)),
         })
     }
 
@@ -211,23 +211,11 @@ impl Flin {
     }
 }
 
-fn value(reply: Reply) -> Option<Bytes> {
-    match reply {
-        Reply::Bytes(value) => Some(value),
-        Reply::Nil => None,
-        other => unexpected(&other),
-    }
+/// The result in a reply. Each operation documents its result, so another one is a bug.
+pub(crate) fn parse<T: ReplyForm>(reply: Reply) -> T {
+    reply.parse().expect("the operation returns this result")
 }
 
-pub(crate) fn number(reply: &Reply) -> i64 {
+fn number(reply: &Reply) -> i64 {
     reply.to_integer().expect("the operation returns a number")
-}
-
-pub(crate) fn array(reply: Reply) -> Vec<Reply> {
-    reply.into_array().expect("the operation returns an array")
-}
-
-/// Each operation documents its kind of reply, so another one is a bug.
-pub(crate) fn unexpected(reply: &Reply) -> ! {
-    unreachable!("a reply of the wrong kind: {reply:?}")
 }

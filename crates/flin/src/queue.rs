@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    Message as Pushed, QueueRead, QueueSetting, QueueWrite, Read, Receipt, Reply, Write,
+    Message as Pushed, QueueLengths, QueueMessage, QueueRead, QueueSetting, QueueWrite, Read,
+    Receipt, Redriven, Reply, Write,
 };
 
 use crate::batch::{bytes, ttl_ms};
 use crate::error::Result;
-use crate::handle::{Flin, array, number};
+use crate::handle::{Flin, parse};
 
 /// A queue in a database. It is a key like any other: deleting the key deletes the queue.
 ///
@@ -91,7 +92,7 @@ impl Queue {
 
     /// Does a write for a single message, and returns whether its lease was not over.
     fn write_one(&self, write: QueueWrite) -> Result<bool> {
-        Ok(number(&self.write(write)?) == 1)
+        self.write(write).map(parse)
     }
 
     /// Adds a message and returns its id.
@@ -111,15 +112,14 @@ impl Queue {
             ttl_ms: ttl.map(ms),
             to_shard: false,
         };
-        let ids = array(self.write(write)?);
-        Ok(ids.first().map_or(0, number).unsigned_abs())
+        Ok(parse::<Vec<u64>>(self.write(write)?).pop().unwrap_or(0))
     }
 
     /// Leases the next message, if there is one. It is not delivered again before `lease` is over.
     pub fn take(&self, lease: Duration) -> Result<Option<Message>> {
         let visible_ms = Some(ttl_ms(lease).unsigned_abs());
         let taken = self.write(QueueWrite::Lease { count: 1, visible_ms })?;
-        Ok(messages(taken, false).pop())
+        Ok(messages(taken, false).next())
     }
 
     /// Acknowledges a message, which removes it. Returns false if its lease was over: then it is or
@@ -172,7 +172,7 @@ impl Queue {
 
     /// Returns up to 1,000 dead letters, the oldest first.
     pub fn dead(&self) -> Result<Vec<Message>> {
-        Ok(messages(self.read(QueueRead::Dead { count: u32::MAX })?, true))
+        Ok(messages(self.read(QueueRead::Dead { count: u32::MAX })?, true).collect())
     }
 
     /// Makes up to 1,000 dead letters ready again, and returns how many.
@@ -184,32 +184,21 @@ impl Queue {
     /// many. If there are many thousands, only the oldest are searched.
     pub fn redrive_some(&self, count: u32, reason: impl AsRef<[u8]>) -> Result<u64> {
         let write = QueueWrite::Redrive { count, after: 0, reason: bytes(reason) };
-        let counts = array(self.write(write)?);
-        Ok(counts.first().map_or(0, number).unsigned_abs())
+        Ok(parse::<Redriven>(self.write(write)?).count)
     }
 
     /// Returns the number of messages, by state.
     pub fn lengths(&self) -> Result<Lengths> {
-        let counts = array(self.read(QueueRead::Lengths)?);
-        let count = |at: usize| counts.get(at).map_or(0, number).unsigned_abs();
-        Ok(Lengths { ready: count(0), leased: count(1), delayed: count(2), dead: count(3) })
+        let QueueLengths { ready, leased, delayed, dead } = parse(self.read(QueueRead::Lengths)?);
+        Ok(Lengths { ready, leased, delayed, dead })
     }
 }
 
 /// The messages in a reply. Dead letters have a reason in place of a receipt.
-fn messages(reply: Reply, dead: bool) -> Vec<Message> {
-    let messages = array(reply);
-    let message = |message: Reply| {
-        let parts = array(message);
-        let [Reply::Int(id), note, Reply::Bytes(payload), Reply::Int(deliveries), ..] = &parts[..]
-        else {
-            unreachable!("a message has an id, a note, a payload and deliveries")
-        };
-        let deliveries = u32::try_from(*deliveries).unwrap_or(u32::MAX);
-        let receipt = Receipt { id: id.unsigned_abs(), delivery: deliveries };
-        let reason =
-            if let (true, Reply::Bytes(reason)) = (dead, note) { Some(reason) } else { None };
-        Message { payload: payload.clone(), deliveries, reason: reason.cloned(), receipt }
-    };
-    messages.into_iter().map(message).collect()
+fn messages(reply: Reply, dead: bool) -> impl Iterator<Item = Message> {
+    parse::<Vec<QueueMessage>>(reply).into_iter().map(move |message| {
+        let QueueMessage { id, note, payload, deliveries, .. } = message;
+        let receipt = Receipt { id, delivery: deliveries };
+        Message { payload, deliveries, reason: note.filter(|_| dead), receipt }
+    })
 }

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use flin_data::operation::{
-    EntryId, NewEntryId, Read, Reply, StreamRead, StreamWrite, Trim, TrimStrategy, Write,
+    EntryId, NewEntryId, Read, Reply, StreamEntry, StreamRead, StreamWrite, Trim, TrimStrategy,
+    Write,
 };
 
 use crate::batch::bytes;
 use crate::error::Result;
-use crate::handle::{Flin, array, number, unexpected};
+use crate::handle::{Flin, parse};
 
 /// The most entries that are read at once. There are fewer if they take more than about 4 MiB.
 const PAGE_ENTRIES: u32 = 1_000;
@@ -49,7 +50,7 @@ pub struct Entries {
     stream: Stream,
     /// The id of the last entry that was returned.
     last: EntryId,
-    page: std::vec::IntoIter<Entry>,
+    page: std::vec::IntoIter<StreamEntry>,
 }
 
 impl Entry {
@@ -82,8 +83,7 @@ impl Stream {
     ) -> Result<EntryId> {
         let fields = fields.into_iter().flat_map(|(name, value)| [bytes(name), bytes(value)]);
         let (id, fields) = (NewEntryId::Now, fields.collect());
-        let reply = self.write(StreamWrite::Add { id, fields, trim: None, if_present: false })?;
-        Ok(id_of(&reply))
+        self.write(StreamWrite::Add { id, fields, trim: None, if_present: false }).map(parse)
     }
 
     /// Returns the entries after `id`, oldest first, to the end of the stream. Begin with
@@ -94,13 +94,13 @@ impl Stream {
 
     /// Returns the number of entries.
     pub fn length(&self) -> Result<u64> {
-        Ok(number(&self.read(StreamRead::Length)?).unsigned_abs())
+        self.read(StreamRead::Length).map(parse)
     }
 
     /// Removes all but the newest `length` entries, at most 100,000 at a time, and returns how many.
     pub fn trim(&self, length: u64) -> Result<u64> {
         let trim = Trim { keep: TrimStrategy::Length(length), roughly: false, most: 0 };
-        Ok(number(&self.write(StreamWrite::Trim(trim))?).unsigned_abs())
+        self.write(StreamWrite::Trim(trim)).map(parse)
     }
 }
 
@@ -110,10 +110,7 @@ impl Iterator for Entries {
     fn next(&mut self) -> Option<Self::Item> {
         if self.page.len() == 0 {
             match self.stream.read(StreamRead::After { id: self.last, count: PAGE_ENTRIES }) {
-                Ok(Reply::Array(found)) => {
-                    self.page = found.into_iter().map(entry).collect::<Vec<_>>().into_iter();
-                }
-                Ok(other) => unexpected(&other),
+                Ok(found) => self.page = parse::<Vec<_>>(found).into_iter(),
                 Err(error) => {
                     // An error ends the iteration.
                     self.last = EntryId::MAX;
@@ -121,28 +118,11 @@ impl Iterator for Entries {
                 }
             }
         }
-        let entry = self.page.next()?;
-        self.last = entry.id;
-        Some(Ok(entry))
-    }
-}
 
-fn id_of(reply: &Reply) -> EntryId {
-    match reply {
-        Reply::Bytes(id) => EntryId::parse(id, 0).unwrap_or_default(),
-        other => unexpected(other),
+        let StreamEntry { id, fields } = self.page.next()?;
+        self.last = EntryId::parse(&id, 0).unwrap_or_default();
+        let fields = fields.unwrap_or_default();
+        let fields = fields.as_chunks::<2>().0.iter().cloned().map(|[name, value]| (name, value));
+        Some(Ok(Entry { id: self.last, fields: fields.collect() }))
     }
-}
-
-fn entry(reply: Reply) -> Entry {
-    let parts = array(reply);
-    let [id, Reply::Array(fields)] = &parts[..] else {
-        unreachable!("an entry has an id and fields")
-    };
-    let part = |reply: &Reply| match reply {
-        Reply::Bytes(part) => part.clone(),
-        other => unexpected(other),
-    };
-    let fields = fields.as_chunks::<2>().0.iter().map(|[name, value]| (part(name), part(value)));
-    Entry { id: id_of(id), fields: fields.collect() }
 }

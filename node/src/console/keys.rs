@@ -2,13 +2,13 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_dispatch::keyspace::reply::{array, number, parts, unexpected};
 use flin_commands::{Call as CommandCall, Procedure};
+use flin_commands::{Command, Flag, Group};
 use flin_data::database::Database;
 use flin_data::keys::prefix_end;
-use flin_data::operation::{Browse, DatabaseRead, Kind, Read, Reply};
+use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Kind, Read};
+use flin_dispatch::keyspace::reply::unexpected;
 use flin_resp::Value as Resp;
-use flin_commands::{Flag, Group, Command};
 use flin_storage::ids::PartitionId;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -59,13 +59,6 @@ struct Expected {
     value: Text,
 }
 
-/// A key or a folder.
-struct Row {
-    kind: Option<Kind>,
-    expires_ms: u64,
-    bytes: u64,
-}
-
 pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
     call.check(&[b"scan", b"0"])?;
     let delimiter = match request.delimiter.0[..] {
@@ -102,7 +95,7 @@ async fn visible_page(
     call: &Call,
     partitions: u16,
     mut browse: Browse,
-) -> (Page<Bytes, Row>, Vec<String>) {
+) -> (Page<Bytes, BrowseRow>, Vec<String>) {
     let (reader, user, mut gaps) = (&call.console.reader, call.login.user(), Gaps::default());
     for _ in 0..SKIPPED_PAGES_MAX {
         let _turn = call.console.scans.acquire().await;
@@ -119,7 +112,7 @@ async fn visible_page(
         let ahead = page.next.as_deref().and_then(|next| user.next_visible(next));
         page.next = match (ahead.map(Bytes::copy_from_slice), page.items.last()) {
             (None, _) => None,
-            (Some(_), Some((folder, Row { kind: None, .. }))) => {
+            (Some(_), Some((folder, BrowseRow { kind: None, .. }))) => {
                 prefix_end(folder).map(Bytes::from)
             }
             (Some(_), Some((key, _))) => Some([&key[..], b"\0"].concat().into()),
@@ -138,17 +131,10 @@ async fn read_page(
     reader: &Reader,
     partition: PartitionId,
     browse: &Browse,
-) -> ReadResult<Page<Bytes, Row>> {
+) -> ReadResult<Page<Bytes, BrowseRow>> {
     let read = Read::Database(DatabaseRead::Browse(Box::new(browse.clone())));
-    let [next, rows] = parts(reader.scan(partition, read).await?)?;
-    let row = |row| {
-        let [Reply::Bytes(name), Reply::Type(kind), expires, bytes] = parts(row)? else {
-            return Err(unexpected());
-        };
-        Ok((name, Row { kind, expires_ms: number(&expires)?, bytes: number(&bytes)? }))
-    };
-    let next = if let Reply::Bytes(next) = next { Some(next) } else { None };
-    Ok(Page { items: array(rows)?.into_iter().map(row).collect::<ReadResult<_>>()?, next })
+    let BrowsePage { next, rows } = reader.scan(partition, read).await?.parse()?;
+    Ok(Page { items: rows.into_iter().map(|row| (row.name.clone(), row)).collect(), next })
 }
 
 /// Runs a command. Its reply has the form of RESP2, with an excerpt for each string.

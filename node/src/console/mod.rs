@@ -59,7 +59,7 @@ use session::Sessions;
 /// The most calls in progress; others wait for [`ADMISSION_TIME`].
 const CALLS_MAX: usize = 16;
 const ADMISSION_TIME: Duration = Duration::from_secs(5);
-/// The largest request of a user, and of somebody who has not logged in.
+/// The largest request of a user, and of a client that has not logged in.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 const LOGIN_BYTES_MAX: usize = 16 << 10;
 /// How long a client may take to send a request.

@@ -4,12 +4,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_dispatch::keyspace::queues::{Queues, key_of};
-use flin_dispatch::keyspace::reply::{array, number, numbers, parts, unexpected};
 use flin_data::operation::{
-    Inspection, Kind, MessagePosition, MessageState, QUEUE_SHARDS_MAX, QueueRead, QueueSetting,
-    QueueWrite, Read, Reply, Write,
+    Inspection, Kind, MessageDescription, MessagePage, MessagePosition, MessageState,
+    QUEUE_SHARDS_MAX, QueueLengths, QueueRead, QueueSettings, QueueWrite, Read, Reply, Write,
 };
+use flin_dispatch::keyspace::OperationError;
+use flin_dispatch::keyspace::queues::{Queues, key_of};
+use flin_dispatch::keyspace::reply::{array, parse};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -71,22 +72,20 @@ pub(super) async fn list(call: &Call, listing: Listing) -> Value {
 pub(super) async fn describe(call: &Call, queue: Target) -> ApiResult {
     let (reader, key) = (&call.console.reader, call.key_for("q.len", &queue)?);
     let settings = settings(reader, &key).await?;
-    let shards = 0..settings[QueueSetting::Shards as usize] as u32;
-    let lengths = shards.map(|shard| read(reader, &key, shard, QueueRead::Lengths));
-    let (mut sums, mut gaps) = ([0; 4], Gaps::default());
+    let lengths = (0..settings.shards()).map(|shard| read(reader, &key, shard, QueueRead::Lengths));
+    let (mut sum, mut gaps) = (QueueLengths::default(), Gaps::default());
     for lengths in few_at_a_time(lengths.collect()).await {
-        let lengths: [u64; 4] = gaps.note(lengths.and_then(numbers)).unwrap_or_default();
-        sums.iter_mut().zip(lengths).for_each(|(sum, length)| *sum += length);
+        sum.add_shard(gaps.note(lengths.and_then(parse)).unwrap_or_default());
     }
-    let exists = sums != [0; 4]
+
+    let exists = sum != QueueLengths::default()
         || reader.read(Read::Type { key: key.clone() }).await? == Reply::Type(Some(Kind::Queue));
-    let [ready, leased, delayed, dead] = sums;
-    let settings = QueueSetting::ALL.map(QueueSetting::as_str).into_iter().zip(settings);
+    let QueueLengths { ready, leased, delayed, dead } = sum;
     let may = |command: &str| call.allows(&[command.as_bytes(), &queue.name.0]);
     Ok(json!({
         "exists": exists,
         "counts": { "ready": ready, "leased": leased, "delayed": delayed, "dead": dead },
-        "settings": settings.collect::<Vec<_>>(),
+        "settings": settings.all().map(|(setting, value)| (setting.as_str(), value)),
         "mayRedrive": may("q.redrive"),
         "mayPurge": may("q.purge"),
         "gaps": gaps.sentences(),
@@ -111,19 +110,13 @@ pub(super) async fn messages(call: &Call, request: MessagesRequest) -> ApiResult
         }
         let (count, reason) = ((PAGE_MESSAGES - rows.len()) as u32, request.reason.0.clone());
         let page = inspect(reader, &key, shard, Inspection::List { state, from, count, reason });
-        let [next, found] = match page.await {
+        let page: MessagePage = match page.await {
             Err(error) if shards == 1 => return Err(error.into()),
-            page => {
-                gaps.note(page.and_then(parts)).unwrap_or([Reply::Nil, Reply::Array(Vec::new())])
-            }
+            page => gaps.note(page.and_then(parse)).unwrap_or_default(),
         };
-        for message in array(found)? {
-            rows.push(Description::parse(message)?.to_json(shard, reader.now_ms()));
-        }
-        (shard, from) = match next {
-            Reply::Nil => (shard + 1, MessagePosition::default()),
-            next => numbers(next).map(|[order, id]| (shard, MessagePosition { order, id }))?,
-        };
+        rows.extend(page.messages.iter().map(|message| to_json(message, shard, reader.now_ms())));
+        (shard, from) =
+            page.next.map_or((shard + 1, MessagePosition::default()), |next| (shard, next));
     }
     let next = (shard < shards).then(|| format!("{shard}.{}.{}", from.order, from.id));
     Ok(json!({ "rows": rows, "next": next, "gaps": gaps.sentences() }))
@@ -137,17 +130,15 @@ pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
     let replies = shards.map(|shard| inspect(reader, &key, shard, inspection.clone()));
     let (mut matching, mut is_complete, mut counts) = (0, true, BTreeMap::<_, u64>::new());
     for reply in few_at_a_time(replies.collect()).await {
-        let Ok([complete, count, reasons]) = reply.and_then(parts) else {
+        let Ok(Ok([complete, count, reasons])) = reply.map(Reply::into_parts) else {
             is_complete = false;
             continue;
         };
-        is_complete &= complete == Reply::Int(1);
-        matching += number(&count)?;
-        for reason in array(reasons)? {
-            let [Reply::Bytes(reason), count] = parts(reason)? else {
-                return Err(unexpected().into());
-            };
-            *counts.entry(text(&reason)).or_default() += number(&count)?;
+        is_complete &= parse::<bool>(complete)?;
+        matching += parse::<u64>(count)?;
+        for row in array(reasons)? {
+            let [reason, count] = row.into_parts().map_err(OperationError::from)?;
+            *counts.entry(text(&parse::<Bytes>(reason)?)).or_default() += parse::<u64>(count)?;
         }
     }
     let mut reasons = Vec::from_iter(counts);
@@ -157,7 +148,7 @@ pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
 }
 
 pub(super) async fn message(call: &Call, request: MessageRequest) -> ApiResult {
-    Ok(load(call, &request).await?.to_json(request.shard, call.console.reader.now_ms()))
+    Ok(to_json(&load(call, &request).await?, request.shard, call.console.reader.now_ms()))
 }
 
 pub(super) async fn download(call: &Call, request: MessageRequest) -> ApiResult<Bytes> {
@@ -180,7 +171,7 @@ pub(super) async fn purge(call: &Call, request: PurgeRequest) -> ApiResult {
     call.audit("q.purge", &request.queue.name.0);
     let keyspace = call.console.reader.keyspace()?;
     let removed = Queues { keyspace }.write(&key, QueueWrite::Purge).await?;
-    Ok(json!({ "removed": number(&removed)? }))
+    Ok(json!({ "removed": parse::<u64>(removed)? }))
 }
 
 async fn change_dead(
@@ -201,16 +192,11 @@ async fn change_dead(
     }
 }
 
-async fn load(call: &Call, request: &MessageRequest) -> ApiResult<Description> {
+async fn load(call: &Call, request: &MessageRequest) -> ApiResult<MessageDescription> {
     let (key, id) = (request.queue_key(call, "q.len").await?, request.id()?);
-    let message =
-        match inspect(&call.console.reader, &key, request.shard, Inspection::Message { id }).await?
-        {
-            Reply::Nil => {
-                return Err(ApiError::not_found("the message is not in the queue any more"));
-            }
-            message => Description::parse(message)?,
-        };
+    let reply = inspect(&call.console.reader, &key, request.shard, Inspection::Message { id });
+    let gone = || ApiError::not_found("the message is not in the queue any more");
+    let message = parse::<Option<MessageDescription>>(reply.await?)?.ok_or_else(gone)?;
     call.key_for(command_to_see(message.state), &request.queue)?;
     Ok(message)
 }
@@ -230,57 +216,23 @@ impl MessageRequest {
     }
 }
 
-/// A message as an [`Inspection`] describes it.
-struct Description {
-    id: u64,
-    state: MessageState,
-    priority: u64,
-    deliveries: u64,
-    until_ms: u64,
-    expires_ms: u64,
-    bytes: u64,
-    reason: Option<Bytes>,
-    payload: Option<Bytes>,
-    headers: Vec<Bytes>,
-}
-
-impl Description {
-    fn parse(reply: Reply) -> ReadResult<Description> {
-        let [id, state, priority, deliveries, until, expires, bytes, reason, payload, headers] =
-            parts(reply)?;
-        let optional = |reply| if let Reply::Bytes(bytes) = reply { Some(bytes) } else { None };
-        Ok(Description {
-            id: number(&id)?,
-            state: *MessageState::ALL.get(number(&state)? as usize).ok_or_else(unexpected)?,
-            priority: number(&priority)?,
-            deliveries: number(&deliveries)?,
-            until_ms: number(&until)?,
-            expires_ms: number(&expires)?,
-            bytes: number(&bytes)?,
-            reason: optional(reason),
-            payload: optional(payload),
-            headers: array(headers)?.into_iter().filter_map(optional).collect(),
-        })
-    }
-
-    /// Times are relative to `now_ms`, because the clock of a browser may be wrong.
-    fn to_json(&self, shard: u32, now_ms: u64) -> Value {
-        let left = |at_ms: u64| at_ms.saturating_sub(now_ms);
-        let waits = matches!(self.state, MessageState::Delayed | MessageState::Leased);
-        json!({
-            "id": self.id.to_string(),
-            "shard": shard,
-            "state": self.state.as_str(),
-            "priority": self.priority,
-            "deliveries": self.deliveries,
-            "waitMs": waits.then(|| left(self.until_ms)),
-            "ttlMs": (self.expires_ms > 0).then(|| left(self.expires_ms)),
-            "bytes": self.bytes,
-            "reason": self.reason.as_deref().map(excerpt),
-            "payload": self.payload.as_deref().map(excerpt),
-            "headers": Vec::from_iter(self.headers.iter().take(HEADERS_MAX).map(|it| excerpt(it))),
-        })
-    }
+/// Times are relative to `now_ms`, because the clock of a browser may be wrong.
+fn to_json(message: &MessageDescription, shard: u32, now_ms: u64) -> Value {
+    let left = |at_ms: u64| at_ms.saturating_sub(now_ms);
+    let waits = matches!(message.state, MessageState::Delayed | MessageState::Leased);
+    json!({
+        "id": message.id.to_string(),
+        "shard": shard,
+        "state": message.state.as_str(),
+        "priority": message.priority,
+        "deliveries": message.deliveries,
+        "waitMs": waits.then(|| left(message.until_ms)),
+        "ttlMs": (message.expires_ms > 0).then(|| left(message.expires_ms)),
+        "bytes": message.bytes,
+        "reason": message.reason.as_deref().map(excerpt),
+        "payload": message.payload.as_deref().map(excerpt),
+        "headers": Vec::from_iter(message.headers.iter().take(HEADERS_MAX).map(|it| excerpt(it))),
+    })
 }
 
 fn command_to_see(state: MessageState) -> &'static str {
@@ -295,12 +247,12 @@ fn parse_cursor(text: &str) -> Option<(u32, MessagePosition)> {
     ))
 }
 
-async fn settings(reader: &Reader, queue: &Bytes) -> ReadResult<[u64; QueueSetting::ALL.len()]> {
-    numbers(read(reader, queue, 0, QueueRead::Settings).await?)
+async fn settings(reader: &Reader, queue: &Bytes) -> ReadResult<QueueSettings> {
+    parse(read(reader, queue, 0, QueueRead::Settings).await?)
 }
 
 async fn shards(reader: &Reader, queue: &Bytes) -> ReadResult<u32> {
-    Ok(settings(reader, queue).await?[QueueSetting::Shards as usize] as u32)
+    Ok(settings(reader, queue).await?.shards())
 }
 
 async fn inspect(reader: &Reader, queue: &Bytes, shard: u32, inspection: Inspection) -> ReadResult {
@@ -308,6 +260,5 @@ async fn inspect(reader: &Reader, queue: &Bytes, shard: u32, inspection: Inspect
 }
 
 async fn read(reader: &Reader, queue: &Bytes, shard: u32, read: QueueRead) -> ReadResult {
-    let key = key_of(queue, shard);
-    reader.read(Read::Queue { key: key.clone(), read }).await
+    reader.read(Read::Queue { key: key_of(queue, shard), read }).await
 }

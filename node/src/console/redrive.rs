@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_dispatch::keyspace::queues::{DeadMessageCursor, Queues};
-use flin_dispatch::keyspace::reply::parts;
 use flin_data::database::Database;
 use flin_data::operation::{
     ExpireCondition, ExpireTime, MESSAGES_MAX, NAME_BYTES_MAX, Read, Reply, Write,
 };
+use flin_dispatch::keyspace::queues::{DeadMessageCursor, Queues};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -176,7 +175,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Records the progress and, unless the job was cancelled, redrives some messages. Returns where to go on.
+    /// Records the progress and, unless the job was cancelled, redrives some messages. Returns where to continue.
     async fn step(
         &mut self,
         key: &Bytes,
@@ -230,7 +229,7 @@ impl Record {
                 Write::Expire { key, at, condition },
             ];
             let replies = self.reader.keyspace()?.write(Write::Atomic(writes)).await?;
-            let [stored, _] = parts(replies)?;
+            let [stored, _] = replies.into_parts()?;
             if stored.accepted()? == Reply::Ok {
                 return Ok(Some(job));
             }

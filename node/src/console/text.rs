@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 const ESCAPE: u32 = 0xF700;
 
-/// How much of a value a page gets until somebody asks for all of it.
+/// How much of a value a page gets until the user asks for all of it.
 pub(super) const EXCERPT_BYTES: usize = 4 << 10;
 
 /// Bytes that a request has as text.

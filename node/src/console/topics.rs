@@ -1,10 +1,11 @@
 //! Calls about topics and streams. A stream is shown as a topic with one shard.
 
 use bytes::Bytes;
+use flin_data::operation::{
+    EntryId, Kind, Read, Refusal, STREAM_LIMITS, StreamEntry, StreamRead, StreamSummary,
+};
 use flin_dispatch::keyspace::OperationError;
-use flin_dispatch::keyspace::reply::{array, parts, unexpected};
-use flin_dispatch::keyspace::topics::{Summary, Topics};
-use flin_data::operation::{EntryId, Kind, Read, Refusal, Reply, STREAM_LIMITS, StreamRead};
+use flin_dispatch::keyspace::topics::Topics;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -70,13 +71,13 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
     let summaries: Vec<_> =
         summaries.into_iter().map(|it| gaps.note(it).map(Option::unwrap_or_default)).collect();
     let groups = match call.login.allows(&groups::needed_request(&topic.name.0, is_topic)) {
-        // Its gaps are the same shards.
+        // The summaries have already reported the shards that cannot be read.
         true => Some(groups::read(reader, &key, is_topic, &mut Gaps::default()).await?),
         false => None,
     };
     let limits =
-        summaries.iter().flatten().take(1).flat_map(|it| STREAM_LIMITS.iter().zip(&it.limits));
-    let shard = |it: &Summary| json!({ "entries": it.entries, "bytes": it.bytes, "lastId": text(&it.last_id) });
+        summaries.iter().flatten().take(1).flat_map(|it| STREAM_LIMITS.iter().zip(it.limits()));
+    let shard = |it: &StreamSummary| json!({ "entries": it.entries, "bytes": it.bytes, "lastId": it.last_id.to_string() });
     Ok(json!({
         "type": (if is_topic { Kind::Topic } else { Kind::Stream }).as_str(),
         "limits": limits.collect::<Vec<_>>(),
@@ -138,14 +139,9 @@ async fn read_shard(
         entries => (entries?, count),
     };
     let mut items = Vec::new();
-    for entry in array(entries)? {
-        let [Reply::Bytes(id), Reply::Array(fields)] = parts(entry)? else {
-            return Err(unexpected());
-        };
-        let shown = fields.iter().take(FIELDS_MAX).map(|field| match field {
-            Reply::Bytes(bytes) => excerpt(bytes),
-            _ => Value::Null,
-        });
+    for StreamEntry { id, fields } in entries.parse::<Vec<StreamEntry>>()? {
+        let fields = fields.unwrap_or_default();
+        let shown = fields.iter().take(FIELDS_MAX).map(|field| excerpt(field));
         let entry = json!({
             "id": text(&id),
             "shard": shard,
@@ -161,7 +157,7 @@ async fn read_shard(
 impl Position {
     const START: Position = Position(EntryId { ms: 0, sequence: 0 }, 0);
 
-    /// What is missing of it is the first in the direction of reading.
+    /// A missing sequence number or shard is the first one in the direction of reading.
     fn parse(text: &str, oldest_first: bool) -> ApiResult<Position> {
         let Position(EntryId { sequence, .. }, shard) = Position::START.ordered(oldest_first);
         let (id, shard) = match text.split_once('.') {
@@ -186,18 +182,18 @@ async fn streams(reader: &Reader, key: &Bytes) -> ReadResult<(Vec<Bytes>, bool)>
 }
 
 /// `None` if there is no such stream.
-async fn summary(reader: &Reader, stream: &Bytes) -> ReadResult<Option<Summary>> {
+async fn summary(reader: &Reader, stream: &Bytes) -> ReadResult<Option<StreamSummary>> {
     let read = Read::Stream { key: stream.clone(), read: StreamRead::Summary };
-    Summary::parse(reader.read(read).await?)
+    Ok(reader.read(read).await?.parse()?)
 }
 
 fn group_json(group: &Group) -> Value {
-    let shards = group.shards.iter().map(|shard| {
+    let shards = group.shards.iter().zip(&group.lags).map(|(shard, lag)| {
         json!({
             "owner": shard.owner.as_deref().map(text),
             "position": shard.position.to_string(),
-            "lag": shard.lag.map(|lag| lag.entries),
-            "lagMs": shard.lag.map(|lag| lag.ms),
+            "lag": lag.map(|lag| lag.entries),
+            "lagMs": lag.map(|lag| lag.ms),
         })
     });
     json!({

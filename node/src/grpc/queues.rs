@@ -1,17 +1,17 @@
 //! Queues over gRPC.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_commands::redis::queues::receipts_by_shard;
+use flin_data::operation::{
+    self, Message, QueueLengths, QueueMessage, QueueRead, QueueSetting, QueueWrite, Receipt, Reply,
+};
 use flin_dispatch::Services;
 use flin_dispatch::keyspace::queues::DeadMessageCursor;
-use flin_commands::redis::queues::receipts_by_shard;
-use flin_dispatch::keyspace::reply::{number, numbers};
-use flin_data::operation::{Message, QueueRead, QueueSetting, QueueWrite, Receipt, Reply};
-use flin_groups::routing::requests::Requests;
-use flin_proto::keys::messages_response::Message as Told;
+use flin_dispatch::keyspace::reply::{array, parse};
+use flin_proto::keys::messages_response::Message as ResponseMessage;
 use flin_proto::keys::queues_server::Queues;
 use flin_proto::keys::{
     AcknowledgeRequest, ConfigureQueueRequest, CountResponse, ExtendRequest, Lengths,
@@ -33,15 +33,7 @@ impl QueuesService {
         Ok(flin_dispatch::keyspace::queues::Queues { keyspace: keyspace(&self.0)? })
     }
 
-    async fn write(&self, queue: &Bytes, write: QueueWrite) -> Result<Reply, Status> {
-        Ok(self.queues()?.write(queue, write).await?)
-    }
-
-    async fn read(&self, queue: &Bytes, read: QueueRead) -> Result<Reply, Status> {
-        Ok(self.queues()?.read(queue, read).await?)
-    }
-
-    /// Does something with leased messages, and answers how many of the receipts were still good.
+    /// Acknowledges, returns or extends leased messages, and counts the receipts that were valid.
     async fn settle(
         &self,
         queue: &Bytes,
@@ -51,46 +43,27 @@ impl QueuesService {
         let receipts = receipts.iter().map(String::as_str);
         let writes = receipts_by_shard(receipts, write).map_err(convert::refusal)?;
         let settled = self.queues()?.settle(queue, writes).await?;
-        Ok(Response::new(ReceiptsResponse { good: number(&settled)? }))
+        Ok(Response::new(ReceiptsResponse { good: parse(settled)? }))
     }
 }
 
-/// Messages in an answer; those that are dead carry a reason in place of a receipt.
+/// The messages in a reply. Dead ones have a reason in place of a receipt.
 fn messages(reply: Reply, dead: bool) -> Result<MessagesResponse, Status> {
-    let Reply::Array(messages) = reply else { return Err(convert::unexpected(&reply)) };
-    let message = |message: Reply| {
-        let Reply::Array(parts) = message else { return Err(convert::unexpected(&message)) };
-        let Ok([Reply::Int(id), note, Reply::Bytes(payload), Reply::Int(deliveries), headers]) =
-            <[Reply; 5]>::try_from(parts)
-        else {
-            return Err(Status::internal("a message of an unknown form"));
-        };
-        let note = if let Reply::Bytes(note) = note { text(&note) } else { String::new() };
+    let message = |message: Reply| -> Result<_, Status> {
+        let QueueMessage { id, note, payload, deliveries, headers } = parse(message)?;
+        let note = text(&note.unwrap_or_default());
         let (receipt, reason) = if dead { (String::new(), note) } else { (note, String::new()) };
-        Ok(Told {
-            id: id.unsigned_abs(),
-            receipt,
-            payload,
-            deliveries: u32::try_from(deliveries).unwrap_or(u32::MAX),
-            headers: named(headers),
-            reason,
-        })
+        let headers = headers.as_chunks::<2>().0.iter();
+        let headers = headers.map(|[name, value]| (text(name), text(value))).collect();
+        Ok(ResponseMessage { id, receipt, payload, deliveries, headers, reason })
     };
-    let messages = messages.into_iter().map(message).collect::<Result<_, _>>()?;
+    let messages = array(reply)?.into_iter().map(message).collect::<Result<_, _>>()?;
     Ok(MessagesResponse { messages })
 }
 
-fn text(bytes: &[u8]) -> String {
+/// Bytes as the text of a response.
+pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
-}
-
-fn named(headers: Reply) -> HashMap<String, String> {
-    let Reply::Array(parts) = headers else { return HashMap::new() };
-    let parts: Vec<String> = parts
-        .iter()
-        .map(|part| if let Reply::Bytes(part) = part { text(part) } else { String::new() })
-        .collect();
-    parts.as_chunks::<2>().0.iter().cloned().map(|[name, value]| (name, value)).collect()
 }
 
 fn settings(given: &QueueSettings) -> Vec<(QueueSetting, u64)> {
@@ -116,14 +89,15 @@ impl Queues for QueuesService {
             headers: message.headers.into_iter().flat_map(|(k, v)| [k.into(), v.into()]).collect(),
             deduplication: message.deduplication,
         });
-        // One that is too high is refused by the check of the write.
+        // The check of the write refuses a priority that is too high.
         let priority = u8::try_from(priority).unwrap_or(u8::MAX);
         let messages = messages.collect();
         let write = QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard: false };
-        let reply = self.write(&queue, write).await?;
-        let Reply::Array(ids) = reply else { return Err(convert::unexpected(&reply)) };
-        let id = |id: &Reply| if let Reply::Int(id) = id { id.unsigned_abs() } else { 0 };
-        Ok(Response::new(PushResponse { ids: ids.iter().map(id).collect() }))
+
+        // A message that did not fit has a refusal in place of its id, and gets the id 0.
+        let ids = array(self.queues()?.write(&queue, write).await?)?;
+        let ids = ids.into_iter().map(|id| id.parse::<u64>().unwrap_or(0)).collect();
+        Ok(Response::new(PushResponse { ids }))
     }
 
     async fn take(
@@ -185,7 +159,7 @@ impl Queues for QueuesService {
         let PeekRequest { queue, count, dead } = authorized(request, command, |it| &it.queue)?;
         let count = count.max(1);
         let read = if dead { QueueRead::Dead { count } } else { QueueRead::Peek { count } };
-        let found = messages(self.read(&queue, read).await?, dead)?;
+        let found = messages(self.queues()?.read(&queue, read).await?, dead)?;
         reserve(reservation.as_deref(), found.encoded_len())?;
         Ok(Response::new(found))
     }
@@ -198,8 +172,7 @@ impl Queues for QueuesService {
             authorized(request, "q.redrive", |it| &it.queue)?;
         let count = if count == 0 { u32::MAX } else { count };
         let from = DeadMessageCursor { shard, after };
-        let redriven = self.queues()?.redrive(&queue, count, reason.into(), from).await;
-        let (count, next) = redriven?;
+        let (count, next) = self.queues()?.redrive(&queue, count, reason.into(), from).await?;
         let DeadMessageCursor { shard, after: next } = next.unwrap_or_default();
         Ok(Response::new(RedriveResponse { count, next, shard }))
     }
@@ -208,19 +181,17 @@ impl Queues for QueuesService {
         &self,
         request: Request<QueueRequest>,
     ) -> Result<Response<CountResponse>, Status> {
-        let purged = self
-            .write(&authorized(request, "q.purge", |it| &it.queue)?.queue, QueueWrite::Purge)
-            .await?;
-        Ok(Response::new(CountResponse { count: number(&purged)? }))
+        let queue = authorized(request, "q.purge", |it| &it.queue)?.queue;
+        let purged = self.queues()?.write(&queue, QueueWrite::Purge).await?;
+        Ok(Response::new(CountResponse { count: parse(purged)? }))
     }
 
     async fn delete(
         &self,
         request: Request<QueueRequest>,
     ) -> Result<Response<CountResponse>, Status> {
-        let deleted =
-            self.queues()?.delete(&authorized(request, "q.delete", |it| &it.queue)?.queue).await;
-        let count = u64::from(deleted?);
+        let queue = authorized(request, "q.delete", |it| &it.queue)?.queue;
+        let count = u64::from(self.queues()?.delete(&queue).await?);
         Ok(Response::new(CountResponse { count }))
     }
 
@@ -228,10 +199,9 @@ impl Queues for QueuesService {
         &self,
         request: Request<QueueRequest>,
     ) -> Result<Response<Lengths>, Status> {
-        let reply = self
-            .read(&authorized(request, "q.len", |it| &it.queue)?.queue, QueueRead::Lengths)
-            .await?;
-        let [ready, leased, delayed, dead] = numbers(reply)?;
+        let queue = authorized(request, "q.len", |it| &it.queue)?.queue;
+        let reply = self.queues()?.read(&queue, QueueRead::Lengths).await?;
+        let QueueLengths { ready, leased, delayed, dead } = parse(reply)?;
         Ok(Response::new(Lengths { ready, leased, delayed, dead }))
     }
 
@@ -244,19 +214,20 @@ impl Queues for QueuesService {
         let settings = settings.as_ref().map(self::settings).unwrap_or_default();
         caller.check(if settings.is_empty() { "q.len" } else { "q.config" }, &queue)?;
         if !settings.is_empty() {
-            self.write(&queue, QueueWrite::Configure { settings }).await?;
+            self.queues()?.write(&queue, QueueWrite::Configure { settings }).await?;
         }
-        let reply = self.read(&queue, QueueRead::Settings).await?;
-        let [deliveries, visibility, retention, length, drop_oldest, deduplication, shards] =
-            numbers(reply)?;
+
+        let reply = self.queues()?.read(&queue, QueueRead::Settings).await?;
+        let settings: operation::QueueSettings = parse(reply)?;
+        let get = |setting| Some(settings.get(setting));
         Ok(Response::new(QueueSettings {
-            max_deliveries: Some(deliveries),
-            visibility_ms: Some(visibility),
-            retention_ms: Some(retention),
-            max_length: Some(length),
-            drop_oldest: Some(drop_oldest > 0),
-            deduplication_ms: Some(deduplication),
-            shards: Some(shards),
+            max_deliveries: get(QueueSetting::MaxDeliveries),
+            visibility_ms: get(QueueSetting::VisibilityMs),
+            retention_ms: get(QueueSetting::RetentionMs),
+            max_length: get(QueueSetting::MaxLength),
+            drop_oldest: Some(settings.get(QueueSetting::DropOldest) > 0),
+            deduplication_ms: get(QueueSetting::DeduplicationMs),
+            shards: get(QueueSetting::Shards),
         }))
     }
 }

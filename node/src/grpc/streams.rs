@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_batch::Batch;
+use flin_data::operation::{
+    AssignedShard, EntryId, Position, Producer, Read, Reply, StartPosition, StreamEntry,
+    StreamRead, TopicGroupWrite, WaitFor,
+};
 use flin_dispatch::Services;
-use flin_dispatch::keyspace::reply::{array, number};
+use flin_dispatch::keyspace::reply::{array, number, parse};
 use flin_dispatch::keyspace::topics::{
     self, Entry, Group, GroupMember, Limits, SESSION_MS, Topics,
 };
 use flin_dispatch::keyspace::{Deadline, OperationError};
-use flin_data::operation::{
-    EntryId, Position, Producer, Read, Reply, StartPosition, StreamRead, TopicGroupWrite, WaitFor,
-};
-use flin_groups::routing::requests::Requests;
 use flin_proto::keys::fetch_response::Entry as Fetched;
 use flin_proto::keys::join_response::Share;
 use flin_proto::keys::publish_response::Place;
@@ -32,6 +32,7 @@ use tonic::{Request, Response, Status};
 use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, reserve};
+use super::queues::text;
 
 /// The most entries of one call.
 const ENTRIES_MAX: usize = 10_000;
@@ -44,16 +45,6 @@ impl StreamsService {
         Ok(Topics { keyspace: keyspace(&self.0)? })
     }
 
-    /// Changes a group, which is all in the partition of its topic.
-    async fn change(
-        &self,
-        key: Bytes,
-        group: String,
-        write: TopicGroupWrite,
-    ) -> Result<Reply, Status> {
-        Ok(self.topics()?.change(&key, &group.into(), write).await?)
-    }
-
     async fn publish_batch(
         &self,
         name: &Bytes,
@@ -62,23 +53,22 @@ impl StreamsService {
     ) -> Result<Response<PublishResponse>, Status> {
         let batch = Batch::open(batch);
         let batch = batch.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let place = self.topics()?.publish_batch(name, batch, producer).await;
-        let place = place?;
+        let place = self.topics()?.publish_batch(name, batch, producer).await?;
         let id = place.ids.map(|[first, _]| text(&first)).unwrap_or_default();
         Ok(Response::new(PublishResponse { places: vec![Place { stream: place.stream, id }] }))
     }
 }
 
-/// What there is under a name.
+/// The response that describes a topic or a stream.
 fn topic(name: Bytes, topic: Option<topics::Topic>) -> Result<Response<Topic>, Status> {
     let topic = topic.ok_or_else(|| Status::not_found("there is neither a topic nor a stream"))?;
     let [max_length, retention_ms, max_bytes, compact] = topic.limits.map(Some);
     let compact = compact.map(|compact| compact > 0);
-    let shards = topic.shards.into_iter().map(|shard| Shard {
-        stream: shard.stream,
-        length: shard.length,
-        bytes: shard.bytes,
-        last_id: text(&shard.last_id),
+    let shards = topic.shards.into_iter().map(|(stream, summary)| Shard {
+        stream,
+        length: summary.entries,
+        bytes: summary.bytes,
+        last_id: summary.last_id.to_string(),
     });
     Ok(Response::new(Topic {
         name,
@@ -88,11 +78,7 @@ fn topic(name: Bytes, topic: Option<topics::Topic>) -> Result<Response<Topic>, S
     }))
 }
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-/// An id; without one what comes before all.
+/// Parses an id. The empty text stands for the id before all entries.
 fn id(text: &str) -> Result<EntryId, Status> {
     if text.is_empty() { Ok(EntryId::default()) } else { text.parse().map_err(convert::refusal) }
 }
@@ -111,57 +97,38 @@ fn fields(fields: Vec<Field>) -> Vec<Bytes> {
     fields.into_iter().flat_map(|field| [field.name, field.value]).collect()
 }
 
-fn fetched(reply: Reply) -> Result<FetchResponse, Status> {
-    let entry = |entry| match &array(entry)?[..] {
-        [Reply::Bytes(id), Reply::Array(fields)] => {
-            let part = |part: &Reply| match part {
-                Reply::Bytes(part) => Ok(part.clone()),
-                other => Err(convert::unexpected(other)),
-            };
-            let fields = fields
-                .as_chunks::<2>()
-                .0
-                .iter()
-                .map(|[name, value]| Ok(Field { name: part(name)?, value: part(value)? }));
-            let fields = fields.collect::<Result<_, Status>>()?;
-            Ok(Fetched { id: text(id), fields, ..Fetched::default() })
-        }
-        [Reply::Bytes(id), skip, Reply::Bytes(batch)] => {
-            let skip = u32::try_from(number(skip)?).unwrap_or(u32::MAX);
-            Ok(Fetched { id: text(id), fields: Vec::new(), batch: batch.clone(), skip })
-        }
-        _ => Err(Status::internal("an entry of an unknown form")),
-    };
-    let entries = array(reply)?.into_iter().map(entry).collect::<Result<_, _>>()?;
-    Ok(FetchResponse { entries })
+/// An entry or a compressed batch.
+fn fetched(reply: Reply) -> Result<Fetched, Status> {
+    if let Reply::Array(parts) = &reply
+        && let [Reply::Bytes(id), skip, Reply::Bytes(batch)] = &parts[..]
+    {
+        let skip = u32::try_from(number(skip)?).unwrap_or(u32::MAX);
+        return Ok(Fetched { id: text(id), fields: Vec::new(), batch: batch.clone(), skip });
+    }
+
+    let StreamEntry { id, fields } = parse(reply)?;
+    let fields = fields.unwrap_or_default();
+    let fields = fields.as_chunks::<2>().0.iter().cloned();
+    let fields = fields.map(|[name, value]| Field { name, value }).collect();
+    Ok(Fetched { id: text(&id), fields, ..Fetched::default() })
 }
 
-fn share(reply: Reply) -> Result<Share, Status> {
-    let parts = array(reply)?;
-    let [shard, Reply::Bytes(stream), generation, Reply::Bytes(position), wanted] = &parts[..]
-    else {
-        return Err(Status::internal("a shard of an unknown form"));
-    };
-    Ok(Share {
-        shard: u32::try_from(number(shard)?).unwrap_or(u32::MAX),
-        stream: stream.clone(),
-        generation: number(generation)?,
-        position: text(position),
-        wanted: *wanted == Reply::Int(1),
-    })
+fn share(assigned: AssignedShard) -> Share {
+    let AssignedShard { shard, stream, generation, position, wanted } = assigned;
+    Share { shard, stream, generation, position: position.to_string(), wanted }
 }
 
-fn group(group: Group) -> TopicGroup {
+fn group(Group { description: group, lags }: Group) -> TopicGroup {
     let members = group.members.into_iter().map(|member| topic_group::Member {
         name: text(&member.name),
-        shards: u32::try_from(member.shards).unwrap_or(u32::MAX),
+        shards: member.shards,
         idle_ms: member.idle_ms,
     });
-    let shards = group.shards.into_iter().zip(0..).map(|(share, shard)| topic_group::Shard {
-        shard,
+    let shards = group.shards.into_iter().zip(lags).map(|(share, lag)| topic_group::Shard {
+        shard: share.shard,
         owner: text(&share.owner.unwrap_or_default()),
-        position: text(&share.position),
-        lag: share.lag,
+        position: share.position.to_string(),
+        lag,
     });
     TopicGroup { name: text(&group.name), members: members.collect(), shards: shards.collect() }
 }
@@ -219,9 +186,10 @@ impl Streams for StreamsService {
                     false => StreamRead::After { id, count },
                 };
                 let read = Read::Stream { key: stream.clone(), read };
-                let found = fetched(keyspace.read(read).await?)?;
-                if !found.entries.is_empty() {
-                    break found;
+                let found = array(keyspace.read(read).await?)?;
+                if !found.is_empty() {
+                    let entries = found.into_iter().map(fetched).collect::<Result<_, _>>()?;
+                    break FetchResponse { entries };
                 }
             }
             if slice.is_zero() {
@@ -278,9 +246,7 @@ impl Streams for StreamsService {
         let (group, member, start) = (group.into(), member.into(), self::start(&start)?);
         let membership = GroupMember { group, member, session_ms, start };
         let shares = self.topics()?.join(&topic, membership).await?;
-        let shares = array(shares)?;
-        let shares = shares.into_iter().map(share).collect::<Result<_, _>>()?;
-        Ok(Response::new(JoinResponse { shares }))
+        Ok(Response::new(JoinResponse { shares: shares.into_iter().map(share).collect() }))
     }
 
     async fn commit(
@@ -296,8 +262,8 @@ impl Streams for StreamsService {
             Ok(Position { shard, generation, id: id(&said.id)?, release })
         });
         let positions = positions.collect::<Result<_, Status>>()?;
-        let good = array(self.change(topic, group, TopicGroupWrite::Commit { positions }).await?)?;
-        let good = good.iter().map(|good| *good == Reply::Int(1)).collect();
+        let write = TopicGroupWrite::Commit { positions };
+        let good = parse(self.topics()?.change(&topic, &group.into(), write).await?)?;
         Ok(Response::new(CommitResponse { good }))
     }
 
@@ -307,7 +273,7 @@ impl Streams for StreamsService {
     ) -> Result<Response<LeaveResponse>, Status> {
         let LeaveRequest { topic, group, member } = authorized(request, "t.leave", |it| &it.topic)?;
         let write = TopicGroupWrite::Leave { member: member.into() };
-        let left = self.change(topic, group, write).await? == Reply::Int(1);
+        let left = parse(self.topics()?.change(&topic, &group.into(), write).await?)?;
         Ok(Response::new(LeaveResponse { left }))
     }
 
@@ -315,11 +281,8 @@ impl Streams for StreamsService {
         &self,
         request: Request<TopicRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
-        let groups = self
-            .topics()?
-            .groups(&authorized(request, "t.groups", |it| &it.name)?.name, None)
-            .await;
-        let groups = groups?.into_iter().map(group).collect();
+        let name = authorized(request, "t.groups", |it| &it.name)?.name;
+        let groups = self.topics()?.groups(&name, None).await?.into_iter().map(group).collect();
         Ok(Response::new(ListGroupsResponse { groups }))
     }
 
@@ -331,10 +294,8 @@ impl Streams for StreamsService {
             authorized(request, "t.seek", |it| &it.topic)?;
         let (topics, group) = (self.topics()?, group.into());
         topics.seek(&topic, &group, self::start(&start)?).await?;
-        let groups =
-            topics.groups(&topic, Some(group)).await.map_err(OperationError::after_a_change);
-        let groups = groups?;
-        let there = groups.into_iter().next().map(self::group);
+        let groups = topics.groups(&topic, Some(group)).await;
+        let there = groups.map_err(OperationError::after_a_change)?.pop().map(self::group);
         there.map(Response::new).ok_or_else(|| Status::not_found("the group is gone again"))
     }
 
@@ -343,7 +304,7 @@ impl Streams for StreamsService {
         request: Request<DeleteGroupRequest>,
     ) -> Result<Response<DeleteGroupResponse>, Status> {
         let DeleteGroupRequest { topic, group } = authorized(request, "t.forget", |it| &it.topic)?;
-        let deleted = self.change(topic, group, TopicGroupWrite::Delete).await? == Reply::Int(1);
-        Ok(Response::new(DeleteGroupResponse { deleted }))
+        let deleted = self.topics()?.change(&topic, &group.into(), TopicGroupWrite::Delete).await?;
+        Ok(Response::new(DeleteGroupResponse { deleted: parse(deleted)? }))
     }
 }

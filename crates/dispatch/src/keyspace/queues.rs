@@ -12,15 +12,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    MESSAGES_MAX, Message, QueueRead, QueueSetting, QueueWrite, RUN_REPLY_BYTES,
-    Read, Refusal, Reply, TtlUnit, WaitFor, Write, shard_key,
+    MESSAGES_MAX, Message, QueueLengths, QueueMessage, QueueRead, QueueSetting, QueueSettings,
+    QueueWrite, RUN_REPLY_BYTES, Read, Redriven, Refusal, Reply, TtlUnit, WaitFor, Write,
+    shard_key,
 };
 use flin_groups::routing::requests::RequestError;
 use futures::future::{FutureExt as _, join_all, try_join_all};
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::reply::{array, number, parts, unexpected};
+use super::reply::{array, number};
 use super::{Deadline, Keyspace, OperationError, all_writes, queue_settings};
 
 /// How long each of several shards is asked to wait at a time. While one client waits at all of them, each may wake this client
@@ -69,8 +70,7 @@ impl Queues<'_> {
         shard: u32,
         write: QueueWrite,
     ) -> Result<Reply, OperationError> {
-        let key = key_of(queue, shard);
-        self.keyspace.write(Write::Queue { key: key.clone(), write }).await
+        self.keyspace.write(Write::Queue { key: key_of(queue, shard), write }).await
     }
 
     async fn read_shard(
@@ -79,8 +79,7 @@ impl Queues<'_> {
         shard: u32,
         read: QueueRead,
     ) -> Result<Reply, OperationError> {
-        let key = key_of(queue, shard);
-        self.keyspace.read(Read::Queue { key: key.clone(), read }).await
+        self.keyspace.read(Read::Queue { key: key_of(queue, shard), read }).await
     }
 
     /// How many shards the queue has.
@@ -94,7 +93,7 @@ impl Queues<'_> {
         match timeout(LAST_GRACE, self.count_shards(queue)).await {
             Ok(Ok(shards)) => Ok(shards),
             Ok(Err(refused @ OperationError::Refused(_))) => Err(refused),
-            // The first shard is away, and does not hold up the others.
+            // An unavailable first shard must not hold up the others.
             Ok(Err(OperationError::Failed { .. })) | Err(_) => {
                 self.keyspace.services.shard_counts.note(queue, before);
                 Ok(before)
@@ -102,16 +101,17 @@ impl Queues<'_> {
         }
     }
 
+    async fn settings(&self, queue: &Bytes) -> Result<QueueSettings, OperationError> {
+        Ok(self.read_shard(queue, 0, QueueRead::Settings).await?.parse()?)
+    }
+
     async fn count_shards(&self, queue: &Bytes) -> Result<u32, OperationError> {
-        let settings = array(self.read_shard(queue, 0, QueueRead::Settings).await?)?;
-        // A leader of an earlier build knows of no shards.
-        let shards = settings.get(QueueSetting::Shards as usize).map_or(Ok(1), number)?;
-        let shards = u32::try_from(shards).map_err(|_| unexpected())?;
+        let shards = self.settings(queue).await?.shards();
         self.keyspace.services.shard_counts.note(queue, shards);
         Ok(shards)
     }
 
-    /// Does a change that concerns the whole queue, or any part of it, and answers as one partition would.
+    /// Executes a write on the shards that it concerns, and replies as a single shard would.
     pub async fn write(&self, queue: &Bytes, write: QueueWrite) -> Result<Reply, OperationError> {
         let shards = match write {
             QueueWrite::Configure { settings } => return self.configure(queue, settings).await,
@@ -128,30 +128,29 @@ impl Queues<'_> {
                 self.push(queue, shards, messages, push).await
             }
             QueueWrite::Redrive { count, reason, .. } => {
-                let (most, mut done) = (u64::from(count.min(MESSAGES_MAX)), 0);
+                let (most, mut done) = (u64::from(count.min(MESSAGES_MAX)), 0_u64);
                 for shard in 0..shards {
                     let (count, reason) = ((most - done) as u32, reason.clone());
                     let redrive = QueueWrite::Redrive { count, after: 0, reason };
-                    let told = self.write_shard(queue, shard, redrive).await;
-                    let told =
-                        told.map_err(|why| if done > 0 { why.after_a_change() } else { why })?;
-                    let [here, _] = parts(told)?;
-                    done += number(&here)?;
+                    let reply = self.write_shard(queue, shard, redrive).await;
+                    let reply =
+                        reply.map_err(|why| if done > 0 { why.after_a_change() } else { why })?;
+                    done += reply.parse::<Redriven>()?.count;
                     if done >= most {
                         break;
                     }
                 }
-                Ok(Reply::Array(vec![Reply::of_count(done), Reply::Int(0)]))
+                Ok(Reply::of(Redriven { count: done, last: 0 }))
             }
             QueueWrite::Purge => {
                 self.settle(queue, (0..shards).map(|shard| (shard, QueueWrite::Purge))).await
             }
-            // Whoever has receipts settles, and whoever wants messages takes.
+            // Acknowledgements use `settle`, and consumers use `take`.
             write => self.write_shard(queue, 0, write).await,
         }
     }
 
-    /// Does something at several shards, and answers the sum of their numbers.
+    /// Sends writes to several shards, and returns the sum of their counts.
     pub async fn settle(
         &self,
         queue: &Bytes,
@@ -159,12 +158,11 @@ impl Queues<'_> {
     ) -> Result<Reply, OperationError> {
         let writes = writes.into_iter().map(|(shard, write)| self.write_shard(queue, shard, write));
         let counts = all_writes(join_all(writes).await)?;
-        let counts = counts.iter().map(number).collect::<Result<Vec<_>, _>>()?;
-        Ok(Reply::of_count(counts.iter().sum()))
+        counts.iter().map(number).sum::<Result<u64, _>>().map(Reply::of_count)
     }
 
-    /// Adds messages: those with words by which they are known again each to the shard that would know them, all others together to
-    /// any shard.
+    /// Adds messages. One with a deduplication id goes to the shard that remembers this id, and all
+    /// others go together to any shard.
     async fn push(
         &self,
         queue: &Bytes,
@@ -176,8 +174,8 @@ impl Queues<'_> {
         let mut pushed: Vec<_> = messages.iter().map(|_| Reply::Nil).collect();
         let mut groups: BTreeMap<u32, (Vec<usize>, Vec<Message>)> = BTreeMap::new();
         for (place, message) in messages.into_iter().enumerate() {
-            let words = message.deduplication.as_deref().map(xxh3_64);
-            let shard = words.map_or(any, |hash| (hash % u64::from(shards)) as u32);
+            let hash = message.deduplication.as_deref().map(xxh3_64);
+            let shard = hash.map_or(any, |hash| (hash % u64::from(shards)) as u32);
             let (places, group) = groups.entry(shard).or_default();
             places.push(place);
             group.push(message);
@@ -185,7 +183,7 @@ impl Queues<'_> {
         let push = &push;
         let add = |(shard, (places, group)): (u32, (Vec<usize>, Vec<Message>))| async move {
             let added = match self.write_shard(queue, shard, push(group.clone(), shard)).await {
-                // The queue was deleted a moment ago, and these messages begin it anew.
+                // The queue was deleted a moment ago, and these messages create it again.
                 Err(OperationError::Refused(Refusal::NoShard)) => {
                     self.keyspace.services.shard_counts.forget(queue);
                     self.write_shard(queue, 0, push(group, 0)).await
@@ -197,7 +195,7 @@ impl Queues<'_> {
         let added = join_all(groups.into_iter().map(add)).await;
         let (places, added): (Vec<_>, Vec<_>) = added.into_iter().unzip();
         let is_any = added.iter().any(Result::is_ok);
-        // As in one partition, what there was no room for says so beside what was added.
+        // As in one partition, a message that did not fit has a refusal in place of its id.
         let added = added.into_iter().zip(&places).map(|(added, places)| match added {
             Err(OperationError::Refused(why)) if is_any => {
                 Ok(Reply::Array(vec![why.into(); places.len()]))
@@ -248,11 +246,10 @@ impl Queues<'_> {
             };
             match found {
                 Ok(Some(shard)) => {
-                    let taken = array(self.write_shard(queue, shard, lease.clone()).await?)?;
+                    let mut taken = array(self.write_shard(queue, shard, lease.clone()).await?)?;
                     if !taken.is_empty() {
-                        let taken =
-                            taken.into_iter().map(|message| with_shard_in_receipt(message, shard));
-                        return Ok(Reply::Array(taken.collect()));
+                        add_shard_to_receipts(&mut taken, shard);
+                        return Ok(Reply::Array(taken));
                     }
                     // Another client was faster, or there was no message.
                     false_alarms_left = false_alarms_left.saturating_sub(1);
@@ -295,7 +292,8 @@ impl Queues<'_> {
         Ok(found?.map(|position| shards[position]))
     }
 
-    /// Makes dead messages of one shard ready again. Answers how many, and where to go on if there may be more.
+    /// Makes dead messages of one shard ready again. Returns how many, and where to continue if
+    /// there may be more.
     pub async fn redrive(
         &self,
         queue: &Bytes,
@@ -308,77 +306,70 @@ impl Queues<'_> {
             return Ok((0, None));
         }
         let redrive = QueueWrite::Redrive { count, after: from.after, reason };
-        let [done, last] = parts(self.write_shard(queue, from.shard, redrive).await?)?;
-        let next = match number(&last)? {
+        let redriven: Redriven = self.write_shard(queue, from.shard, redrive).await?.parse()?;
+        let next = match redriven.last {
             0 => DeadMessageCursor { shard: from.shard + 1, after: 0 },
             after => DeadMessageCursor { after, ..from },
         };
-        Ok((number(&done)?, Some(next).filter(|next| next.shard < shards)))
+        Ok((redriven.count, Some(next).filter(|next| next.shard < shards)))
     }
 
-    /// Changes settings, of every shard. Those that are new get what the others have.
+    /// Changes the settings of every shard. New shards get all settings of the existing ones.
     async fn configure(
         &self,
         queue: &Bytes,
         settings: Vec<(QueueSetting, u64)>,
     ) -> Result<Reply, OperationError> {
         queue_settings::check(&settings)?;
-        let there = array(self.read_shard(queue, 0, QueueRead::Settings).await?)?;
-        let mut all = BTreeMap::new();
-        for (setting, value) in QueueSetting::ALL.into_iter().zip(&there) {
-            all.insert(setting, number(value)?);
+        let mut wanted = self.settings(queue).await?;
+        let before = wanted.shards();
+        for (setting, value) in &settings {
+            wanted.set(*setting, *value);
         }
-        let count = |all: &BTreeMap<_, u64>| {
-            all.get(&QueueSetting::Shards)
-                .map_or(1, |count| u32::try_from(*count).unwrap_or(u32::MAX))
-        };
-        let before = count(&all);
-        all.extend(settings.iter().copied());
-        let shards = count(&all);
+        let shards = wanted.shards();
+
         let given = QueueWrite::Configure { settings };
         Write::Queue { key: queue.clone(), write: given.clone() }.check()?;
         if shards > 1 && queue.contains(&b'{') {
             return Err(Refusal::TagWithShards.into());
         }
         if before == 1 && shards > 1 {
-            // The first shard would refuse it, but only after the others are there.
+            // The first shard would refuse it, but only after the others were created.
             let life =
                 Read::Ttl { key: queue.clone(), unit: TtlUnit::Milliseconds, absolute: false };
             if let Reply::Int(0..) = self.keyspace.read(life).await? {
                 return Err(Refusal::SpreadQueue.into());
             }
         }
-        let whole = QueueWrite::Configure { settings: all.into_iter().collect() };
+        let whole = QueueWrite::Configure { settings: wanted.all().into() };
         let others = (1..shards).map(|shard| {
             let settings = if shard < before { &given } else { &whole };
             self.write_shard(queue, shard, settings.clone())
         });
         all_writes(join_all(others).await)?;
-        // The first one goes last: nobody hears of shards that are not there yet.
+        // The first shard is changed last, so that it never counts shards that do not exist yet.
         let done = self.write_shard(queue, 0, given).await;
         self.keyspace.services.shard_counts.forget(queue);
         if shards > 1 { done.map_err(OperationError::after_a_change) } else { done }
     }
 
-    /// Answers a question about the whole queue, as one partition would.
+    /// Executes a read of the whole queue, and replies as a single shard would.
     pub async fn read(&self, queue: &Bytes, read: QueueRead) -> Result<Reply, OperationError> {
         let shards = self.shards(queue).await?;
         let (count, is_dead) = match read {
             _ if shards == 1 => return self.read_shard(queue, 0, read).await,
-            // Whoever inspects a queue asks each shard.
+            // The first shard has the settings. The caller of an inspection reads each shard.
             QueueRead::Settings | QueueRead::Inspect(_) => {
                 return self.read_shard(queue, 0, read).await;
             }
             QueueRead::Lengths => {
                 let all =
                     (0..shards).map(|shard| self.read_shard(queue, shard, QueueRead::Lengths));
-                let mut sums = [0; 4];
+                let mut sum = QueueLengths::default();
                 for lengths in try_join_all(all).await? {
-                    for (sum, length) in sums.iter_mut().zip(parts::<4>(lengths)?) {
-                        *sum += number(&length)?;
-                    }
+                    sum.add_shard(lengths.parse()?);
                 }
-                return Ok(Reply::Array(sums.map(Reply::of_count).to_vec()));
+                return Ok(Reply::of(sum));
             }
             QueueRead::Peek { count } => (count, false),
             QueueRead::Dead { count } => (count, true),
@@ -399,11 +390,11 @@ impl Queues<'_> {
 
     /// Deletes the queue with all its shards; false if it was not there.
     pub async fn delete(&self, queue: &Bytes) -> Result<bool, OperationError> {
-        // Of what is not a queue this is refused.
+        // This read is refused if the key is not a queue.
         let shards = self.count_shards(queue).await?;
         let delete = |shard| self.write_shard(queue, shard, QueueWrite::Delete);
         all_writes(join_all((1..shards).map(delete)).await)?;
-        // The first one goes last, so that whoever tries again finds what is left.
+        // The first shard is deleted last, so that a retry finds the remaining ones.
         let deleted = delete(0).await;
         self.keyspace.services.shard_counts.forget(queue);
         let deleted =
@@ -412,35 +403,46 @@ impl Queues<'_> {
     }
 }
 
-/// A leased message with the number of its shard in the receipt.
-fn with_shard_in_receipt(message: Reply, shard: u32) -> Reply {
-    match message {
-        Reply::Array(mut parts) if shard > 0 => {
-            if let Some(Reply::Bytes(receipt)) = parts.get_mut(1) {
-                *receipt = [&receipt[..], format!("-{shard}").as_bytes()].concat().into();
-            }
-            Reply::Array(parts)
+/// Appends the number of the shard to the receipts of its leased messages, unless it is the first.
+fn add_shard_to_receipts(messages: &mut [Reply], shard: u32) {
+    if shard > 0 {
+        for receipt in messages.iter_mut().filter_map(QueueMessage::note_in) {
+            *receipt = [&receipt[..], format!("-{shard}").as_bytes()].concat().into();
         }
-        message => message,
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use flin_commands::redis::queues::receipts_by_shard;
+    use flin_data::operation::Receipt;
+
     use super::*;
+
+    fn acknowledge(receipts: Vec<Receipt>) -> QueueWrite {
+        QueueWrite::Acknowledge { receipts }
+    }
+
+    fn leased(receipt: &'static str) -> Reply {
+        let (note, payload) = (Some(receipt.into()), "payload".into());
+        Reply::of(QueueMessage { id: 8, note, payload, deliveries: 1, headers: Vec::new() })
+    }
 
     #[test]
     fn a_receipt_leads_to_the_shard_that_gave_it() {
         let receipt = |id| Receipt { id, delivery: 1 };
-        let found = by_shard(["7-1", "8-1-3", "9-1", "9-1-0"]);
-        let zero = vec![receipt(7), receipt(9), receipt(9)];
-        assert_eq!(found, Ok(BTreeMap::from([(0, zero), (3, vec![receipt(8)])])));
+        let found = receipts_by_shard(["7-1", "8-1-3", "9-1", "9-1-0"], acknowledge);
+        let zero = acknowledge(vec![receipt(7), receipt(9), receipt(9)]);
+        assert_eq!(found, Ok(BTreeMap::from([(0, zero), (3, acknowledge(vec![receipt(8)]))])));
         for text in ["", "7", "7-1-", "7-1-x", "7-1-2-3", "7-1-32"] {
-            assert_eq!(by_shard([text]), Err(Refusal::MalformedReceipt), "{text}");
+            let found = receipts_by_shard([text], acknowledge);
+            assert_eq!(found, Err(Refusal::MalformedReceipt), "{text}");
         }
-        let message = Reply::Array(vec![Reply::Int(8), Reply::Bytes("8-1".into())]);
-        let expected = Reply::Array(vec![Reply::Int(8), Reply::Bytes("8-1-3".into())]);
-        assert_eq!(with_shard_in_receipt(message.clone(), 3), expected);
-        assert_eq!(with_shard_in_receipt(message.clone(), 0), message);
+
+        for (shard, expected) in [(0, "8-1"), (3, "8-1-3")] {
+            let mut messages = [leased("8-1")];
+            add_shard_to_receipts(&mut messages, shard);
+            assert_eq!(messages, [leased(expected)]);
+        }
     }
 }

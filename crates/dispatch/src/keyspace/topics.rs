@@ -6,15 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use flin_batch::Batch;
 pub use flin_commands::procedure::Limits;
+use flin_data::ReplyForm;
 use flin_data::operation::{
-    EntryId, Producer, Read, Refusal, Reply, STREAM_LIMITS, Start, StartPosition, StreamRead,
-    StreamWrite, TopicGroupWrite, TopicRead, TopicWrite, Write, shard_key,
+    AssignedShard, GroupDescription, Producer, Read, Refusal, Reply, STREAM_LIMITS, Start,
+    StartPosition, StreamRead, StreamSummary, StreamWrite, TopicGroupWrite, TopicRead, TopicWrite,
+    Write, shard_key,
 };
 use flin_groups::routing::requests::Operations;
 use futures::future::{join_all, try_join_all};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::reply::{array, number, parts, unexpected};
+use super::reply::{parse, unexpected};
 use super::{Keyspace, OperationError, all_writes};
 
 /// The session timeout of a member that does not set one.
@@ -76,53 +78,18 @@ pub struct PublishedBatch {
 pub struct Topic {
     /// The values of [`STREAM_LIMITS`].
     pub limits: [u64; STREAM_LIMITS.len()],
-    /// Its shards, by number.
-    pub shards: Vec<Shard>,
+    /// The key and the size of each shard, by number.
+    pub shards: Vec<(Bytes, StreamSummary)>,
     /// Whether it has consumer groups.
     pub has_groups: bool,
 }
 
-/// One of the streams of a topic.
-#[derive(Default)]
-pub struct Shard {
-    /// Its key.
-    pub stream: Bytes,
-    /// The number of its entries.
-    pub length: u64,
-    /// Their size.
-    pub bytes: u64,
-    /// The id of the last entry that was added.
-    pub last_id: Bytes,
-}
-
-/// A consumer group of a topic.
+/// A consumer group of a topic, with its lags.
 pub struct Group {
-    /// Its name.
-    pub name: Bytes,
-    /// Those that have joined it.
-    pub members: Vec<Member>,
-    /// Who reads each shard, by number.
-    pub shards: Vec<ShardAssignment>,
-}
-
-/// A member of a consumer group.
-pub struct Member {
-    /// Its name.
-    pub name: Bytes,
-    /// How many shards it reads.
-    pub shards: u64,
-    /// The time since its last request.
-    pub idle_ms: u64,
-}
-
-/// A shard and the member of a group that reads it.
-pub struct ShardAssignment {
-    /// The name of that member, if there is one.
-    pub owner: Option<Bytes>,
-    /// The id of the last committed entry.
-    pub position: Bytes,
-    /// The number of entries after the position.
-    pub lag: u64,
+    /// Its members and positions.
+    pub description: GroupDescription,
+    /// The number of entries after its position in each shard.
+    pub lags: Vec<u64>,
 }
 
 impl Topics<'_> {
@@ -152,27 +119,15 @@ impl Topics<'_> {
     /// The topic or stream of this name, if there is one.
     pub async fn describe(&self, name: &Bytes) -> Result<Option<Topic>, OperationError> {
         let (streams, has_groups) = self.streams(name).await?;
-        let summaries = streams.iter().map(|stream| async {
-            let (key, read) = (stream.clone(), StreamRead::Summary);
-            self.keyspace.read(Read::Stream { key, read }).await
-        });
-        let summaries = try_join_all(summaries).await?;
-        if !has_groups && summaries == [Reply::Nil] {
+        let summaries = streams.iter().map(|key| self.read_stream(key, StreamRead::Summary));
+        let summaries: Vec<Option<StreamSummary>> = try_join_all(summaries).await?;
+        if !has_groups && summaries == [None] {
             return Ok(None);
         }
-        let mut topic = Topic { limits: Default::default(), shards: Vec::new(), has_groups };
-        for (stream, summary) in streams.into_iter().zip(summaries) {
-            let last_id = Bytes::from_static(b"0-0");
-            let mut shard = Shard { stream, last_id, ..Shard::default() };
-            if let Some(Summary { entries, bytes, last_id, limits }) = Summary::parse(summary)? {
-                (shard.length, shard.bytes, shard.last_id) = (entries, bytes, last_id);
-                for (limit, there) in topic.limits.iter_mut().zip(limits) {
-                    *limit = there;
-                }
-            }
-            topic.shards.push(shard);
-        }
-        Ok(Some(topic))
+
+        let limits = summaries.iter().flatten().next_back().map(StreamSummary::limits);
+        let shards = streams.into_iter().zip(summaries.into_iter().map(Option::unwrap_or_default));
+        Ok(Some(Topic { limits: limits.unwrap_or_default(), shards: shards.collect(), has_groups }))
     }
 
     /// Adds entries, those of one shard together. If it fails, some shards may have theirs.
@@ -233,7 +188,7 @@ impl Topics<'_> {
         let write = Write::Stream { key: stream.clone(), write };
         let ids = match self.keyspace.write(write).await? {
             Reply::Nil => None,
-            reply => match parts(reply)? {
+            reply => match reply.into_parts()? {
                 [Reply::Bytes(first), Reply::Bytes(last)] => Some([first, last]),
                 _ => return Err(unexpected()),
             },
@@ -294,16 +249,10 @@ impl Topics<'_> {
         let (parts, replies): (Vec<_>, _) = added.await.into_iter().unzip();
         let mut placed = Vec::new();
         for ((stream, places), reply) in parts.into_iter().zip(all_writes(replies)?) {
-            let mut ids = match reply {
-                Reply::Nil => Vec::new(),
-                Reply::Array(ids) => ids,
-                _ => return Err(unexpected()),
+            let mut ids = reply.parse::<Option<Vec<Bytes>>>()?.unwrap_or_default().into_iter();
+            for at in places {
+                placed.push((at, Published { stream: stream.clone(), id: ids.next() }));
             }
-            .into_iter();
-            placed.extend(places.into_iter().map(|at| {
-                let id = if let Some(Reply::Bytes(id)) = ids.next() { Some(id) } else { None };
-                (at, Published { stream: stream.clone(), id })
-            }));
         }
         placed.sort_unstable_by_key(|(at, _)| *at);
         Ok(placed.into_iter().map(|(_, place)| place).collect())
@@ -330,18 +279,18 @@ impl Topics<'_> {
         &self,
         topic: &Bytes,
         membership: GroupMember,
-    ) -> Result<Reply, OperationError> {
+    ) -> Result<Vec<AssignedShard>, OperationError> {
         let GroupMember { group, member, session_ms, start } = membership;
         let join = |start| TopicGroupWrite::Join { member: member.clone(), session_ms, start };
         if start == StartPosition::Now {
             // Only a new group needs the ends of the shards.
             match self.change(topic, &group, join(None)).await {
                 Err(OperationError::Refused(Refusal::NoGroup)) => {}
-                result => return result,
+                result => return parse(result?),
             }
         }
         let start = self.start(topic, start).await?;
-        self.change(topic, &group, join(Some(start))).await
+        parse(self.change(topic, &group, join(Some(start))).await?)
     }
 
     /// Moves the position of a group without members.
@@ -370,13 +319,7 @@ impl Topics<'_> {
     async fn start(&self, topic: &Bytes, since: StartPosition) -> Result<Start, OperationError> {
         let StartPosition::After(id) = since else {
             let (streams, _) = self.streams(topic).await?;
-            let ends = streams.iter().map(|stream| async {
-                let (key, read) = (stream.clone(), StreamRead::Last);
-                match self.keyspace.read(Read::Stream { key, read }).await? {
-                    Reply::Bytes(id) => Ok(EntryId::parse(&id, 0)?),
-                    _ => Err(unexpected()),
-                }
-            });
+            let ends = streams.iter().map(|key| self.read_stream(key, StreamRead::Last));
             return try_join_all(ends).await.map(Start::AfterEach);
         };
         Ok(Start::After(id))
@@ -387,12 +330,11 @@ impl Topics<'_> {
         &self,
         topic: &Bytes,
         name: Option<Bytes>,
-    ) -> Result<Vec<Group>, OperationError> {
+    ) -> Result<Vec<GroupDescription>, OperationError> {
         let (key, is_one) = (topic.clone(), name.is_some());
         let read = name.map_or(TopicRead::Groups, |name| TopicRead::Group { name });
         let reply = self.keyspace.read(Read::Topic { key, read }).await?;
-        let groups = if is_one { vec![reply] } else { array(reply)? };
-        groups.into_iter().map(group).collect()
+        if is_one { Ok(vec![parse(reply)?]) } else { parse(reply) }
     }
 
     /// All groups of a topic, or the one called `name`.
@@ -401,21 +343,24 @@ impl Topics<'_> {
         topic: &Bytes,
         name: Option<Bytes>,
     ) -> Result<Vec<Group>, OperationError> {
-        let mut groups = self.positions(topic, name).await?;
+        let groups = self.positions(topic, name).await?;
         let shards = groups.first().map_or(0, |group| group.shards.len());
         let lags = (0..shards).map(|shard| {
             let key = shard_key(topic, u32::try_from(shard).unwrap_or(u32::MAX));
             let behind = groups.iter().map(|group| {
-                let id = EntryId::parse(&group.shards[shard].position, 0).unwrap_or_default();
+                let id = group.shards[shard].position;
                 Read::Stream { key: key.clone(), read: StreamRead::Behind { id } }
             });
             let behind = behind.collect();
             async move { self.keyspace.run(Operations::Reads(behind)).await }
         });
         let lags = join_all(lags).await;
-        for (shard, lags) in lags.into_iter().enumerate() {
-            for (group, lag) in groups.iter_mut().zip(&lags?) {
-                group.shards[shard].lag = number(lag)?;
+
+        let without_lags = |description| Group { description, lags: Vec::new() };
+        let mut groups: Vec<_> = groups.into_iter().map(without_lags).collect();
+        for of_shard in lags {
+            for (group, lag) in groups.iter_mut().zip(of_shard?) {
+                group.lags.push(lag.parse()?);
             }
         }
         Ok(groups)
@@ -424,46 +369,22 @@ impl Topics<'_> {
     /// The streams that a name stands for, and whether they are the shards of a topic.
     pub async fn streams(&self, name: &Bytes) -> Result<(Vec<Bytes>, bool), OperationError> {
         let read = Read::Topic { key: name.clone(), read: TopicRead::Shards };
-        Ok(match self.keyspace.read(read).await? {
-            Reply::Int(count) => {
-                let count = u32::try_from(count).map_err(|_| unexpected())?;
-                ((0..count).map(|shard| shard_key(name, shard)).collect(), true)
-            }
-            _ => (vec![name.clone()], false),
+        Ok(match self.keyspace.read(read).await?.parse::<Option<u32>>()? {
+            Some(count) => ((0..count).map(|shard| shard_key(name, shard)).collect(), true),
+            None => (vec![name.clone()], false),
         })
+    }
+
+    async fn read_stream<T: ReplyForm>(
+        &self,
+        key: &Bytes,
+        read: StreamRead,
+    ) -> Result<T, OperationError> {
+        parse(self.keyspace.read(Read::Stream { key: key.clone(), read }).await?)
     }
 
     async fn exists(&self, key: &Bytes) -> Result<bool, OperationError> {
         Ok(self.keyspace.read(Read::Exists { keys: vec![key.clone()] }).await? == Reply::Int(1))
-    }
-}
-
-/// The size and the limits of a stream.
-#[derive(Default)]
-pub struct Summary {
-    /// The number of its entries.
-    pub entries: u64,
-    /// Their size.
-    pub bytes: u64,
-    /// The id of the last entry that was added.
-    pub last_id: Bytes,
-    /// The values of [`STREAM_LIMITS`].
-    pub limits: Vec<u64>,
-}
-
-impl Summary {
-    /// Reads the reply to [`StreamRead::Summary`]; `None` if there is no such stream.
-    pub fn parse(reply: Reply) -> Result<Option<Summary>, OperationError> {
-        let Reply::Array(summary) = reply else { return Ok(None) };
-        let [entries, bytes, Reply::Bytes(last_id), limits @ ..] = &summary[..] else {
-            return Err(unexpected());
-        };
-        Ok(Some(Summary {
-            entries: number(entries)?,
-            bytes: number(bytes)?,
-            last_id: last_id.clone(),
-            limits: limits.iter().map(number).collect::<Result<_, _>>()?,
-        }))
     }
 }
 
@@ -472,22 +393,4 @@ pub fn split_shard(key: &Bytes) -> Option<(Bytes, u32)> {
     let open = key.iter().rposition(|byte| *byte == b'[')?;
     let shard = str::from_utf8(key[open + 1..].strip_suffix(b"]")?).ok()?.parse().ok()?;
     (shard_key(&key[..open], shard) == *key).then(|| (key.slice(..open), shard))
-}
-
-fn group(reply: Reply) -> Result<Group, OperationError> {
-    let [Reply::Bytes(name), members, shards] = parts(reply)? else { return Err(unexpected()) };
-    let member = |reply| {
-        let [Reply::Bytes(name), shards, idle_ms] = parts(reply)? else { return Err(unexpected()) };
-        Ok(Member { name, shards: number(&shards)?, idle_ms: number(&idle_ms)? })
-    };
-    let share = |reply| {
-        let [_, owner, Reply::Bytes(position)] = parts(reply)? else { return Err(unexpected()) };
-        let owner = if let Reply::Bytes(owner) = owner { Some(owner) } else { None };
-        Ok(ShardAssignment { owner, position, lag: 0 })
-    };
-    Ok(Group {
-        name,
-        members: array(members)?.into_iter().map(member).collect::<Result<_, _>>()?,
-        shards: array(shards)?.into_iter().map(share).collect::<Result<_, _>>()?,
-    })
 }

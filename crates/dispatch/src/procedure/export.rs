@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use flin_commands::errors::constant;
 use flin_data::database::Database;
-use flin_data::operation::{Browse, DatabaseRead, Read, Reply};
+use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Read};
 use flin_resp::Value;
 use flin_storage::ids::PartitionId;
 
 use super::Context;
 use crate::keyspace::OperationError;
-use crate::keyspace::reply::{array, number, parts, unexpected};
+use crate::keyspace::reply::unexpected;
 
 /// Where a page begins. For clients it is `PARTITION:NAME`, and `0` at both ends of the walk.
 #[derive(Default)]
@@ -57,25 +57,23 @@ pub(super) async fn page(
         with_values: true,
     };
     let read = Read::Database(DatabaseRead::Browse(Box::new(browse)));
-    let [next, rows] = parts(context.keyspace.read_partition(PartitionId(partition), read).await?)?;
+    let page = context.keyspace.read_partition(PartitionId(partition), read).await?;
+    let BrowsePage { next, rows } = page.parse()?;
     let next = match next {
-        Reply::Bytes(name) => Cursor { partition, name }.encode(),
-        _ if partition + 1 == partitions => Value::text("0"),
-        _ => Cursor { partition: partition + 1, name: Bytes::new() }.encode(),
+        Some(name) => Cursor { partition, name }.encode(),
+        None if partition + 1 == partitions => Value::text("0"),
+        None => Cursor { partition: partition + 1, name: Bytes::new() }.encode(),
     };
-    let keys = array(rows)?.into_iter().map(describe).collect::<Result<_, _>>()?;
+    let keys = rows.into_iter().map(describe).collect::<Result<_, _>>()?;
     Ok(Value::Array(vec![next, Value::Array(keys)]))
 }
 
-fn describe(row: Reply) -> Result<Value, OperationError> {
-    let [Reply::Bytes(name), Reply::Type(Some(kind)), expiry, bytes, value] = parts(row)? else {
-        return Err(unexpected());
-    };
+fn describe(row: BrowseRow) -> Result<Value, OperationError> {
     Ok(Value::Array(vec![
-        Value::Bulk(name),
-        Value::text(kind.as_str()),
-        Value::Integer(Some(number(&expiry)?.cast_signed()).filter(|ms| *ms > 0).unwrap_or(-1)),
-        Value::Integer(number(&bytes)?.cast_signed()),
-        if let Reply::Bytes(value) = value { Value::Bulk(value) } else { Value::Null },
+        Value::Bulk(row.name),
+        Value::text(row.kind.ok_or_else(unexpected)?.as_str()),
+        Value::Integer(if row.expires_ms > 0 { row.expires_ms.cast_signed() } else { -1 }),
+        Value::Integer(row.bytes.cast_signed()),
+        row.value.map_or(Value::Null, Value::Bulk),
     ]))
 }

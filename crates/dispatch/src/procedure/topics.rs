@@ -4,82 +4,76 @@ use bytes::Bytes;
 use flin_commands::procedure::TopicAction as Action;
 use flin_commands::reply::table;
 use flin_data::database::Database;
-use flin_data::operation::{Reply, STREAM_LIMITS, TopicGroupWrite};
+use flin_data::operation::{Reply, STREAM_LIMITS, TopicGroupWrite, TopicRead};
 use flin_resp::Value;
 
 use crate::keyspace::topics::{Entry, Group, GroupMember, SESSION_MS, Topics};
 use crate::keyspace::{Keyspace, OperationError};
 
-pub(super) async fn run(keyspace: Keyspace<'_>, name: Bytes, action: Action) -> Result<Value, OperationError> {
+pub(super) async fn run(
+    keyspace: Keyspace<'_>,
+    name: Bytes,
+    action: Action,
+) -> Result<Value, OperationError> {
     let topics = Topics { keyspace };
-        Ok(match action {
-            Action::Create { shards, limits } => flag(topics.create(&name, shards, limits).await?),
-            Action::SetLimits(limits) => topics.limit(&name, limits).await.map(|()| Value::OK)?,
-            Action::GetLimits => topics.describe(&name).await?.map_or(Value::Null, |topic| {
-                let limits = topic.limits.into_iter().map(count);
-                Value::Map(STREAM_LIMITS.iter().map(|name| Value::text(name)).zip(limits).collect())
-            }),
-            Action::Describe => topics.describe(&name).await?.map_or(Value::Null, |topic| {
-                let shards = topic.shards.into_iter().map(|shard| {
-                    named([
-                        ("stream", stream_name(&shard.stream)),
-                        ("length", count(shard.length)),
-                        ("bytes", count(shard.bytes)),
-                        ("last-id", Value::Bulk(shard.last_id)),
-                    ])
-                });
-                Value::Array(shards.collect())
-            }),
-            Action::ListShards => {
-                let (streams, _) = topics.streams(&name).await?;
-                Value::Array(streams.iter().map(stream_name).collect())
+    Ok(match action {
+        Action::Create { shards, limits } => flag(topics.create(&name, shards, limits).await?),
+        Action::SetLimits(limits) => topics.limit(&name, limits).await.map(|()| Value::OK)?,
+        Action::GetLimits => topics.describe(&name).await?.map_or(Value::Null, |topic| {
+            let limits = topic.limits.into_iter().map(count);
+            Value::Map(STREAM_LIMITS.iter().map(|name| Value::text(name)).zip(limits).collect())
+        }),
+        Action::Describe => topics.describe(&name).await?.map_or(Value::Null, |topic| {
+            let shards = topic.shards.into_iter().map(|(stream, summary)| {
+                named([
+                    ("stream", stream_name(&stream)),
+                    ("length", count(summary.entries)),
+                    ("bytes", count(summary.bytes)),
+                    ("last-id", Value::bulk(summary.last_id.to_string())),
+                ])
+            });
+            Value::Array(shards.collect())
+        }),
+        Action::ListShards => {
+            let (streams, _) = topics.streams(&name).await?;
+            Value::Array(streams.iter().map(stream_name).collect())
+        }
+        Action::Publish { key, fields, producer } => {
+            let places = topics.publish(&name, vec![Entry { key, fields }], producer).await?;
+            let place = places.into_iter().next().map(|place| {
+                let id = place.id.map_or(Value::Null, Value::Bulk);
+                Value::Array(vec![stream_name(&place.stream), id])
+            });
+            place.unwrap_or(Value::Null)
+        }
+        Action::PublishBatch { batch, producer } => {
+            let place = topics.publish_batch(&name, batch, producer).await?;
+            place.ids.map_or(Value::NullArray, |ids| Value::Array(ids.map(Value::Bulk).into()))
+        }
+        Action::Delete => flag(topics.delete(&name).await?),
+        Action::Join { group, member, session_ms, start } => {
+            let session_ms = session_ms.unwrap_or(SESSION_MS);
+            let member = GroupMember { group, member, session_ms, start };
+            let mut shards = topics.join(&name, member).await?;
+            for shard in &mut shards {
+                shard.stream = Database::split(&shard.stream).1;
             }
-            Action::Publish { key, fields, producer } => {
-                let places = topics.publish(&name, vec![Entry { key, fields }], producer).await?;
-                let place = places.into_iter().next().map(|place| {
-                    let id = place.id.map_or(Value::Null, Value::Bulk);
-                    Value::Array(vec![stream_name(&place.stream), id])
-                });
-                place.unwrap_or(Value::Null)
-            }
-            Action::PublishBatch { batch, producer } => {
-                let place = topics.publish_batch(&name, batch, producer).await?;
-                place.ids.map_or(Value::NullArray, |ids| Value::Array(ids.map(Value::Bulk).into()))
-            }
-            Action::Delete => flag(topics.delete(&name).await?),
-            Action::Join { group, member, session_ms, start } => {
-                let session_ms = session_ms.unwrap_or(SESSION_MS);
-                let member = GroupMember { group, member, session_ms, start };
-                assigned_shards(topics.join(&name, member).await?)
-            }
-            Action::Seek { group, start } => {
-                topics.seek(&name, &group, start).await.map(|()| Value::OK)?
-            }
-            Action::ListGroups => {
-                Value::Array(topics.groups(&name, None).await?.into_iter().map(group).collect())
-            }
-            Action::DescribeGroup(one) => {
-                topics.groups(&name, Some(one)).await?.pop().map_or(Value::Null, group)
-            }
-        })
+            table(Reply::of(shards), TopicGroupWrite::SHARE)
+        }
+        Action::Seek { group, start } => {
+            topics.seek(&name, &group, start).await.map(|()| Value::OK)?
+        }
+        Action::ListGroups => {
+            Value::Array(topics.groups(&name, None).await?.into_iter().map(group).collect())
+        }
+        Action::DescribeGroup(one) => {
+            topics.groups(&name, Some(one)).await?.pop().map_or(Value::Null, group)
+        }
+    })
 }
 
 fn stream_name(key: &Bytes) -> Value {
     Value::Bulk(Database::split(key).1)
-}
-
-/// The reply of `T.JOIN`.
-fn assigned_shards(mut reply: Reply) -> Value {
-    if let Reply::Array(rows) = &mut reply {
-        for row in rows {
-            if let Reply::Array(fields) = row
-                && let [_, Reply::Bytes(stream), ..] = &mut fields[..]
-            {
-                *stream = Database::split(stream).1;
-            }
-        }
-    }
-    table(reply, TopicGroupWrite::SHARE)
 }
 
 fn flag(is_done: bool) -> Value {
@@ -94,25 +88,18 @@ fn named<const N: usize>(pairs: [(&'static str, Value); N]) -> Value {
     Value::Map(pairs.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
 }
 
-fn group(group: Group) -> Value {
-    let members = group.members.into_iter().map(|member| {
+fn group(Group { description: group, lags }: Group) -> Value {
+    let shards = group.shards.into_iter().zip(lags).map(|(share, lag)| {
         named([
-            ("name", Value::Bulk(member.name)),
-            ("shards", count(member.shards)),
-            ("idle", count(member.idle_ms)),
-        ])
-    });
-    let shards = group.shards.into_iter().enumerate().map(|(shard, share)| {
-        named([
-            ("shard", count(shard as u64)),
+            ("shard", count(share.shard.into())),
             ("owner", share.owner.map_or(Value::Null, Value::Bulk)),
-            ("position", Value::Bulk(share.position)),
-            ("lag", count(share.lag)),
+            ("position", Value::bulk(share.position.to_string())),
+            ("lag", count(lag)),
         ])
     });
     named([
         ("name", Value::Bulk(group.name)),
-        ("members", Value::Array(members.collect())),
+        ("members", table(Reply::of(group.members), TopicRead::MEMBER)),
         ("shards", Value::Array(shards.collect())),
     ])
 }

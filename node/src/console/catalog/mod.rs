@@ -1,7 +1,8 @@
 //! The queues, topics and streams of the cluster, for all viewers of a node.
 //!
-//! Keys have no index by type, so a [`scan`] walks over all of them. It runs only while somebody asks, and rests in proportion to
-//! what it has examined. Between two scans the counts of the busiest queues and the lags of groups are read again.
+//! Keys have no index by type, so a [`scan`] walks over all of them. It runs only while there are
+//! viewers, and rests in proportion to what it has examined. Between two scans the counts of the
+//! busiest queues and the lags of groups are read again.
 
 mod bullmq;
 mod scan;

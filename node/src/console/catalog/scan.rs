@@ -6,8 +6,8 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_dispatch::keyspace::reply::{array, number, numbers, parts, unexpected};
-use flin_data::operation::{DatabaseRead, Kind, QueueRead, Read, Reply};
+use flin_data::operation::{DatabaseRead, Kind, QueueLengths, QueueRead, Read, Reply};
+use flin_dispatch::keyspace::reply::{parse, unexpected};
 use flin_storage::ids::PartitionId;
 use tokio::time::sleep;
 
@@ -116,7 +116,9 @@ impl Inventory {
         });
         let lengths = few_at_a_time(reads.collect()).await;
         for ((_, found), lengths) in queues.into_iter().zip(lengths) {
-            found.counts = lengths.and_then(numbers).unwrap_or(found.counts);
+            if let Ok(QueueLengths { ready, leased, delayed, dead }) = lengths.and_then(parse) {
+                found.counts = [ready, leased, delayed, dead];
+            }
         }
     }
 }
@@ -137,9 +139,10 @@ impl PartitionScan {
         let part = &mut self.found;
         loop {
             let page = read_page(self.partition, self.from.clone()).await?;
-            let [next, examined, rows] = parts(page)?;
-            (part.examined, part.pages) = (part.examined + number(&examined)?, part.pages + 1);
-            for row in array(rows)? {
+            let [next, examined, rows] = page.into_parts()?;
+            part.examined += examined.parse::<u64>()?;
+            part.pages += 1;
+            for row in rows.into_array()? {
                 let (key, found) = Found::parse(row)?;
                 self.keys_left = self.keys_left.saturating_sub(1);
                 self.bytes_left = self.bytes_left.saturating_sub(key.len());
@@ -158,12 +161,12 @@ impl PartitionScan {
 
 impl Found {
     fn parse(row: Reply) -> ReadResult<(Bytes, Found)> {
-        let [Reply::Bytes(key), Reply::Type(Some(kind)), given] = parts(row)? else {
+        let [Reply::Bytes(key), Reply::Type(Some(kind)), given] = row.into_parts()? else {
             return Err(unexpected());
         };
         let mut counts = [0; 4];
-        for (count, given) in counts.iter_mut().zip(array(given)?) {
-            *count = number(&given)?;
+        for (count, given) in counts.iter_mut().zip(given.into_array()?) {
+            *count = given.parse()?;
         }
         // A copy, because the key shares the memory of its whole page.
         Ok((Bytes::copy_from_slice(&key), Found { kind, counts }))
