@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use flin_commands::{Command};
+use flin_commands::Command;
 
 use crate::category::categories_of;
 

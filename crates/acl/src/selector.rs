@@ -1,9 +1,9 @@
 //! A set of commands with the keys and channels that they may use.
 
 use bytes::Bytes;
+use flin_commands::{Flag, Group};
 use flin_data::operation::SHARDS_MAX;
 use flin_data::read::{matches, matches_all_under};
-use flin_commands::{Flag, Group};
 
 use crate::catalog::CommandInfo;
 use crate::command_rules::CommandRules;

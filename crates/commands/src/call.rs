@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::keys::hash_of;
-use flin_data::slot::slot_of;
 use flin_data::operation::Reply;
+use flin_data::slot::slot_of;
 use flin_resp::Value;
 
 use crate::{Command, Flag, Group, Procedure, Result, Stop, Tx, errors};
@@ -44,7 +44,9 @@ impl Call {
     /// Its reply, once its procedure has ended with these `replies`.
     pub fn reply_to(&self, partitions: u16, replies: Vec<Reply>) -> Value {
         let reply = self.run(&mut Tx::dry(partitions, Some(replies)));
-        reply.unwrap_or(errors::constant("ERR the command has several steps, but has begun no transaction"))
+        reply.unwrap_or(errors::constant(
+            "ERR the command has several steps, but has begun no transaction",
+        ))
     }
 
     /// The keys that it names, as they are stored.

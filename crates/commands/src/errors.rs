@@ -22,8 +22,7 @@ pub const SYNTAX: Value = constant("ERR syntax error");
 pub const NOT_AN_INTEGER: Value = constant("ERR value is not an integer or out of range");
 pub(crate) const NOT_POSITIVE: Value = constant("ERR value is out of range, must be positive");
 /// The keys of a request on port 6384 are in several slots.
-pub const CROSSSLOT: Value =
-    constant("CROSSSLOT Keys in request don't hash to the same slot");
+pub const CROSSSLOT: Value = constant("CROSSSLOT Keys in request don't hash to the same slot");
 /// A login is refused.
 pub const WRONGPASS: Value =
     constant("WRONGPASS invalid username-password pair or user is disabled.");

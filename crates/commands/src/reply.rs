@@ -35,9 +35,7 @@ pub(crate) fn ok_or_null(reply: Reply) -> Value {
 /// The first of several; null if there is none.
 pub(crate) fn first(reply: Reply) -> Value {
     match reply {
-        Reply::Array(replies) => {
-            replies.into_iter().next().map_or(Value::Null, plain)
-        }
+        Reply::Array(replies) => replies.into_iter().next().map_or(Value::Null, plain),
         reply => plain(reply),
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
+use flin_commands::{Command, Flag, Group, Lookups};
 use flin_data::keys::hash_of;
 use flin_groups::clock::Clock;
-use flin_commands::{Command, Flag, Group, Lookups};
 
 /// Keys share so many times of last use by their hashes, which takes 1 MiB.
 const BUCKETS: usize = 1 << 18;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_acl::{CommandInfo, Denial, PasswordHash, User};
-use flin_dispatch::Caller;
 use flin_commands::{Command, Flag, Scope};
+use flin_dispatch::Caller;
 use tokio::sync::watch;
 
 use super::accounts::{Account, Accounts, DEFAULT_USER};

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use flin_data::keys::PartitionState;
-use flin_data::operation::{Write};
+use flin_data::operation::Write;
 use flin_data::slot::PARTITIONS_MAX;
 use flin_groups::routing::requests::{Operations, Requests, Route, read_barrier};
 use flin_groups::routing::router::Router;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flin_dispatch::keyspace::OperationError;
 use flin_data::operation::{Reply, Write};
 use flin_data::restore::{RestoreWrite, Row};
 use flin_data::slot::partition_of_key;
+use flin_dispatch::keyspace::OperationError;
 use flin_groups::clock::Clock;
 use flin_groups::routing::requests::{Batch, Operations, Requests, Route};
 use flin_groups::routing::router::Router;

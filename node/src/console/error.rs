@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use flin_dispatch::keyspace::OperationError;
 use flin_data::operation::Refusal;
+use flin_dispatch::keyspace::OperationError;
 use flin_groups::routing::requests::RequestError;
 use serde_json::json;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_data::operation::{Read, Reply};
 use flin_dispatch::Services;
 use flin_dispatch::keyspace::{Keyspace, OperationError};
-use flin_data::operation::{Read, Reply};
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::requests::RequestError;
 use flin_storage::ids::PartitionId;

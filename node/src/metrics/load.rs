@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_commands::{Command, Flag};
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_proto::peer::NodeLoad;
-use flin_commands::{Flag, Command};
 use tokio::time::{Instant, sleep};
 
 use crate::resp::{LATENCY_BOUNDS_US, Stats, percentile_us};

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_dispatch::Services;
-use flin_dispatch::keyspace::Keyspace;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply};
+use flin_dispatch::Services;
+use flin_dispatch::keyspace::Keyspace;
 
 pub(crate) const NAME: &str = "notify-keyspace-events";
 

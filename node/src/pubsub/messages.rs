@@ -1,12 +1,12 @@
 //! The broker as transactions use it.
 
 use bytes::Bytes;
+use flin_commands::Command;
 use flin_commands::Messages;
 use flin_data::database::Database;
 use flin_data::event::KeyEvent;
 use flin_groups::EventSink;
 use flin_proto::peer::{BrokerRequest, Publication};
-use flin_commands::Command;
 use futures::future::BoxFuture;
 
 use super::{Broker, events};

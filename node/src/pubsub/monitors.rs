@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::{Group, Command};
+use flin_commands::{Command, Group};
 use tokio::time::Instant;
 
 use super::inbox::{Inbox, Subject};

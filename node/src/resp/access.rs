@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_commands::errors::NOAUTH;
+use flin_commands::{Command, Flag};
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
-use flin_commands::{Command, Flag};
 use futures::StreamExt as _;
 
 use super::Port;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_acl::User;
+use flin_commands::Command;
 use flin_dispatch::{Caller, Client};
 use flin_resp::Value;
-use flin_commands::Command;
 use futures::future::{BoxFuture, OptionFuture};
 use tokio::io::Interest;
 use tokio::net::TcpStream;

@@ -22,8 +22,8 @@ use std::time::Duration;
 use std::{io, mem};
 
 use bytes::{Bytes, BytesMut};
-use flin_dispatch::client_memory::{MemoryReservation, progress_timeout};
 use flin_commands::errors;
+use flin_dispatch::client_memory::{MemoryReservation, progress_timeout};
 use flin_dispatch::pipeline::Pipeline;
 use flin_groups::routing::requests::Requests;
 use flin_groups::snapshot::ProgressTimeout;

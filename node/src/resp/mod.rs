@@ -25,8 +25,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_commands::{Mode};
-use flin_dispatch::{Services};
+use flin_commands::Mode;
+use flin_dispatch::Services;
 use flin_groups::clock::Clock;
 use flin_groups::metrics::RaftMetrics;
 use flin_resp::Limits;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use flin_commands::{Command, Flag};
 use flin_data::database::Database;
 use flin_proto::peer::BrokerRequest;
-use flin_commands::{Command, Flag};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::RespOptions;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::{Flag, Command};
+use flin_commands::{Command, Flag};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 

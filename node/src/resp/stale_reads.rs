@@ -5,8 +5,8 @@
 //! not be here yet: until it surely is, its reads are answered by leaders.
 
 use flin_commands::Mode;
-use flin_groups::STALENESS_MAX;
 use flin_commands::{Command, Flag, Scope};
+use flin_groups::STALENESS_MAX;
 use tokio::time::Instant;
 
 /// What a connection has said and done so far.

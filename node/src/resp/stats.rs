@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use flin_dispatch::transaction::TransactionMetrics;
 use flin_commands::Command;
+use flin_dispatch::transaction::TransactionMetrics;
 
 use super::clients::{ConnectionInfo, Connections};
 use super::diagnostics::hot_keys::HotKeys;

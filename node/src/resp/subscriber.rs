@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_dispatch::client_memory::MemoryReservation;
+use flin_commands::Command;
 use flin_commands::redis::pubsub::check_name;
+use flin_dispatch::client_memory::MemoryReservation;
 use flin_proto::peer::{BrokerRequest, SubscriptionKind};
 use flin_resp::Value;
-use flin_commands::Command;
 
 use super::{INPUT_BYTES_MIN, RespOptions};
 use crate::pubsub::Broker;

@@ -1,8 +1,8 @@
 //! MULTI, DISCARD and WATCH: what a connection has queued for EXEC.
 
 use bytes::Bytes;
-use flin_dispatch::client_memory::MemoryReservation;
 use flin_commands::errors;
+use flin_dispatch::client_memory::MemoryReservation;
 use flin_dispatch::errors::exhausted;
 use flin_resp::Value;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_dispatch::transaction::Transactions;
-use flin_commands::{Mode};
-use flin_dispatch::{Dependencies, Services};
+use flin_commands::Mode;
 use flin_data::operation::VALUE_BYTES_MAX;
+use flin_dispatch::transaction::Transactions;
+use flin_dispatch::{Dependencies, Services};
 use flin_groups::routing::in_flight::InFlightBytes;
 use flin_proto::peer::peer_server::PeerServer;
 use flin_resp::Limits;

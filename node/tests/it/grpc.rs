@@ -89,7 +89,6 @@ impl TestServer {
 
     async fn start(layout: Layout, node_id: u64, stall: Duration) -> TestServer {
         let cluster = TestCluster::start(layout).await;
-        let router = cluster.node(node_id).router.clone();
         let node = Arc::new(Fake { ready: Mutex::new(Ok(())), configured: Mutex::default() });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -3,16 +3,16 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use flin_dispatch::client_memory::ClientMemory;
-use flin_dispatch::transaction::{TransactionMetrics, Transactions};
-use flin_commands::{Messages};
-use flin_dispatch::{Dependencies, Services};
+use flin_commands::Command;
+use flin_commands::Messages;
 use flin_data::database::Database;
 use flin_data::event::KeyEvent;
+use flin_dispatch::client_memory::ClientMemory;
+use flin_dispatch::transaction::{TransactionMetrics, Transactions};
+use flin_dispatch::{Dependencies, Services};
 use flin_groups::clock::Clock;
 use flin_groups::routing::router::Router;
 use flin_proto::peer::Publication;
-use flin_commands::Command;
 
 use crate::ids::ProcessId;
 use crate::outgoing::ONE_THREAD;

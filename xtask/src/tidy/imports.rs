@@ -45,7 +45,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         &["storage", "data", "meta", "replica", "proto", "engine", "mutant", "powercut", "fakes"],
     ),
     ("commands", &["storage", "data", "proto", "resp", "script", "rdb", "batch"]),
-    ("dispatch", &["storage", "data", "groups", "proto", "resp", "acl", "commands", "batch", "mutant"]),
+    (
+        "dispatch",
+        &["storage", "data", "groups", "proto", "resp", "acl", "commands", "batch", "mutant"],
+    ),
     ("backup", &["storage", "data", "engine", "proto", "tls", "fakes"]),
     ("flin", &["storage", "data", "engine", "backup", "fakes", "baseline"]),
     (
@@ -65,7 +68,20 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("operator", &["crds", "proto", "settings", "shares", "tls"]),
     ("load", &["resp", "tls"]),
-    ("cli", &["backup", "commands", "migrate", "proto", "load", "resp", "resp-client", "settings", "tls"]),
+    (
+        "cli",
+        &[
+            "backup",
+            "commands",
+            "migrate",
+            "proto",
+            "load",
+            "resp",
+            "resp-client",
+            "settings",
+            "tls",
+        ],
+    ),
     ("client", &["resp", "batch", "tls"]),
     ("e2e", &["crds", "proto", "check", "client", "load", "tls"]),
 ];

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use flin_batch::Batch;
 use flin_data::database::Database;
 use flin_data::operation::{
-    EntryId, Kind, Producer, QueueRead, QueueSetting, QueueWrite, Read, Refusal, Reply, STREAM_LIMITS, StartPosition, WaitFor, Write,
+    EntryId, Kind, Producer, QueueRead, QueueSetting, QueueWrite, Read, Refusal, Reply,
+    STREAM_LIMITS, StartPosition, WaitFor, Write,
 };
 
 /// Stands for the last entry that a stream has when the command begins. No entry has a greater id.
@@ -81,17 +82,35 @@ pub type Limits = [Option<u64>; STREAM_LIMITS.len()];
 /// What is done with a topic.
 #[expect(missing_docs, reason = "the table describes the commands")]
 pub enum TopicAction {
-    Create { shards: u32, limits: Limits },
+    Create {
+        shards: u32,
+        limits: Limits,
+    },
     SetLimits(Limits),
     GetLimits,
     Describe,
     ListShards,
-    Publish { key: Bytes, fields: Vec<Bytes>, producer: Option<Producer> },
-    PublishBatch { batch: Batch, producer: Option<Producer> },
+    Publish {
+        key: Bytes,
+        fields: Vec<Bytes>,
+        producer: Option<Producer>,
+    },
+    PublishBatch {
+        batch: Batch,
+        producer: Option<Producer>,
+    },
     Delete,
     /// Without a `session_ms` the member has the default.
-    Join { group: Bytes, member: Bytes, session_ms: Option<u64>, start: StartPosition },
-    Seek { group: Bytes, start: StartPosition },
+    Join {
+        group: Bytes,
+        member: Bytes,
+        session_ms: Option<u64>,
+        start: StartPosition,
+    },
+    Seek {
+        group: Bytes,
+        start: StartPosition,
+    },
     ListGroups,
     DescribeGroup(Bytes),
 }
@@ -100,12 +119,19 @@ pub enum TopicAction {
 #[expect(missing_docs, reason = "the table describes the commands")]
 pub enum DatabaseAction {
     Count(Database),
-    Export { database: Database, cursor: Bytes },
+    Export {
+        database: Database,
+        cursor: Bytes,
+    },
     /// `None`: all databases.
     Flush(Option<Database>),
     Keys(Filter),
     RandomKey(Filter),
-    Scan { filter: Filter, cursor: u64, count: u32 },
+    Scan {
+        filter: Filter,
+        cursor: u64,
+        count: u32,
+    },
 }
 
 /// Which keys are wanted.
@@ -155,7 +181,9 @@ impl QueueAction {
     pub fn fits_one_shard(&self) -> bool {
         match self {
             QueueAction::Take(_, wait) => wait.is_zero(),
-            QueueAction::Write(write) => !matches!(write, QueueWrite::Configure { .. } | QueueWrite::Purge),
+            QueueAction::Write(write) => {
+                !matches!(write, QueueWrite::Configure { .. } | QueueWrite::Purge)
+            }
             QueueAction::Read(_) => true,
             QueueAction::Settle(_) | QueueAction::Delete => false,
         }
@@ -165,7 +193,10 @@ impl QueueAction {
     pub(crate) fn on_first_shard(self, key: Bytes) -> Option<Operation> {
         match self {
             QueueAction::Write(QueueWrite::Configure { settings })
-                if settings.iter().any(|(setting, _)| *setting == QueueSetting::Shards) => None,
+                if settings.iter().any(|(setting, _)| *setting == QueueSetting::Shards) =>
+            {
+                None
+            }
             QueueAction::Write(write) | QueueAction::Take(write, _) => {
                 Some(Operation::Write(Write::Queue { key, write }))
             }

@@ -13,7 +13,12 @@ pub(crate) const KEY_OF_SUBCOMMAND: Keys = Keys::Range { first: 2, last: 2, step
 pub(crate) const PAIRS: Keys = Keys::Range { first: 1, last: -1, step: 2 };
 
 /// A command that the connection answers, until it is given a function.
-pub(crate) const fn command(name: &'static str, arity: i32, flags: &'static [Flag], group: Group) -> Command {
+pub(crate) const fn command(
+    name: &'static str,
+    arity: i32,
+    flags: &'static [Flag],
+    group: Group,
+) -> Command {
     Command {
         name,
         arity,

@@ -13,7 +13,9 @@ use std::mem;
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::{End, ListRead, ListWrite, QueueWrite, Read, Refusal, Reply, WaitFor, Write};
+use flin_data::operation::{
+    End, ListRead, ListWrite, QueueWrite, Read, Refusal, Reply, WaitFor, Write,
+};
 use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Transaction};
 use flin_resp::Value;
@@ -213,7 +215,11 @@ impl<'a, 't> Tx<'a, 't> {
     }
 
     /// Divides `items` by the partitions of their keys, and keeps their order within each.
-    pub(crate) fn by_partition<T>(&self, items: impl Iterator<Item = T>, key: impl Fn(&T) -> &Bytes) -> Vec<Vec<T>> {
+    pub(crate) fn by_partition<T>(
+        &self,
+        items: impl Iterator<Item = T>,
+        key: impl Fn(&T) -> &Bytes,
+    ) -> Vec<Vec<T>> {
         let mut parts: BTreeMap<_, Vec<T>> = BTreeMap::new();
         for item in items {
             parts.entry(partition_of_key(key(&item), self.partitions)).or_default().push(item);
@@ -225,13 +231,16 @@ impl<'a, 't> Tx<'a, 't> {
     pub fn apply(&mut self, write: Write) -> Result<Reply> {
         match write {
             Write::List { key, write: ListWrite::Move { from, to, into } }
-                if partition_of_key(&key, self.partitions) != partition_of_key(&to, self.partitions) =>
+                if partition_of_key(&key, self.partitions)
+                    != partition_of_key(&to, self.partitions) =>
             {
                 self.begin()?;
                 Ok(move_value(self.transaction()?, (key, from), (to, into))?)
             }
             // An idle worker logs nothing.
-            Write::Queue { ref key, write: QueueWrite::Lease { .. } } if !self.outcome.is_transaction => {
+            Write::Queue { ref key, write: QueueWrite::Lease { .. } }
+                if !self.outcome.is_transaction =>
+            {
                 let peek = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
                 match self.transaction()?.read(peek)? {
                     Reply::Nil | Reply::Int(1..) => Ok(Reply::Array(Vec::new())),
@@ -254,7 +263,11 @@ impl<'a, 't> Tx<'a, 't> {
     }
 
     /// The same without waiting.
-    pub(crate) fn take_now(&mut self, sources: Vec<Source>, uses_all: bool) -> Result<Vec<(Value, Reply)>> {
+    pub(crate) fn take_now(
+        &mut self,
+        sources: Vec<Source>,
+        uses_all: bool,
+    ) -> Result<Vec<(Value, Reply)>> {
         let mut found = Vec::new();
         for source in sources {
             let reply = self.execute(source.operation.clone())?;
@@ -271,9 +284,9 @@ impl<'a, 't> Tx<'a, 't> {
     /// Acts on all shards of the queue at `key`; in a transaction, on the first one.
     pub(crate) fn queue(&mut self, name: &str, key: Bytes, action: QueueAction) -> Result<Reply> {
         match self.rows {
-            Rows::Of(..) => {
-                self.execute(action.on_first_shard(key).ok_or_else(|| errors::not_in_transaction(name))?)
-            }
+            Rows::Of(..) => self.execute(
+                action.on_first_shard(key).ok_or_else(|| errors::not_in_transaction(name))?,
+            ),
             Rows::Dry(_) => Ok(self.defer(Procedure::Queue(key, action))?.remove(0).accepted()?),
         }
     }
@@ -316,8 +329,13 @@ impl<'a, 't> Tx<'a, 't> {
     }
 
     /// Runs the `steps` of the command `name`, whose keyspace events are published after the commit.
-    pub fn with_events<T>(&mut self, name: &'static str, steps: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        let (Rows::Of(transaction, environment), false) = (&mut self.rows, self.renames_events) else {
+    pub fn with_events<T>(
+        &mut self,
+        name: &'static str,
+        steps: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let (Rows::Of(transaction, environment), false) = (&mut self.rows, self.renames_events)
+        else {
             return steps(self);
         };
         let environment: &'a dyn Environment = *environment;

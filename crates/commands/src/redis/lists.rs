@@ -49,7 +49,9 @@ fn pop(tx: &mut Tx, args: &mut Args, end: End) -> Result {
     let key = args.parse()?;
     match args.rest() {
         [] => tx.write_list(key, ListWrite::Pop { count: 1, end }).map(first),
-        [count] => tx.write_list(key, ListWrite::Pop { count: natural(count)?, end }).map(array_or_null_array),
+        [count] => tx
+            .write_list(key, ListWrite::Pop { count: natural(count)?, end })
+            .map(array_or_null_array),
         _ => Ok(args.wrong_arity()),
     }
 }
@@ -122,7 +124,8 @@ fn ltrim(tx: &mut Tx, args: &mut Args) -> Result {
 
 fn blocking_pop(tx: &mut Tx, args: &mut Args, end: End) -> Result {
     let seconds = args.last()?;
-    let found = pops::first_within(tx, sources(args.rest(), ListWrite::Pop { count: 1, end }), seconds)?;
+    let found =
+        pops::first_within(tx, sources(args.rest(), ListWrite::Pop { count: 1, end }), seconds)?;
     Ok(pops::with_name(found, first))
 }
 

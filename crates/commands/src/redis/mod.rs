@@ -73,8 +73,9 @@ impl Command {
 
     /// Where [`Command::all`] has the command called `name`, for counters kept in an array.
     pub fn position(name: &[u8]) -> Option<usize> {
-        static NAMES: LazyLock<Vec<Name>> =
-            LazyLock::new(|| COMMANDS.iter().filter_map(|it| comparable(it.name.as_bytes())).collect());
+        static NAMES: LazyLock<Vec<Name>> = LazyLock::new(|| {
+            COMMANDS.iter().filter_map(|it| comparable(it.name.as_bytes())).collect()
+        });
         NAMES.binary_search(&comparable(name)?).ok()
     }
 }

@@ -52,7 +52,11 @@ fn timeout(seconds: &Bytes) -> Result<Option<Duration>, Value> {
 }
 
 /// Each of `keys` with what is `awaited` there, and the write that pops it.
-pub(super) fn sources(keys: &[Bytes], awaited: WaitFor, pop: impl Fn(Bytes) -> Write) -> Vec<Source> {
+pub(super) fn sources(
+    keys: &[Bytes],
+    awaited: WaitFor,
+    pop: impl Fn(Bytes) -> Write,
+) -> Vec<Source> {
     let source = |key: &Bytes| Source {
         key: key.clone(),
         awaited: awaited.clone(),

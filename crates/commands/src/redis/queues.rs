@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    Message, PRIORITY_MAX, QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueRead, QueueSetting, QueueWrite, Receipt, Refusal, Write,
+    Message, PRIORITY_MAX, QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueRead, QueueSetting, QueueWrite,
+    Receipt, Refusal, Write,
 };
 use flin_resp::Value;
 
@@ -57,7 +58,9 @@ fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
         return Ok(SYNTAX);
     }
     if deduplication.is_some() && args.rest().len() > 1 {
-        return Ok(errors::constant("ERR syntax error: ID names one message, so VALUES takes one payload"));
+        return Ok(errors::constant(
+            "ERR syntax error: ID names one message, so VALUES takes one payload",
+        ));
     }
 
     let message = |payload: &Bytes| Message {
@@ -86,7 +89,8 @@ fn take(tx: &mut Tx, args: &mut Args, mut visible_ms: Option<u64>) -> Result {
     }
 
     let wait = if count > 0 { wait } else { Duration::ZERO };
-    tx.queue(args.name, key, QueueAction::Take(QueueWrite::Lease { count, visible_ms }, wait)).map(plain)
+    tx.queue(args.name, key, QueueAction::Take(QueueWrite::Lease { count, visible_ms }, wait))
+        .map(plain)
 }
 
 fn q_ack(tx: &mut Tx, args: &mut Args) -> Result {
@@ -109,11 +113,20 @@ fn q_nack(tx: &mut Tx, args: &mut Args) -> Result {
         }
     }
 
-    settle(tx, key, args, |receipts| QueueWrite::Return { receipts, delay_ms, reason: reason.clone() })
+    settle(tx, key, args, |receipts| QueueWrite::Return {
+        receipts,
+        delay_ms,
+        reason: reason.clone(),
+    })
 }
 
 /// Acknowledges, extends or returns leased messages, at the shards that their receipts name.
-fn settle(tx: &mut Tx, key: Bytes, args: &Args, write: impl Fn(Vec<Receipt>) -> QueueWrite) -> Result {
+fn settle(
+    tx: &mut Tx,
+    key: Bytes,
+    args: &Args,
+    write: impl Fn(Vec<Receipt>) -> QueueWrite,
+) -> Result {
     let texts = args.rest().iter().map(|receipt| str::from_utf8(receipt).unwrap_or_default());
     let mut writes = receipts_by_shard(texts, write)?;
 
@@ -129,13 +142,17 @@ fn settle(tx: &mut Tx, key: Bytes, args: &Args, write: impl Fn(Vec<Receipt>) -> 
 fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, names) = (args.parse()?, QueueSetting::ALL.map(QueueSetting::as_str));
     if args.rest().is_empty() {
-        return Ok(fields(tx.queue(args.name, key, QueueAction::Read(QueueRead::Settings))?, &names));
+        return Ok(fields(
+            tx.queue(args.name, key, QueueAction::Read(QueueRead::Settings))?,
+            &names,
+        ));
     }
 
     let (pairs, []) = args.rest().as_chunks::<2>() else { return Ok(SYNTAX) };
     let setting = |[name, value]: &[Bytes; 2]| {
         let known = names.iter().position(|known| name.eq_ignore_ascii_case(known.as_bytes()));
-        let setting = QueueSetting::ALL[known.ok_or_else(|| errors::unknown_setting(name, &names))?];
+        let setting =
+            QueueSetting::ALL[known.ok_or_else(|| errors::unknown_setting(name, &names))?];
         let (unit, allowed) = unit_and_range(setting);
         Ok((setting, number_in(setting.as_str(), unit, value, allowed)?))
     };

@@ -20,9 +20,7 @@ impl ScanOptions {
     pub(super) fn option(&mut self, name: &str, args: &mut Args) -> Result<(), Value> {
         match name {
             // `MATCH *` matches everything: without a pattern nothing is compared.
-            "MATCH" => {
-                self.pattern = Some(args.parse::<Bytes>()?).filter(|pattern| pattern != "*")
-            }
+            "MATCH" => self.pattern = Some(args.parse::<Bytes>()?).filter(|pattern| pattern != "*"),
             "COUNT" => {
                 let count = args.parse::<i64>()?;
                 if count < 1 {

@@ -1,7 +1,7 @@
 //! Transactions.
 
-use crate::{Args, Command, Procedure, Result, Tx};
 use crate::command::row::*;
+use crate::{Args, Command, Procedure, Result, Tx};
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[

@@ -37,7 +37,8 @@ impl Runner for ScriptRunner {
 
     fn run(&mut self, line: &goldenscript::Command, _: &Context) -> Result<String, Box<dyn Error>> {
         let mut input = BytesMut::from(format!("{}\r\n", line.name).as_str());
-        let arguments = RequestDecoder::new(Limits::default()).decode(&mut input)?.ok_or("no request")?;
+        let arguments =
+            RequestDecoder::new(Limits::default()).decode(&mut input)?.ok_or("no request")?;
         let command = Command::find(&arguments[0]).filter(|it| it.accepts(arguments.len()));
         let command = command.ok_or("no command has this name and so many arguments")?;
         let call = Call { command, database: Database::DEFAULT, arguments };

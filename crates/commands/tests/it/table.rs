@@ -15,50 +15,50 @@ fn the_generated_page_is_committed() {
     );
 }
 
-    fn keys(request: &[&'static str]) -> Vec<Bytes> {
-        let arguments: Vec<Bytes> =
-            request.iter().map(|word| Bytes::from_static(word.as_bytes())).collect();
-        Command::find(&arguments[0]).expect("the command exists").keys(&arguments).cloned().collect()
-    }
+fn keys(request: &[&'static str]) -> Vec<Bytes> {
+    let arguments: Vec<Bytes> =
+        request.iter().map(|word| Bytes::from_static(word.as_bytes())).collect();
+    Command::find(&arguments[0]).expect("the command exists").keys(&arguments).cloned().collect()
+}
 
-    #[test]
-    fn the_table_is_ordered_and_lower_case() {
-        assert!(Command::all().windows(2).all(|pair| pair[0].name < pair[1].name));
-        assert!(Command::all().iter().all(|command| command.name.len() <= 24));
-        assert!(
-            Command::all()
-                .iter()
-                .all(|c| c.name.bytes().all(|b| b.is_ascii_lowercase() || b"._".contains(&b)))
-        );
-    }
+#[test]
+fn the_table_is_ordered_and_lower_case() {
+    assert!(Command::all().windows(2).all(|pair| pair[0].name < pair[1].name));
+    assert!(Command::all().iter().all(|command| command.name.len() <= 24));
+    assert!(
+        Command::all()
+            .iter()
+            .all(|c| c.name.bytes().all(|b| b.is_ascii_lowercase() || b"._".contains(&b)))
+    );
+}
 
-    #[test]
-    fn names_are_found_in_any_case() {
-        assert_eq!(Command::find(b"GeT").map(|command| command.name), Some("get"));
-        assert!(Command::find(b"nonsense").is_none());
-        assert!(Command::find(&[b'a'; 1000]).is_none());
-        assert!(Command::find(b"").is_none());
-    }
+#[test]
+fn names_are_found_in_any_case() {
+    assert_eq!(Command::find(b"GeT").map(|command| command.name), Some("get"));
+    assert!(Command::find(b"nonsense").is_none());
+    assert!(Command::find(&[b'a'; 1000]).is_none());
+    assert!(Command::find(b"").is_none());
+}
 
-    #[test]
-    fn keys_are_where_the_table_says() {
-        assert_eq!(keys(&["get", "a"]), ["a"]);
-        assert_eq!(keys(&["set", "a", "b", "ex", "1"]), ["a"]);
-        assert_eq!(keys(&["mget", "a", "b", "c"]), ["a", "b", "c"]);
-        assert_eq!(keys(&["mset", "a", "1", "b", "2"]), ["a", "b"]);
-        assert_eq!(keys(&["xgroup", "create", "a", "b", "$"]), ["a"]);
-        assert_eq!(keys(&["xread", "count", "1", "streams", "a", "b", "0", "0"]), ["a", "b"]);
-        let group = ["xreadgroup", "GROUP", "streams", "c", "NOACK", "STREAMS", "a", ">"];
-        assert_eq!(keys(&group), ["a"]);
-        assert_eq!(keys(&["xread", "block", "streams", "a"]), [""; 0]);
-        assert_eq!(keys(&["ping"]), [""; 0]);
-        assert_eq!(keys(&["get"]), [""; 0]);
-    }
+#[test]
+fn keys_are_where_the_table_says() {
+    assert_eq!(keys(&["get", "a"]), ["a"]);
+    assert_eq!(keys(&["set", "a", "b", "ex", "1"]), ["a"]);
+    assert_eq!(keys(&["mget", "a", "b", "c"]), ["a", "b", "c"]);
+    assert_eq!(keys(&["mset", "a", "1", "b", "2"]), ["a", "b"]);
+    assert_eq!(keys(&["xgroup", "create", "a", "b", "$"]), ["a"]);
+    assert_eq!(keys(&["xread", "count", "1", "streams", "a", "b", "0", "0"]), ["a", "b"]);
+    let group = ["xreadgroup", "GROUP", "streams", "c", "NOACK", "STREAMS", "a", ">"];
+    assert_eq!(keys(&group), ["a"]);
+    assert_eq!(keys(&["xread", "block", "streams", "a"]), [""; 0]);
+    assert_eq!(keys(&["ping"]), [""; 0]);
+    assert_eq!(keys(&["get"]), [""; 0]);
+}
 
-    #[test]
-    fn arity_counts_the_name() {
-        let get = Command::find(b"get").expect("GET exists");
-        assert!(get.accepts(2) && !get.accepts(1) && !get.accepts(3));
-        let del = Command::find(b"del").expect("DEL exists");
-        assert!(del.accepts(2) && del.accepts(9) && !del.accepts(1));
-    }
+#[test]
+fn arity_counts_the_name() {
+    let get = Command::find(b"get").expect("GET exists");
+    assert!(get.accepts(2) && !get.accepts(1) && !get.accepts(3));
+    let del = Command::find(b"del").expect("DEL exists");
+    assert!(del.accepts(2) && del.accepts(9) && !del.accepts(1));
+}

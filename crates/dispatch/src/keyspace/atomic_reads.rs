@@ -31,8 +31,10 @@ impl Keyspace<'_> {
         &self,
         reads: &[Read],
     ) -> Result<Option<Vec<Reply>>, OperationError> {
-        let reads = Vec::from_iter(reads.iter().map(|read| (self.partition_of(&read.keys()[0]), read)));
-        let count = |partition: &PartitionId| &self.services.commit_counts.0[usize::from(partition.0)];
+        let reads =
+            Vec::from_iter(reads.iter().map(|read| (self.partition_of(&read.keys()[0]), read)));
+        let count =
+            |partition: &PartitionId| &self.services.commit_counts.0[usize::from(partition.0)];
         let batch = |(partition, read): &(PartitionId, &Read)| {
             let reads = vec![Read::Transaction(TransactionRead::Commits), (*read).clone()];
             Batch { partition: *partition, operations: Operations::Reads(reads), route: self.route }

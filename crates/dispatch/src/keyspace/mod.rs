@@ -23,11 +23,11 @@ use flin_storage::ids::PartitionId;
 
 pub use wait::Deadline;
 
+use crate::Services;
 use crate::part::request::{Content, PartRequest};
 use crate::part::typed::TypedRequest;
 use crate::part::{Answer, Part};
 use crate::transaction::submission::{Origin, Submission};
-use crate::Services;
 
 /// The keys of a cluster, wherever their partitions are led.
 #[derive(Clone, Copy)]

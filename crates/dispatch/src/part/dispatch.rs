@@ -21,7 +21,9 @@ impl Part {
             let groups = || self.requests.iter().map_while(|request| request.location.group);
             let count = groups().count().max(1);
 
-            if groups().all(|group| Some(group) == first) && !(count > 1 && is_active(Bug::SplitPartsByPartition)) {
+            if groups().all(|group| Some(group) == first)
+                && !(count > 1 && is_active(Bug::SplitPartsByPartition))
+            {
                 self.run_first(count, reservation).await;
             } else {
                 let parts = self.split_front(count).into_parts().map(|mut part| async move {
@@ -39,8 +41,13 @@ impl Part {
         let mut parts = BTreeMap::new();
         for request in self.requests {
             let new = || Part::new(self.submission.clone(), self.topology.clone(), [].into());
-            let partition = request.location.partition.filter(|_| is_active(Bug::SplitPartsByPartition));
-            parts.entry((request.location.group, partition)).or_insert_with(new).requests.push_back(request);
+            let partition =
+                request.location.partition.filter(|_| is_active(Bug::SplitPartsByPartition));
+            parts
+                .entry((request.location.group, partition))
+                .or_insert_with(new)
+                .requests
+                .push_back(request);
         }
         parts.into_values()
     }

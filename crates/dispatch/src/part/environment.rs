@@ -78,7 +78,9 @@ impl Environment for RunEnvironment<'_> {
         let denied = |why| Value::error(format!("ERR ACL failure in script: {why}"));
         match &self.submission.origin {
             Origin::Client(None) => Some(Err(NOAUTH)),
-            Origin::Client(Some(caller)) => Some(caller.authorize_call(command, request).map_err(denied)),
+            Origin::Client(Some(caller)) => {
+                Some(caller.authorize_call(command, request).map_err(denied))
+            }
             // The client's node has the logs of refusals and of administration.
             Origin::Peer { .. } => {
                 let is_logged = command.innermost(request).is_none_or(|it| it.has(Flag::Admin));

@@ -25,9 +25,9 @@ use super::dispatch::reserve;
 use super::request::{Content, PartRequest};
 use super::typed::TypedRequest;
 use super::{Answer, Finished, Part, StepError};
+use crate::Services;
 use crate::client_memory::MemoryReservation;
 use crate::transaction::submission::{Origin, Submission};
-use crate::Services;
 
 /// A larger part would fit into no message. It runs on the client's node, which refuses it unless
 /// it writes less.
@@ -130,7 +130,8 @@ impl Part {
                 .filter(|_| needs_rights)
                 .map_or_else(Vec::new, User::rights),
             requests: requests().map(encode_request).collect(),
-            has_flushed_scripts: needs_rights && self.submission.services.scripting.was_just_flushed(),
+            has_flushed_scripts: needs_rights
+                && self.submission.services.scripting.was_just_flushed(),
         }
     }
 
@@ -196,8 +197,7 @@ fn decode(services: &Arc<Services>, message: Bytes) -> Option<Part> {
     let peer::Part { rights, requests, has_flushed_scripts } = peer::Part::decode(message).ok()?;
     let topology = services.router.topology();
     let decode_call = |peer::Call { database, arguments }| {
-        let command =
-            Command::find(arguments.first()?).filter(|it| it.accepts(arguments.len()))?;
+        let command = Command::find(arguments.first()?).filter(|it| it.accepts(arguments.len()))?;
         Some(Call { command, database: Database::new(database.into())?, arguments })
     };
     let decode_request = |(place, request)| {

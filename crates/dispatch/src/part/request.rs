@@ -205,12 +205,17 @@ impl PartRequest {
             result,
             Err(Stop::Interrupted(Interrupt::Slow | Interrupt::Aborted(Abort::Declined)))
         );
-        if scheduling == Scheduling::Executor && outcome.is_transaction && (is_declined || result.is_ok()) {
+        if scheduling == Scheduling::Executor
+            && outcome.is_transaction
+            && (is_declined || result.is_ok())
+        {
             submission.services.declined.record(self.content.kind(), is_declined);
         }
 
         match result {
-            Ok(answer) if !submission.is_forwarded() || fits_into_message(&answer, self.protocol) => {
+            Ok(answer)
+                if !submission.is_forwarded() || fits_into_message(&answer, self.protocol) =>
+            {
                 Ok(self.set_output(answer, outcome))
             }
             Ok(_) | Err(Stop::HandBack) => Err(submission.hand_back()),
@@ -233,9 +238,15 @@ impl PartRequest {
         }
     }
 
-    fn run_commands(&self, tx: &mut Tx<'_, '_>, environment: &RunEnvironment<'_>) -> Result<Answer, Stop> {
+    fn run_commands(
+        &self,
+        tx: &mut Tx<'_, '_>,
+        environment: &RunEnvironment<'_>,
+    ) -> Result<Answer, Stop> {
         let is_call = matches!(self.content, Content::Call(_));
-        if environment.scheduling != Scheduling::Executor || (!is_call && self.location.spans_partitions) {
+        if environment.scheduling != Scheduling::Executor
+            || (!is_call && self.location.spans_partitions)
+        {
             tx.begin()?;
         }
 

@@ -27,7 +27,9 @@ impl Pipeline {
             }
         }
 
-        if let Some(LastRequest::Procedure { procedure: Procedure::Operations(all), .. }) = self.last_request.as_deref() {
+        if let Some(LastRequest::Procedure { procedure: Procedure::Operations(all), .. }) =
+            self.last_request.as_deref()
+        {
             plain.extend(all.iter().flat_map(written_by));
         }
         (plain, others)
@@ -36,7 +38,9 @@ impl Pipeline {
     /// The operations of `request`; `None` if it is a transaction.
     fn plain_operations(&self, request: &PartRequest) -> Option<Vec<Operation>> {
         let is_split = |call: &Call| call.command.scope == Scope::PartitionEach;
-        if request.location.spans_partitions && !matches!(&request.content, Content::Call(it) if is_split(it)) {
+        if request.location.spans_partitions
+            && !matches!(&request.content, Content::Call(it) if is_split(it))
+        {
             return None;
         }
 

@@ -29,9 +29,8 @@ use crate::usage::now_s;
 const UNSPLIT_KEYS_MAX: usize = 1_024;
 
 /// The executor refuses such a transaction too, but in other words than those of 0.3.0.
-const TOO_LARGE: Value = constant(
-    "ERR the transaction writes more than 64 MiB to one partition, use smaller ones",
-);
+const TOO_LARGE: Value =
+    constant("ERR the transaction writes more than 64 MiB to one partition, use smaller ones");
 
 /// The requests of one client that are executed together.
 pub struct Pipeline {
@@ -60,7 +59,11 @@ struct PendingReply {
 
 /// The last request of a pipeline, which begins after everything before it.
 enum LastRequest {
-    Procedure { call: Call, procedure: Procedure, stale_reads: bool },
+    Procedure {
+        call: Call,
+        procedure: Procedure,
+        stale_reads: bool,
+    },
     /// `INFO`, with the sections of the node.
     Info(&'static Command, Bytes),
     /// A command of the node.
@@ -180,9 +183,11 @@ impl Pipeline {
         match &request.content {
             Content::Call(call) if may_be_procedure(call, &request) => {
                 let procedure = call.procedure(partitions)?;
-                if let Some(procedure) = procedure.filter(|it| !self.fits_part(it, call, &request)) {
+                if let Some(procedure) = procedure.filter(|it| !self.fits_part(it, call, &request))
+                {
                     let call = call.clone();
-                    self.last_request = Some(LastRequest::Procedure { call, procedure, stale_reads }.into());
+                    self.last_request =
+                        Some(LastRequest::Procedure { call, procedure, stale_reads }.into());
                 }
             }
             Content::Exec(exec) if !request.location.spans_partitions => {

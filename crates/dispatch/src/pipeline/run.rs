@@ -75,7 +75,9 @@ impl Pipeline {
 
         match last_request {
             LastRequest::Future(reply) => reply.await,
-            LastRequest::Info(command, sections) => statistics::info(&context(command, false), &sections).await,
+            LastRequest::Info(command, sections) => {
+                statistics::info(&context(command, false), &sections).await
+            }
             LastRequest::Procedure { call, procedure, stale_reads } => {
                 let reply = context(call.command, stale_reads).run(&call, procedure, watched).await;
                 let mut lookups = Lookups::default();

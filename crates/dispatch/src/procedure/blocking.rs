@@ -7,7 +7,8 @@ use bytes::Bytes;
 use flin_commands::procedure::{LAST_ENTRY, Source, Wait};
 use flin_commands::{Mode, Operation};
 use flin_data::operation::{
-    ConsumerGroupWrite, EntryId, ListWrite, Read, Refusal, Reply, SortedSetWrite, StreamRead, StreamWrite, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write,
+    ConsumerGroupWrite, EntryId, ListWrite, Read, Refusal, Reply, SortedSetWrite, StreamRead,
+    StreamWrite, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write,
 };
 use flin_groups::clock::{Clock, within};
 use flin_groups::routing::requests::RequestError;
@@ -94,9 +95,7 @@ impl Run<'_> {
         let takes = sources.iter().any(|source| matches!(source.operation, Operation::Write(_)));
         let (since, node) = (self.clock().now(), self.context.topology.node);
         let several = sources.iter().any(takes_several);
-        takes.then(|| {
-            WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), several)
-        })
+        takes.then(|| WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), several))
     }
 
     /// Leaves the wait queues. A leader that does not hear of it removes the waiter later.
@@ -167,7 +166,9 @@ impl Run<'_> {
             };
             let Some((position, reply)) = next else { break };
             match reply {
-                Ok(Some(reply)) => found.get_or_insert_with(|| vec![Reply::Nil; sources.len()])[position] = reply,
+                Ok(Some(reply)) => {
+                    found.get_or_insert_with(|| vec![Reply::Nil; sources.len()])[position] = reply
+                }
                 Ok(None) => {}
                 Err(error) if self.is_unreachable(&error.1) => unreachable = Some(error),
                 Err(error) => return Err(error),

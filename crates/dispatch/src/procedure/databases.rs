@@ -13,9 +13,14 @@ use super::{Context, export};
 use crate::keyspace::OperationError;
 use crate::keyspace::reply::unexpected;
 
-pub(super) async fn run(context: &Context<'_>, action: DatabaseAction) -> Result<Value, OperationError> {
+pub(super) async fn run(
+    context: &Context<'_>,
+    action: DatabaseAction,
+) -> Result<Value, OperationError> {
     match action {
-        DatabaseAction::Export { database, cursor } => export::page(context, database, &cursor).await,
+        DatabaseAction::Export { database, cursor } => {
+            export::page(context, database, &cursor).await
+        }
         DatabaseAction::Flush(database) => {
             let reply = context.keyspace.services.transactions.flush(database).await;
             reply.map_err(|error| OperationError::Failed { error, is_write: true })?.accepted()?;
@@ -39,7 +44,8 @@ impl Partitions for Context<'_> {
     /// On port 6384 a client asks each node, so only those that this node leads.
     fn included(&self) -> Vec<PartitionId> {
         let all = (0..self.total()).map(PartitionId);
-        all.filter(|partition| self.mode == Mode::Proxy || self.topology.leads(*partition)).collect()
+        all.filter(|partition| self.mode == Mode::Proxy || self.topology.leads(*partition))
+            .collect()
     }
 
     async fn count(

@@ -41,7 +41,12 @@ pub(crate) struct Context<'a> {
 
 impl Context<'_> {
     /// Runs the `procedure` of `call`, and returns its reply. `WATCH` adds to `watched`.
-    pub(crate) async fn run(&self, call: &Call, procedure: Procedure, watched: &mut Vec<(Bytes, u64)>) -> Value {
+    pub(crate) async fn run(
+        &self,
+        call: &Call,
+        procedure: Procedure,
+        watched: &mut Vec<(Bytes, u64)>,
+    ) -> Value {
         let reply_to = |replies| call.reply_to(self.keyspace.partitions, replies);
         let failed = |error| self.error(None, &error);
         match procedure {
@@ -53,7 +58,9 @@ impl Context<'_> {
             Procedure::Topic(key, action) => {
                 topics::run(self.keyspace, key, action).await.unwrap_or_else(failed)
             }
-            Procedure::Database(action) => databases::run(self, action).await.unwrap_or_else(failed),
+            Procedure::Database(action) => {
+                databases::run(self, action).await.unwrap_or_else(failed)
+            }
             Procedure::Watch(keys) => {
                 let versions = self.versions(&keys).await;
                 let versions = versions.map(|all| watched.extend(keys.iter().cloned().zip(all)));
@@ -77,7 +84,8 @@ impl Context<'_> {
     async fn versions(&self, keys: &[Bytes]) -> Result<Vec<u64>, OperationError> {
         let keyspace = self.redirecting();
         let reads = keys.iter().map(|key| keyspace.read(Read::Mark { key: key.clone() }));
-        let version = |reply: Reply| reply.to_integer().map(i64::cast_unsigned).map_err(|_| unexpected());
+        let version =
+            |reply: Reply| reply.to_integer().map(i64::cast_unsigned).map_err(|_| unexpected());
         try_join_all(reads).await?.into_iter().map(version).collect()
     }
 
@@ -93,7 +101,9 @@ impl Context<'_> {
         let reply = match action {
             QueueAction::Write(write) => queues.write(key, write).await,
             QueueAction::Read(read) => queues.read(key, read).await,
-            QueueAction::Take(lease, wait) => queues.take(key, lease, wait, self.client.gone()).await,
+            QueueAction::Take(lease, wait) => {
+                queues.take(key, lease, wait, self.client.gone()).await
+            }
             QueueAction::Settle(writes) => queues.settle(key, writes).await,
             QueueAction::Delete => queues.delete(key).await.map(|it| Reply::Int(it.into())),
         };

@@ -10,10 +10,18 @@ use crate::keyspace::{Keyspace, OperationError, all_writes};
 use crate::part::typed::batch_of;
 
 /// Executes one operation in each of several partitions.
-pub(super) async fn run(context: &Context<'_>, operations: Vec<Operation>) -> Result<Vec<Reply>, OperationError> {
+pub(super) async fn run(
+    context: &Context<'_>,
+    operations: Vec<Operation>,
+) -> Result<Vec<Reply>, OperationError> {
     if context.command.scope == Scope::Partition && !context.stale_reads {
-        let read = |operation| if let Operation::Read(read) = operation { Some(read) } else { None };
-        return read_atomically(context.keyspace, operations.into_iter().filter_map(read).collect()).await;
+        let read =
+            |operation| if let Operation::Read(read) = operation { Some(read) } else { None };
+        return read_atomically(
+            context.keyspace,
+            operations.into_iter().filter_map(read).collect(),
+        )
+        .await;
     }
 
     let route = if context.stale_reads { Route::NEAREST } else { Route::LEADER };
@@ -25,7 +33,10 @@ pub(super) async fn run(context: &Context<'_>, operations: Vec<Operation>) -> Re
 }
 
 /// Executes reads that see no part of a transaction without the others.
-async fn read_atomically(keyspace: Keyspace<'_>, reads: Vec<Read>) -> Result<Vec<Reply>, OperationError> {
+async fn read_atomically(
+    keyspace: Keyspace<'_>,
+    reads: Vec<Read>,
+) -> Result<Vec<Reply>, OperationError> {
     if let Some(replies) = keyspace.read_atomically(&reads).await? {
         return Ok(replies);
     }

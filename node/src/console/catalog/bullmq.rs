@@ -3,8 +3,8 @@
 //! A scan finds such a queue by its stream of events.
 
 use bytes::Bytes;
-use flin_dispatch::keyspace::reply::number;
 use flin_data::operation::{Kind, ListRead, Read, Reply, SortedRange, SortedSetRead};
+use flin_dispatch::keyspace::reply::number;
 
 use crate::auth::Login;
 use crate::console::reader::{ReadResult, Reader};

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_dispatch::keyspace::topics::split_shard;
 use flin_data::database::Database;
 use flin_data::operation::Kind;
+use flin_dispatch::keyspace::topics::split_shard;
 use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};
 
 use super::bullmq;

@@ -1,8 +1,8 @@
 //! Several writes in one call: batches and deletions, which are atomic in each partition, and transactions.
 
 use bytes::Bytes;
-use flin_dispatch::keyspace::reply::{number, unexpected};
 use flin_data::operation::{Read, Reply, Write};
+use flin_dispatch::keyspace::reply::{number, unexpected};
 use flin_proto::keys::batch_request::Write as WireWrite;
 use flin_proto::keys::batch_request::write::Write as Body;
 use flin_proto::keys::batch_response::Result as WireResult;

@@ -1,8 +1,8 @@
 //! Between the messages of `keys.proto` and the operations of a partition.
 
-pub(in crate::grpc) use flin_dispatch::keyspace::status::refusal;
 use flin_data::UnexpectedReply;
 use flin_data::operation::{Condition, Expiry, Reply, Write};
+pub(in crate::grpc) use flin_dispatch::keyspace::status::refusal;
 use flin_proto::keys::set_request::Condition as WireCondition;
 use flin_proto::keys::{GetResponse, SetRequest};
 use tonic::Status;

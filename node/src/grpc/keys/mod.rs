@@ -7,10 +7,10 @@ mod scan;
 
 use std::sync::Arc;
 
-use flin_dispatch::Services;
-use flin_dispatch::keyspace::Keyspace;
 use flin_data::database::Database;
 use flin_data::operation::{Read, Reply, Write};
+use flin_dispatch::Services;
+use flin_dispatch::keyspace::Keyspace;
 use flin_groups::routing::requests::Requests;
 use flin_proto::keys::keys_server::Keys;
 use flin_proto::keys::{

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use flin_dispatch::keyspace::Keyspace;
 use flin_data::operation::{PairPage, Read, Reply};
+use flin_dispatch::keyspace::Keyspace;
 use flin_proto::keys::scan_response::Pair;
 use flin_proto::keys::{Consistency, ScanRequest, ScanResponse};
 use flin_storage::ids::PartitionId;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flin_acl::{CATEGORIES, CommandInfo, Selector, User, shown};
 use flin_commands::Mode;
-use flin_commands::errors::{self, NOAUTH, SYNTAX, constant};
 use flin_commands::arguments::integer;
+use flin_commands::errors::{self, NOAUTH, SYNTAX, constant};
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 

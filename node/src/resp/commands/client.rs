@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_commands::errors::{self, SYNTAX};
 use flin_commands::arguments::integer;
+use flin_commands::errors::{self, SYNTAX};
 use flin_resp::Value;
 
 use crate::resp::Port;

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use flin_acl::User;
-use flin_commands::errors::{self, SYNTAX};
 use flin_commands::arguments::{integer, named_natural};
+use flin_commands::errors::{self, SYNTAX};
 use flin_resp::Value;
 
 use crate::resp::RespOptions;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_acl::User;
+use flin_commands::Command;
 use flin_commands::errors;
 use flin_commands::redis::databases;
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::Value;
-use flin_commands::Command;
 
 use super::{
     LaterReply, acl, all_nodes, client, cluster, config, diagnostics, pubsub, server, table,

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_dispatch::keyspace::Keyspace;
+use flin_commands::Command;
 use flin_commands::redis::pubsub::check_name;
 use flin_commands::{Mode, errors};
 use flin_data::operation::Write;
+use flin_dispatch::keyspace::Keyspace;
 use flin_groups::routing::requests::Topology;
 use flin_proto::peer::{BrokerRequest, SubscriptionKind, SubscriptionQuery};
 use flin_resp::Value;
-use flin_commands::Command;
 
 use super::LaterReply;
 use crate::auth::Login;

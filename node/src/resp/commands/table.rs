@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use flin_acl::{CommandInfo, KeyUse, categories_of};
 use flin_commands::errors::{self, SYNTAX};
+use flin_commands::{Argument, ArgumentKind, Command, Flag, Keys};
 use flin_data::read::matches;
 use flin_resp::Value;
-use flin_commands::{Argument, ArgumentKind, Command, Flag, Keys};
 
 /// Answers `COMMAND` by itself.
 pub(super) fn all() -> Value {
@@ -21,9 +21,7 @@ pub(super) fn answer(name: &str, arguments: &[Bytes]) -> Value {
         "info" => Value::Array(
             named
                 .iter()
-                .map(|name| {
-                    Command::find(name).map_or(Value::Null, |command| entry(command, None))
-                })
+                .map(|name| Command::find(name).map_or(Value::Null, |command| entry(command, None)))
                 .collect(),
         ),
         "docs" => docs(named),

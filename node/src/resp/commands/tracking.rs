@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_commands::errors::{self, SYNTAX};
 use flin_commands::arguments::{Args, integer};
+use flin_commands::errors::{self, SYNTAX};
 use flin_resp::Value;
 
 use crate::resp::Port;

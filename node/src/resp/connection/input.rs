@@ -82,7 +82,8 @@ impl Connection<'_> {
             self.session.transaction.abort();
             // What came of it goes now; an error in what follows is met again with the next input.
             let _ = self.decoder.decode(&mut self.input);
-            flin_dispatch::errors::exhausted(exhausted).encode(self.session.protocol, &mut self.output);
+            flin_dispatch::errors::exhausted(exhausted)
+                .encode(self.session.protocol, &mut self.output);
             self.send_reading_ahead(0).await?;
         }
         Ok(())

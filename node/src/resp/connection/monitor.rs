@@ -1,10 +1,10 @@
 //! A connection as a monitor, and as a source of what monitors see.
 
 use bytes::Bytes;
+use flin_commands::Command;
 use flin_commands::errors;
 use flin_dispatch::pipeline::Pipeline;
 use flin_resp::Value;
-use flin_commands::Command;
 
 use super::Connection;
 use crate::resp::monitor::{Monitor, renewal, report};

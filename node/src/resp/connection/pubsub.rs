@@ -3,11 +3,11 @@
 use std::{io, mem};
 
 use bytes::Bytes;
-use flin_dispatch::pipeline::Pipeline;
 use flin_commands::redis::pubsub::publication;
+use flin_commands::{Command, Group};
+use flin_dispatch::pipeline::Pipeline;
 use flin_groups::routing::requests::Requests;
 use flin_proto::peer::BrokerRequest;
-use flin_commands::{Command, Group};
 use flin_resp::{Protocol, Value};
 use futures::future::OptionFuture;
 

@@ -1,9 +1,9 @@
 //! A connection whose client caches values.
 
 use bytes::Bytes;
+use flin_commands::Command;
 use flin_dispatch::pipeline::Pipeline;
 use flin_resp::Protocol;
-use flin_commands::Command;
 
 use super::Connection;
 

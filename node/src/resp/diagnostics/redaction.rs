@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use flin_acl::User;
-use flin_commands::{Keys, Command};
+use flin_commands::{Command, Keys};
 
 /// Longer keys and names of clients are cut.
 pub(super) const NAME_BYTES_MAX: usize = 128;

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_data::database::Database;
 use flin_commands::{Command, Group};
+use flin_data::database::Database;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 

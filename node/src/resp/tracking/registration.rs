@@ -4,9 +4,9 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_commands::{Command, Flag, Group};
 use flin_data::database::Database;
 use flin_groups::routing::requests::Requests;
-use flin_commands::{Command, Flag, Group};
 
 use super::options::{TrackingMode, TrackingOptions};
 use super::tracker::Tracker;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_commands::Mode;
-use flin_dispatch::keyspace::Keyspace;
 use flin_data::operation::Read;
 use flin_data::slot::slot_of;
+use flin_dispatch::keyspace::Keyspace;
 use flin_groups::STALENESS_MAX;
 use flin_groups::routing::requests::Route;
 use redis::AsyncCommands;

@@ -2,8 +2,8 @@
 //!
 //! As for a Redis client, a task on the node that it is connected to handles the request, and ends with that node.
 
-use flin_dispatch::keyspace::{Keyspace, OperationError};
 use flin_data::operation::{Read, Reply, Write};
+use flin_dispatch::keyspace::{Keyspace, OperationError};
 use flin_groups::routing::requests::{BatchResult, Operations, RequestError, Requests, Route};
 use flin_storage::ids::PartitionId;
 use tokio::sync::oneshot;

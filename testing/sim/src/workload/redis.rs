@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use flin_acl::User;
+use flin_commands::Command;
+use flin_commands::Mode;
+use flin_commands::{Call, Exec, Step};
+use flin_data::database::Database;
 use flin_dispatch::client_memory::ClientMemory;
 use flin_dispatch::pipeline::Pipeline;
-use flin_commands::{Call, Exec, Step};
-use flin_commands::{Mode};
 use flin_dispatch::{Caller, Client};
-use flin_data::database::Database;
 use flin_groups::routing::requests::RequestError;
-use flin_commands::{Command};
 use flin_resp::{Protocol, ReplyDecoder, Value};
 use futures::future::BoxFuture;
 

@@ -112,7 +112,8 @@ pub(super) async fn keys<P: Partitions>(
     for partition in partitions.included() {
         let mut next = Some(0);
         while let Some(position) = next {
-            let page = visible_page(partitions, filter, partition, position, SCAN_COUNT_MAX).await?;
+            let page =
+                visible_page(partitions, filter, partition, position, SCAN_COUNT_MAX).await?;
             bytes += page.keys.iter().map(|key| size_of::<Value>() + key.len()).sum::<usize>();
             if bytes > REPLY_BYTES_MAX {
                 return Ok(Value::error(Refusal::ReplyTooLarge.error_for("keys")));
@@ -131,8 +132,7 @@ pub(super) async fn random_key<P: Partitions>(
     filter: &Filter,
 ) -> Result<Value, P::Error> {
     let included = partitions.included();
-    let counts: Vec<_> =
-        included.iter().map(|it| partitions.count(*it, filter.database)).collect();
+    let counts: Vec<_> = included.iter().map(|it| partitions.count(*it, filter.database)).collect();
     let counts: Vec<_> = included.into_iter().zip(try_join_all(counts).await?).collect();
     let Ok(&(partition, keys)) =
         counts.choose_weighted(&mut rand::rng(), |(_, keys)| *keys.max(&0))

@@ -101,24 +101,33 @@ impl DatabaseAction {
                 let counts = try_join_all(partitions.included().into_iter().map(count)).await?;
                 Ok(Value::Integer(counts.into_iter().sum()))
             }
-            Self::Export { .. } => Ok(constant("ERR EXPORT is not allowed in transactions and scripts")),
+            Self::Export { .. } => {
+                Ok(constant("ERR EXPORT is not allowed in transactions and scripts"))
+            }
             Self::Flush(database) => remove_keys(partitions, *database).await.map(|()| Value::OK),
             Self::Keys(filter) => listing::keys(partitions, filter).await,
             Self::RandomKey(filter) => listing::random_key(partitions, filter).await,
-            Self::Scan { filter, cursor, count } => listing::scan(partitions, filter, *cursor, *count).await,
+            Self::Scan { filter, cursor, count } => {
+                listing::scan(partitions, filter, *cursor, *count).await
+            }
         }
     }
 }
 
 /// Empties one database, or all those of clients, key by key.
-async fn remove_keys<P: Partitions>(partitions: &P, only: Option<Database>) -> Result<(), P::Error> {
+async fn remove_keys<P: Partitions>(
+    partitions: &P,
+    only: Option<Database>,
+) -> Result<(), P::Error> {
     for database in Database::selected(only) {
         for partition in partitions.included() {
             let (filter, mut next) = (Filter::all(database), Some(0));
             while let Some(position) = next {
                 let page = partitions.page(partition, &filter, position, FLUSH_STEP_KEYS).await?;
                 if !page.keys.is_empty() {
-                    partitions.remove(page.keys.iter().map(|name| database.key(name)).collect()).await?;
+                    partitions
+                        .remove(page.keys.iter().map(|name| database.key(name)).collect())
+                        .await?;
                 }
                 next = page.next;
             }

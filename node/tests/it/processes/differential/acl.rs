@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use flin_acl::CommandInfo;
-use flin_resp::Value;
 use flin_commands::Keys;
+use flin_resp::Value;
 use rand::prelude::*;
 
 use super::connection::Connection;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use flin_commands::Command;
-use flin_resp::{Value};
+use flin_resp::Value;
 
 use super::name;
 
