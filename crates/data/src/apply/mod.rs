@@ -88,6 +88,11 @@ impl<'a> Apply<'a> {
         run
     }
 
+    /// Makes room for so many keys. A large buffer is expensive to grow.
+    pub fn reserve(&mut self, keys: usize) {
+        self.buffer.reserve(keys);
+    }
+
     /// Adds a partition that the run does not have yet, of which `state` is the record.
     pub fn add(&mut self, partition: PartitionId, state: PartitionState) {
         let position = usize::from(partition.0);

@@ -231,6 +231,7 @@ impl<'a> OpenEntry<'a> {
     pub(crate) fn undo(&mut self, Savepoint(first): Savepoint) -> Result<()> {
         let undone = BTreeSet::from_iter(self.writes[first..].iter().map(|write| write.partition));
         self.is_closed |= !undone.is_empty();
+        self.apply.event_log.expired_keys = 0;
         for partition in undone {
             let before = self.state_before(partition);
             self.apply.context(partition).reset(before);

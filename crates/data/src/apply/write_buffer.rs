@@ -108,6 +108,11 @@ impl WriteBuffer {
         self.keys.keys().map(|name| &name.key)
     }
 
+    pub fn reserve(&mut self, keys: usize) {
+        self.keys.reserve(keys.max(KEYS_MIN));
+        self.scratch.reserve(SCRATCH_BYTES);
+    }
+
     pub fn memory_bytes(&self) -> usize {
         self.memory_bytes
     }
@@ -374,12 +379,11 @@ impl PartitionBuffer<'_> {
         key: &Bytes,
         load: impl FnOnce(&mut Vec<u8>) -> Result<BufferedKey>,
     ) -> Result<usize> {
-        let WriteBuffer { keys, memory_bytes, scratch, .. } = &mut *self.shared;
-        if keys.capacity() == 0 {
-            keys.reserve(KEYS_MIN);
-            scratch.reserve(SCRATCH_BYTES);
+        if self.shared.keys.capacity() == 0 {
+            self.shared.reserve(KEYS_MIN);
         }
 
+        let WriteBuffer { keys, memory_bytes, scratch, .. } = &mut *self.shared;
         let entry = keys.entry(self.own.name(key.clone()));
         let position = entry.index();
         if let Entry::Vacant(entry) = entry {

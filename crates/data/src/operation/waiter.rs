@@ -14,7 +14,7 @@ pub struct WaiterId {
     pub since: Timestamp,
     /// The node that it is connected to.
     pub node: NodeId,
-    /// Counts the waiters of that node. Its lowest bit is [`WaiterId::takes_several`], because
+    /// Counts the waiters of that node. Its highest bit is [`WaiterId::takes_several`], because
     /// leaders of 0.3.0 accept no further field.
     pub sequence: u64,
 }
@@ -22,12 +22,12 @@ pub struct WaiterId {
 impl WaiterId {
     /// The waiter of `node` with this `number`.
     pub fn new(since: Timestamp, node: NodeId, number: u64, takes_several: bool) -> Self {
-        WaiterId { since, node, sequence: number << 1 | u64::from(takes_several) }
+        WaiterId { since, node, sequence: number | u64::from(takes_several) << 63 }
     }
 
     /// Whether it may take several items in one turn.
     pub fn takes_several(self) -> bool {
-        self.sequence & 1 == 1
+        self.sequence >> 63 == 1
     }
 }
 

@@ -154,7 +154,12 @@ impl<'a> Keyspace<'a> {
         if has_conditions && result.as_mut().is_ok_and(|replies| replies.pop().is_none()) {
             return Ok(None);
         }
-        checked(result, count, true).map(Some)
+        match checked(result, count, true)? {
+            replies if replies.contains(&Refusal::Restoring.into()) => {
+                Err(Refusal::Restoring.into())
+            }
+            replies => Ok(Some(replies)),
+        }
     }
 
     /// Runs a command without a connection, and returns its reply in the form of RESP2. `None` if

@@ -3,6 +3,7 @@
 use std::{mem, slice};
 
 use bytes::{Bytes, BytesMut};
+use flin_commands::errors::constant;
 use flin_commands::{Call, Exec, Group, Interrupt, Outcome, Procedure, Scheduling, Stop, Tx};
 use flin_data::operation::REPLY_BYTES_MAX;
 use flin_data::slot::{partition_of, slot_of};
@@ -17,7 +18,8 @@ use super::typed::TypedRequest;
 use crate::Services;
 use crate::transaction::submission::Submission;
 
-const OVERDUE: &str = "the leader could not finish the request in time; nothing was written";
+const OVERDUE: Value =
+    constant("TRYAGAIN the leader could not finish the request in time; nothing was written");
 
 /// A request on keys.
 pub(crate) struct PartRequest {
@@ -256,16 +258,18 @@ impl PartRequest {
             Content::Typed(typed) => Answer::Typed(Ok(tx.with_events("", |tx| typed.run(tx))?)),
         };
         match !self.only_reads && environment.submission.is_overdue() {
-            true => Err(Stop::Rollback(Value::error(format!("TRYAGAIN {OVERDUE}")))),
+            true => Err(Stop::Rollback(OVERDUE)),
             false => Ok(answer),
         }
     }
 
-    /// Its answer after it was undone with `reply`. Only a deadline undoes a typed request.
+    /// Its answer after it was undone with `reply`. A typed request can always be tried again then.
     fn answer_of(&self, reply: Value) -> Answer {
-        match self.content {
-            Content::Typed(_) => Answer::Typed(Err(RequestError::TryLater(OVERDUE.into()))),
-            _ => Answer::Value(reply),
+        match (&self.content, reply) {
+            (Content::Typed(_), Value::Error(text)) => {
+                Answer::Typed(Err(RequestError::TryLater(text.replacen("TRYAGAIN ", "", 1))))
+            }
+            (_, reply) => Answer::Value(reply),
         }
     }
 

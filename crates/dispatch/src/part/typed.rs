@@ -3,10 +3,11 @@
 
 use bytes::Bytes;
 use flin_commands::{Operation, Stop, Tx};
-use flin_data::operation::{Read, Reply, Write};
+use flin_data::operation::{Read, Refusal, Reply, Write};
 use flin_groups::routing::requests::Operations;
 use flin_proto::peer;
 use flin_proto::peer::typed_request::Operations as Encoded;
+use flin_resp::Value;
 
 /// Operations on any keys that run at one moment. One that is refused does not undo the others.
 #[derive(Clone)]
@@ -62,6 +63,11 @@ impl TypedRequest {
                     replies.push(tx.transaction()?.read(read.clone())?);
                 }
             }
+        }
+
+        // The partitions of a restore begin to serve one by one.
+        if tx.outcome.is_transaction && replies.contains(&Refusal::Restoring.into()) {
+            return Err(Stop::Rollback(Value::error(format!("TRYAGAIN {}", Refusal::Restoring))));
         }
         replies.extend((!self.conditions.is_empty()).then_some(Reply::Ok));
         Ok(replies)

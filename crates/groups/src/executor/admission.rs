@@ -29,6 +29,8 @@ pub(super) struct JobAdmission<'a> {
 
 #[derive(Default)]
 struct RequestUsage {
+    /// Its writes; those of a transaction count as one.
+    writes: u64,
     write_bytes: usize,
     removed_rows: u64,
     pushes: Vec<(PartitionId, Bytes)>,
@@ -47,11 +49,11 @@ impl<'a> JobAdmission<'a> {
         JobAdmission { executor, group, request: RequestUsage::default(), pushes: Vec::new() }
     }
 
-    /// Ends a request that has run, and returns whether it has written.
-    pub(super) fn accept(&mut self) -> bool {
-        let RequestUsage { write_bytes, pushes, .. } = std::mem::take(&mut self.request);
+    /// Ends a request that has run, and returns the number of its writes.
+    pub(super) fn accept(&mut self) -> u64 {
+        let RequestUsage { writes, pushes, .. } = std::mem::take(&mut self.request);
         self.pushes.extend(pushes);
-        write_bytes > 0
+        writes
     }
 
     /// Ends a request that was undone, and returns why if it was stopped here.
@@ -94,7 +96,8 @@ impl Admission for JobAdmission<'_> {
         removed_rows: u64,
         is_sliced: bool,
     ) -> Result<(), Abort> {
-        self.request.write_bytes += write.size_bytes().max(1);
+        self.request.writes = if is_sliced { 1 } else { self.request.writes + 1 };
+        self.request.write_bytes += write.size_bytes();
         self.request.removed_rows += removed_rows;
         check_size(self.request.write_bytes)
             .and_then(|()| self.executor.check_removals(self.request.removed_rows))

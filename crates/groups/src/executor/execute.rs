@@ -263,7 +263,7 @@ impl Execution<'_> {
 
         let step = TransactionStep::of(&writes);
         let traffic = &self.executor.worker.partitions.of(partition).traffic;
-        writes.iter().for_each(|_| traffic.count_write());
+        traffic.add_writes(writes.len() as u64);
         let replies = self.entry.write_all(partition, writes)?;
         let events = mem::take(&mut self.entry.event_log().events);
         self.hold(HeldReply::Writes { answer, replies }, events, memory);
@@ -337,8 +337,10 @@ impl Execution<'_> {
 
             let traffic = &partitions.of(partition).traffic;
             match result.map_err(|abort| (abort, admission.discard())) {
-                Ok(()) if admission.accept() => traffic.count_write(),
-                Ok(()) => traffic.add_reads(1),
+                Ok(()) => match admission.accept() {
+                    0 => traffic.add_reads(1),
+                    writes => traffic.add_writes(writes),
+                },
                 Err((_, Some(Stop::Refused(error)))) => job.refuse(done, error),
                 Err((Abort::Restart, None)) => continue,
                 Err((Abort::Locked, None)) if done == 0 => return Ok(None),

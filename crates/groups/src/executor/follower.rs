@@ -26,6 +26,8 @@ use crate::read::partitions::Partitions;
 
 /// A run ends with the entry that brings its part of the log to this size.
 const RUN_LOG_BYTES: usize = 2 << 20;
+/// About what a short write of one key takes in the log.
+const WRITE_BYTES: usize = 128;
 /// The records of at least so many writes of an entry are prefetched at a time.
 const READ_AHEAD_WRITES: usize = 64;
 
@@ -47,10 +49,12 @@ impl Follower<'_> {
         let decode =
             |data| Logged::decode(data).map(Content::Command).map_err(|error| error.to_string());
         let mut configurations = AppliedConfigurations::after(&self.state.configuration);
+        let log_bytes: usize = entries.iter().map(|entry| entry.data.len()).sum();
         let (mut entries, mut prefetch) = (entries.into_iter().peekable(), Prefetch::default());
 
         while entries.peek().is_some() {
             let (mut run, mut bytes) = (Apply::new(self.engine), 0);
+            run.reserve(log_bytes.min(RUN_LOG_BYTES) / WRITE_BYTES);
             while let Some(entry) = entries.next_if(|_| bytes < RUN_LOG_BYTES && !run.is_full()) {
                 bytes += entry.data.len();
                 let entry = decode_entry(self.group, entry, &mut configurations, decode)?;

@@ -31,8 +31,8 @@ impl Traffic {
         self.reads.count.fetch_add(count, Relaxed);
     }
 
-    pub(crate) fn count_write(&self) {
-        self.writes.count.fetch_add(1, Relaxed);
+    pub(crate) fn add_writes(&self, count: u64) {
+        self.writes.count.fetch_add(count, Relaxed);
     }
 
     /// Turns what was counted since the last call into rates.
@@ -59,7 +59,7 @@ mod tests {
         let traffic = Traffic::default();
         traffic.measure(1_000);
         traffic.count_reads(&[Read::Get { key: "a".into() }, Read::Count]);
-        (0..5).for_each(|_| traffic.count_write());
+        (0..5).for_each(|_| traffic.add_writes(1));
         traffic.measure(1_500);
         assert_eq!(traffic.rates(), (2, 10));
         traffic.measure(2_500);

@@ -64,6 +64,8 @@ struct Waiter {
 struct Turn {
     /// The number of the push that it comes from.
     push: u64,
+    /// The last push that has given no turn of its own, because this one will be passed on.
+    last_push: u64,
     /// Whether it stands for one item. Otherwise it goes from waiter to waiter until one finds nothing.
     is_for_one: bool,
     /// Whether the waiter was told of it.
@@ -175,7 +177,8 @@ impl WaitQueue {
 
     fn pushed(&mut self, push: u64, count: usize) {
         self.last_push = Some(push);
-        let turn = Turn { push, is_for_one: count != usize::MAX, is_accepted: false };
+        let turn =
+            Turn { push, last_push: push, is_for_one: count != usize::MAX, is_accepted: false };
 
         // Only those that wait for the same thing compete: each consumer group gets every entry.
         let mut awaited = Vec::new();
@@ -202,9 +205,15 @@ impl WaitQueue {
                 return;
             }
             if id.takes_several() {
-                let last = before.unwrap_or(waiter);
-                last.begin(turn);
-                last.turn.iter_mut().for_each(|turn| turn.is_for_one = false);
+                let is_first = before.is_none();
+                let holder = before.unwrap_or(waiter);
+                holder.begin(turn);
+                let held = holder.turn.as_mut().expect("it has just begun");
+                held.is_for_one = false;
+                // A waiter in `BLMOVE` may be the one that pushes, and must not wait for itself.
+                if is_first || !held.is_accepted {
+                    held.last_push = held.last_push.max(turn.last_push);
+                }
                 return;
             }
 
@@ -234,6 +243,13 @@ impl WaitQueue {
         true
     }
 
+    /// Gives a waiter another id, and so another place.
+    pub(super) fn rename(&mut self, id: WaiterId, to: WaiterId) {
+        if let Some(waiter) = self.waiters.remove(&id) {
+            self.waiters.insert(to, waiter);
+        }
+    }
+
     /// Removes a waiter. A turn that it has not used up goes to the next one.
     pub(crate) fn leave(&mut self, id: WaiterId, has_taken: bool) {
         let Some(waiter) = self.waiters.remove(&id) else { return };
@@ -248,9 +264,9 @@ impl WaitQueue {
 
     /// The waiters that one of `pushes` has to wait for.
     pub(crate) fn in_turn(&self, pushes: &Range<u64>) -> Vec<WaiterId> {
-        let has_turn = |waiter: &Waiter| {
-            !waiter.is_watcher && waiter.turn.is_some_and(|turn| pushes.contains(&turn.push))
-        };
+        let is_from_them = |turn: Turn| turn.push < pushes.end && turn.last_push >= pushes.start;
+        let has_turn =
+            |waiter: &Waiter| !waiter.is_watcher && waiter.turn.is_some_and(is_from_them);
         self.waiters.iter().filter(|(_, waiter)| has_turn(waiter)).map(|(id, _)| *id).collect()
     }
 
@@ -318,6 +334,20 @@ mod tests {
             queue.accept(last);
             queue.leave(last, true);
         }
+    }
+
+    #[test]
+    fn second_push_waits_for_the_turn_that_is_passed_on() {
+        let ids = [11, 12].map(|since| WaiterId::new(Timestamp(since), NodeId(1), 0, true));
+        let mut queue = WaitQueue::default();
+        ids.iter().for_each(|id| drop(queue.join(*id, &WaitFor::Value, false, 100)));
+        queue.pushed(0, 1);
+        queue.accept(ids[0]);
+        queue.pushed(1, 1);
+
+        assert_eq!(queue.in_turn(&(1..2)), [ids[0]]);
+        queue.leave(ids[0], true);
+        assert_eq!(queue.in_turn(&(1..2)), [ids[1]]);
     }
 
     #[test]

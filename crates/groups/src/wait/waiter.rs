@@ -30,10 +30,10 @@ impl Groups {
         request: &WaiterRequest,
     ) -> BatchResult {
         let (queues, WaiterRequest { key, id, what, step }) = (&*self.wait_queues, request);
-        let place = Place { queues, partition, key, id: *id, is_watcher: false };
+        let mut place = Place { queues, partition, key, id: *id, is_watcher: false };
         match *step {
             WaiterStep::Wait { ms } => {
-                return self.wait(&place, what, ms).await.inspect_err(|_| place.leave(false));
+                return self.wait(&mut place, what, ms).await.inspect_err(|_| place.leave(false));
             }
             WaiterStep::Leave { has_taken } => place.leave(has_taken),
             WaiterStep::Yield if queues.has_waiters(partition, key) => {
@@ -56,18 +56,19 @@ impl Groups {
         ms: u32,
     ) -> BatchResult {
         let queues = &*self.wait_queues;
-        let place = Place { queues, partition, key, id: queues.new_watcher(), is_watcher: true };
-        self.wait(&place, what, ms).await
+        let mut place =
+            Place { queues, partition, key, id: queues.new_watcher(), is_watcher: true };
+        self.wait(&mut place, what, ms).await
     }
 
     /// Replies with 0 once the key has `what`, and with nil after `ms` milliseconds.
-    async fn wait(&self, place: &Place<'_>, what: &WaitFor, ms: u32) -> BatchResult {
+    async fn wait(&self, place: &mut Place<'_>, what: &WaitFor, ms: u32) -> BatchResult {
         let clock = self.partitions.clock();
         let clock: &dyn Clock = clock
             .as_deref()
             .ok_or_else(|| RequestError::TryLater("the node is starting".into()))?;
         place.queues.sweep(clock.monotonic_ms());
-        let (id, until_ms) = (place.id, clock.monotonic_ms() + u64::from(ms));
+        let (mut id, until_ms) = (place.id, clock.monotonic_ms() + u64::from(ms));
         let wake = place.with(|queue| queue.join(id, what, place.is_watcher, until_ms + TURN_MS));
 
         while let Some(last_push) = place.with(|it| it.contains(id).then_some(it.last_push)) {
@@ -84,6 +85,13 @@ impl Groups {
             };
 
             let is_idle = place.with(|queue| queue.decline(id, last_push));
+            if place.is_watcher && due_in_ms < u64::MAX {
+                // It has a message to wait for, so the next watcher has to hear of the next one.
+                place.id = place.queues.new_watcher();
+                place.with(|queue| queue.rename(id, place.id));
+                id = place.id;
+            }
+
             let left_ms = until_ms.saturating_sub(clock.monotonic_ms());
             let pause = Duration::from_millis(due_in_ms.min(left_ms));
             if left_ms == 0 || (is_idle && within(clock, pause, wake.notified()).await.is_none()) {
