@@ -7,7 +7,7 @@
 //! observe   read the objects, pods and volume claims, and ask the nodes              (input)
 //! plan      decide what to do: wait, record the bootstrap, or apply a desired state,
 //!           with commands to the nodes and the next pod to restart                   (pure)
-//! desired   build the Kubernetes objects, one file for each                          (pure)
+//! desired   build the Kubernetes objects                                             (pure)
 //! apply     write the objects that differ, by server-side apply                      (output)
 //! status    build the status with its conditions and members, and the events         (pure)
 //! ```
@@ -49,7 +49,6 @@ mod run;
 pub mod secrets;
 pub mod settings;
 pub mod status;
-mod stores;
 pub mod tls;
 mod units;
 pub mod user;

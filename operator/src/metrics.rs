@@ -1,12 +1,14 @@
 //! The metrics of the operator.
 
 mod backups;
-mod clusters;
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use flin_crds::{FlinCluster, FlinQueue, MessagesStatus, condition};
+use kube::Resource;
 use kube::runtime::reflector::Store;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
@@ -18,9 +20,7 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use crate::stores::Stores;
 use backups::BackupCollector;
-use clusters::ClusterCollector;
 
 /// Upper bounds of the histogram of reconcile durations, in seconds.
 const DURATION_BUCKETS: [f64; 8] = [0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0, 30.0];
@@ -116,6 +116,31 @@ impl Metrics {
     }
 }
 
+/// Reads the status of each FlinCluster for each scrape, so that a deleted one leaves no series.
+#[derive(Debug)]
+struct ClusterCollector(Stores<FlinCluster>);
+
+impl Collector for ClusterCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        let help = "Whether a condition of a FlinCluster is true";
+        let mut family =
+            encoder.encode_descriptor("cluster_condition", help, None, MetricType::Gauge)?;
+        for cluster in self.0.all() {
+            for condition in cluster.status.iter().flat_map(|status| &status.conditions) {
+                let labels = [
+                    ("namespace", cluster.metadata.namespace.as_deref().unwrap_or_default()),
+                    ("flin_cluster", cluster.metadata.name.as_deref().unwrap_or_default()),
+                    ("condition", &condition.type_),
+                    ("reason", &condition.reason),
+                ];
+                let value = ConstGauge::new(i64::from(condition.status == "True"));
+                value.encode(family.encode_family(&labels)?)?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Reads the status of each FlinQueue for each scrape, so that a deleted one leaves no series.
 #[derive(Clone, Debug, Default)]
 struct QueueCollector(Stores<FlinQueue>);
@@ -151,4 +176,36 @@ fn current_messages(queue: &FlinQueue) -> Option<MessagesStatus> {
     let is_ready =
         conditions.iter().any(|one| one.type_ == condition::READY && one.status == "True");
     if is_ready { status.messages } else { None }
+}
+
+type ByNamespace<K> = BTreeMap<Option<String>, Store<K>>;
+
+/// The watched resources of one kind in all namespaces: the stores of its controllers, one for each
+/// watched namespace. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct Stores<K: Resource<DynamicType = ()> + 'static>(Arc<Mutex<ByNamespace<K>>>);
+
+impl<K: Resource<DynamicType = ()>> Default for Stores<K> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<K: Resource<DynamicType = ()> + Clone> Stores<K> {
+    /// Adds the store of a controller, in place of that of its predecessor.
+    pub(crate) fn insert(&self, namespace: Option<String>, store: Store<K>) {
+        self.lock().insert(namespace, store);
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<K>> {
+        self.lock().values().flat_map(Store::state).collect()
+    }
+
+    pub(crate) fn clear(&self) {
+        self.lock().clear();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ByNamespace<K>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }

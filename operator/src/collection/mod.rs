@@ -7,14 +7,12 @@
 
 mod context;
 mod controller;
-mod deletion;
 mod finalizer;
 mod not_ready;
 mod queue;
 mod reconcile;
 mod reference;
 mod remote;
-mod status;
 mod topic;
 
 pub use context::Context;

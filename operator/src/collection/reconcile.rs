@@ -4,20 +4,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_crds::RetainPolicy;
+use flin_crds::{RetainPolicy, condition, reason};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
 use tracing::info;
 
 use super::context::{Context, SyncError};
-use super::deletion::delete_collection;
 use super::reference::{age, with_same_key};
-use super::status::{Settled, status};
 use super::{Collection, NotReady, Plan, finalizer};
 use crate::observe::{ClusterAccess, find_cluster};
 use crate::reconcile::{Error, replace_status, run_with_deadline};
 use crate::requests::kind_of;
+use crate::status::{ConditionState, ConditionStatus, with_stalled};
 
 /// The time until the next pass, which updates the numbers and reverts changes by hand.
 const REQUEUE_READY: Duration = Duration::from_secs(30);
@@ -66,6 +65,46 @@ async fn finalize<K: Collection>(resource: &K, context: &Context<K>) -> Result<A
         }
         Err(SyncError::Failed(error)) => Err(error),
     }
+}
+
+/// Deletes the collection of a resource that is being deleted, if the deletion policy says so and
+/// the collection certainly belongs to the resource. After that the finalizer can be removed.
+async fn delete_collection<K: Collection>(
+    resource: &K,
+    context: &Context<K>,
+) -> Result<(), SyncError> {
+    let reference = resource.reference();
+    let created_in = resource
+        .status()
+        .cloned()
+        .and_then(|mut status| K::common_status(&mut status).cluster_id.take());
+    let is_shared = !with_same_key(resource, &context.all.state()).is_empty();
+    if reference.deletion_policy == RetainPolicy::Retain || created_in.is_none() || is_shared {
+        return Ok(());
+    }
+    let namespace = resource.namespace().unwrap_or_default();
+    let cluster = find_cluster(&context.client, &namespace, reference.cluster).await?;
+    if cluster.cluster_id() != created_in.as_deref() {
+        // The cluster was deleted, and another one may have its name now.
+        return Ok(());
+    }
+    let ClusterAccess::Available(endpoint) = cluster else {
+        return Err(NotReady::cluster_not_available(&reference).while_deleting().into());
+    };
+    let observed = match context.get(&reference, &endpoint).await {
+        Err(not_ready) if not_ready.reason == reason::KEY_IN_USE => None,
+        observed => observed.map_err(NotReady::while_deleting)?,
+    };
+    if observed.is_some() && resource.plan(observed).is_ok() {
+        let deleted = context.collections.delete(&endpoint, reference.key).await;
+        deleted.map_err(|error| NotReady::from_call(&reference, &error).while_deleting())?;
+        tracing::info!(
+            cluster = reference.cluster,
+            key = reference.key,
+            "deleted the collection with its resource"
+        );
+    }
+    Ok(())
 }
 
 /// Changes the collection to what the spec says, if it differs.
@@ -118,4 +157,37 @@ async fn write_status<K: Collection>(
         context.metrics.count_write(kind_of::<K>());
     }
     Ok(Action::requeue(if result.is_ok() { REQUEUE_READY } else { REQUEUE_NOT_READY }))
+}
+
+/// The result of a successful pass: the collection is as its spec says.
+struct Settled<K: Collection> {
+    /// The id of its cluster.
+    cluster_id: String,
+    observed: K::Observed,
+}
+
+/// The status after a pass. After a failure the earlier counts stay. Equal results give an equal
+/// status, so that nothing is written while nothing changes.
+fn status<K: Collection>(
+    resource: &K,
+    result: &Result<Settled<K>, NotReady>,
+    now: Timestamp,
+) -> K::Status {
+    let mut status = resource.status().cloned().unwrap_or_default();
+    let state = match result {
+        Ok(settled) => {
+            K::set_counts(&mut status, &settled.observed);
+            K::common_status(&mut status).cluster_id = Some(settled.cluster_id.clone());
+            ConditionState::new(ConditionStatus::True, reason::SETTLED, "it is as its spec says")
+        }
+        Err(not_ready) => {
+            ConditionState::new(ConditionStatus::False, not_ready.reason, &*not_ready.message)
+        }
+    };
+    let generation = resource.meta().generation;
+    let common_status = K::common_status(&mut status);
+    let ready = state.condition(condition::READY, &common_status.conditions, generation, now);
+    common_status.observed_generation = generation;
+    common_status.conditions = with_stalled(vec![ready]);
+    status
 }

@@ -1,22 +1,18 @@
-//! Builds the Kubernetes objects of a cluster from its desired state, one file for each object.
+//! Builds the Kubernetes objects of a cluster from its desired state. The Services share a file,
+//! and each other object has its own.
 
 mod bootstrap_config;
-mod client_service;
 mod config;
 mod disruption_budget;
-mod external_service;
-mod headless_service;
-mod leader_service;
-mod metrics_service;
 mod pod;
 pub(crate) mod pod_monitor;
 mod secret;
-mod secret_volumes;
 mod service_account;
+mod services;
 mod statefulset;
 
-pub(crate) use metrics_service::metrics_service;
 pub use secret::secret;
+pub(crate) use services::metrics_service;
 pub use statefulset::volume_claim;
 
 use std::collections::BTreeMap;
@@ -66,13 +62,13 @@ pub fn desired_objects(
         service_account: service_account::service_account(cluster),
         bootstrap_config: bootstrap_config::bootstrap_config(cluster, state)?,
         config: config::config(cluster, state),
-        headless_service: headless_service::headless_service(cluster),
-        client_service: client_service::client_service(cluster, state.pod_config.http_auth),
+        headless_service: services::headless_service(cluster),
+        client_service: services::client_service(cluster, state.pod_config.http_auth),
         leader_service: state
             .leader_selection
             .as_ref()
-            .map(|selection| leader_service::leader_service(cluster, selection)),
-        external_services: external_service::external_services(cluster, state.scale.replicas),
+            .map(|selection| services::leader_service(cluster, selection)),
+        external_services: services::external_services(cluster, state.scale.replicas),
         disruption_budget: disruption_budget::disruption_budget(cluster, state),
         statefulset: state
             .writes_statefulset()

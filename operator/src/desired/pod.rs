@@ -3,26 +3,30 @@
 use std::collections::BTreeMap;
 
 use flin_crds::{Quantity as Amount, Resources, names};
+use flin_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE};
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource,
     HTTPGetAction, LocalObjectReference, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity,
-    PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, SeccompProfile,
-    SecurityContext, TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
+    PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ProjectedVolumeSource,
+    ResourceRequirements, SeccompProfile, SecurityContext, TopologySpreadConstraint, Volume,
+    VolumeMount, VolumeProjection, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::ObjectMeta;
 
-use super::secret_volumes::{self, VOLUME_SECRETS, VOLUME_TLS};
 use crate::plan::DesiredState;
 use crate::pod_config::PodConfig;
+use crate::secrets::projection;
 use crate::validate::ValidatedCluster;
 
 /// The name of the data volume, and the prefix of the names of the claims.
 pub(super) const VOLUME_DATA: &str = "data";
 const VOLUME_BOOTSTRAP: &str = "bootstrap";
 const VOLUME_CONFIG: &str = "config";
+const VOLUME_SECRETS: &str = "secrets";
+const VOLUME_TLS: &str = "tls";
 
 const DIRECTORY_DATA: &str = "/var/lib/flin";
 const DIRECTORY_BOOTSTRAP: &str = "/etc/flin/bootstrap";
@@ -36,6 +40,8 @@ const USER: i64 = 65532;
 const TERMINATION_GRACE_SECONDS: i64 = 30;
 /// The mode of files from a ConfigMap.
 const CONFIG_FILE_MODE: i32 = 0o444;
+/// Readable for the node's group only.
+const SECRET_FILE_MODE: i32 = 0o440;
 
 pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodTemplateSpec {
     let pod_config = &state.pod_config;
@@ -204,9 +210,40 @@ fn volumes(cluster: &ValidatedCluster, requires_tls: bool) -> Vec<Volume> {
     vec![
         config_map(VOLUME_BOOTSTRAP, names::bootstrap_config_map(&cluster.name)),
         config_map(VOLUME_CONFIG, names::config_map(&cluster.name)),
-        secret_volumes::passwords(cluster),
-        secret_volumes::tls(cluster, requires_tls),
+        // Every pod has the volumes with passwords and certificates, so that TLS is switched on
+        // without a restart. Nodes find the files by their default paths, and those of 0.1.0
+        // ignore them.
+        passwords_volume(cluster),
+        tls_volume(cluster, requires_tls),
     ]
+}
+
+fn passwords_volume(cluster: &ValidatedCluster) -> Volume {
+    let of_user = [names::SECRET_CLIENT_PASSWORD, names::SECRET_PEER_SECRET];
+    let internal = [names::SECRET_OPERATOR_PASSWORD, names::SECRET_METRICS_PASSWORD];
+    let sources = vec![
+        projection(cluster.passwords.secret_name(), &of_user, false),
+        projection(&names::internal_secret(&cluster.name), &internal, true),
+    ];
+    projected_volume(VOLUME_SECRETS, sources)
+}
+
+/// Without these files a node has no TLS, so a pod that requires it does not start without them.
+fn tls_volume(cluster: &ValidatedCluster, is_required: bool) -> Volume {
+    let files = [CERTIFICATE_FILE, KEY_FILE, CA_FILE, MODE_FILE];
+    projected_volume(
+        VOLUME_TLS,
+        vec![projection(&names::internal_secret(&cluster.name), &files, !is_required)],
+    )
+}
+
+fn projected_volume(name: &str, sources: Vec<VolumeProjection>) -> Volume {
+    let projected = ProjectedVolumeSource {
+        default_mode: Some(SECRET_FILE_MODE),
+        sources: Some(sources),
+        ..Default::default()
+    };
+    Volume { name: name.to_owned(), projected: Some(projected), ..Volume::default() }
 }
 
 fn mount(volume: &str, path: &str, read_only: bool) -> VolumeMount {

@@ -14,7 +14,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use crate::stores::Stores;
+use super::Stores;
 
 type Labels = Vec<(&'static str, String)>;
 /// Name, help and value.

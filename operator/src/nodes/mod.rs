@@ -2,12 +2,11 @@
 //! with their gRPC administration service.
 
 mod connection;
-mod credentials;
 mod loaded_tls;
 mod remote;
 
+pub use connection::Credentials;
 pub(crate) use connection::NodeConnection;
-pub use credentials::Credentials;
 pub use loaded_tls::LoadedTls;
 pub use remote::RemoteNodes;
 

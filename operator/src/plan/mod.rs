@@ -6,7 +6,6 @@ mod bootstrap;
 mod capacity;
 mod changes;
 mod disruptions;
-mod http_auth;
 mod leader_service;
 mod maintenance;
 mod mode;
@@ -36,13 +35,13 @@ pub use zones::SharedZones;
 
 use std::fmt;
 
-use flin_crds::{Bootstrap, BootstrapPhase, Phase, TransferStatus, reason};
+use flin_crds::{Bootstrap, BootstrapPhase, Phase, TlsMode, TransferStatus, names, reason};
 use flin_proto::admin::member::State;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::nodes::{AdminCommand, Report};
 use crate::observe::{Observed, ObservedPasswords, SecretProblem};
-use crate::pod_config::{self, Origin, PodConfig, VolumeTemplate};
+use crate::pod_config::{self, HTTP_AUTH_SETTING, Origin, PodConfig, VolumeTemplate};
 use crate::validate::{PasswordSource, ValidatedCluster};
 use crate::version::Version;
 
@@ -324,7 +323,7 @@ fn plan_pod_config(
 ) -> (PodConfig, Option<Rejection>) {
     let set = observed.statefulset.as_ref();
     let mut pod_config = cluster.pod_config.clone();
-    pod_config.http_auth = http_auth::plan(cluster, observed);
+    pod_config.http_auth = http_auth(cluster, observed);
     if !cluster.names_image {
         // Without an image in the spec, nodes keep theirs when the operator is upgraded.
         default_image.clone_into(&mut pod_config.image);
@@ -447,4 +446,13 @@ fn check_passwords(
         },
     };
     (false, Some(problem))
+}
+
+/// Whether the HTTP port asks for credentials: as the spec says. Otherwise an existing cluster
+/// stays as it is, and a new one asks for credentials if they do not travel in clear text.
+fn http_auth(cluster: &ValidatedCluster, observed: &Observed) -> bool {
+    let file =
+        observed.config.as_ref().and_then(|config| config.data.as_ref()?.get(names::CONFIG_FILE));
+    let current = file.map(|file| file.contains(HTTP_AUTH_SETTING));
+    cluster.metrics_authentication.or(current).unwrap_or(cluster.tls.mode != TlsMode::Off)
 }

@@ -12,7 +12,6 @@
 
 mod actions;
 mod annotations;
-mod backoff;
 mod claims;
 mod deadline;
 mod dry_run;
@@ -24,7 +23,7 @@ mod security;
 mod spanning;
 mod status_writer;
 
-pub use backoff::Failures;
+pub use deadline::Failures;
 pub(crate) use deadline::{requeue_after_error, run_with_deadline};
 pub(crate) use status_writer::{publish, replace_status, write_error};
 

@@ -13,7 +13,6 @@ mod operations;
 mod raft_groups;
 mod rebalancing;
 mod restore;
-mod waking;
 
 pub(crate) use conditions::{ConditionState, ConditionStatus, with_stalled};
 pub use event::ClusterEvent;
@@ -88,10 +87,10 @@ pub fn applied(
     let replicas = state.scale.replicas;
     let count = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);
     let (mut phase, mut conditions) = (health.phase(), health.conditions());
-    let waking_since = waking::since(input, state, &conditions);
+    let waking_since = operations::waking_since(input, state, &conditions);
     if waking_since.is_some() {
         phase = Phase::Hibernated;
-        waking::amend(&mut conditions);
+        operations::amend_while_waking(&mut conditions);
     }
     FlinClusterStatus {
         observed_generation: input.generation,
