@@ -1,16 +1,16 @@
 //! Collections: values of many elements, each with an engine key of its own. An element may be a block of values.
 //!
 //! [`Elements`] is how lookups see a collection, whether it is being changed by a run of writes or read from the engine.
+//!
+//! [`Stored`] is the typed form of what collections keep in their records and elements.
 
 pub(crate) mod page;
-mod stored;
-
-pub(crate) use stored::{Stored, load};
 
 use bytes::Bytes;
 
+use crate::codec::{self, Wire};
 use crate::keys::{Extent, prefix_end};
-use flin_storage::engine::{Result, Visit};
+use flin_storage::engine::{EngineError, Result, Visit};
 
 /// The elements of one collection, ordered by their keys.
 pub(crate) trait Elements {
@@ -35,4 +35,22 @@ pub(crate) trait Elements {
     fn visit_prefix(&self, prefix: &[u8], from: &[u8], visit: Visit<'_>) -> Result<()> {
         self.visit_range(from, prefix_end(prefix).as_deref(), visit)
     }
+}
+
+/// A value that is persisted in a collection's record or in an element.
+pub(crate) trait Stored: Wire {
+    fn encode(&self) -> Bytes {
+        codec::encode(self)
+    }
+
+    fn decode(bytes: Bytes) -> Result<Self> {
+        codec::decode(bytes).map_err(|error| EngineError::new("read a collection", error))
+    }
+}
+
+impl<T: Wire> Stored for T {}
+
+/// The decoded value of an element; `None` if there is no such element.
+pub(crate) fn load<S: Stored>(collection: &dyn Elements, element: &[u8]) -> Result<Option<S>> {
+    collection.get(element)?.map(S::decode).transpose()
 }

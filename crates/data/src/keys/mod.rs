@@ -28,9 +28,6 @@
 //! [indexes]. A partition is one contiguous range,
 //! whichever group owns it.
 
-mod data_size;
-mod extent;
-mod field_expiries;
 mod group_state;
 pub mod indexes;
 mod layout;
@@ -38,9 +35,6 @@ mod partition_state;
 mod record;
 pub(crate) mod removals;
 
-pub use data_size::DataSize;
-pub use extent::Extent;
-pub(crate) use field_expiries::FieldExpiries;
 pub use group_state::GroupState;
 pub use layout::{
     CLUSTER_KEY, EngineKey, HASH_BITS, Space, expiry_range, group_key, group_range, hash_of,
@@ -50,6 +44,6 @@ pub use layout::{
 pub(crate) use layout::{
     element_of, element_range, field_expiry_range, prefix_of, user_key_of_data,
 };
-pub use partition_state::{Owner, PartitionState, PartitionVersion};
-pub(crate) use record::unreadable_record;
-pub use record::{Kind, Layout, Record, RecordHeader};
+pub use partition_state::{DataSize, Owner, PartitionState, PartitionVersion};
+pub use record::{Extent, Kind, Layout, Record, RecordHeader};
+pub(crate) use record::{FieldExpiries, unreadable_record};

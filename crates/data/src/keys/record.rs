@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::{Buf, BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::codec::wire;
+use crate::codec::{Decoder, Malformed, Wire, put_varint, wire};
 use crate::database::Database;
 use flin_storage::engine::EngineError;
 use flin_storage::ids::{PartitionId, Timestamp};
@@ -271,11 +271,113 @@ impl Record {
         let namespace = rest.get(size_of::<u32>()..).map(|namespace| bytes.slice_ref(namespace));
         Some(Record { kind, expires, layout, version, namespace, value: bytes.slice(start..) })
     }
+
+    /// The size of its elements, which are none for a plain string.
+    pub(crate) fn extent(&self) -> Extent {
+        let decoded = self.header().has_elements().then(|| Extent::decode(self.value.clone()));
+        decoded.and_then(Result::ok).map(|(extent, _)| extent).unwrap_or_default()
+    }
+
+    /// The bytes of its value and elements. With those of the key, that is what a partition counts.
+    pub fn data_bytes(&self) -> u64 {
+        self.value.len() as u64 + self.extent().bytes
+    }
+
+    pub(crate) fn field_expiries(&self) -> Option<FieldExpiries> {
+        let value = (self.kind == Kind::Hash && self.layout == Layout::Plain)
+            .then(|| self.value.clone())?;
+        FieldExpiries::parse(&Extent::decode(value).ok()?.1)
+    }
+
+    /// When the first field of a hash expires.
+    pub fn first_field_expiry(&self) -> Option<Timestamp> {
+        self.field_expiries().map(|expiries| expiries.earliest)
+    }
+
+    /// The expiry that clients have given to the key.
+    pub(crate) fn key_expiry(&self) -> Option<Timestamp> {
+        self.field_expiries().map_or(self.expires, |expiries| expiries.of_key)
+    }
 }
 
 /// The error of a record that no build has written, or only a newer one.
 pub(crate) fn unreadable_record(partition: PartitionId) -> EngineError {
     EngineError::new(format!("read a record of partition {partition}"), "its form is unknown")
+}
+
+/// The size of a collection, kept in its record.
+#[wire]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Extent {
+    /// The number of its elements.
+    pub count: u64,
+    /// The bytes of their keys within the collection and of their values.
+    pub bytes: u64,
+    /// The position of a list's first element; the others follow it without a gap. Data types with metadata of their own keep
+    /// their version here: the index of the log entry that changed them last. From format 3 on, a hash or set counts the
+    /// elements that were removed from its namespace.
+    pub first: u64,
+}
+
+impl Extent {
+    /// The persisted form: three varints, then the metadata of the data type.
+    pub fn encode(self, metadata: &[u8]) -> Bytes {
+        let mut out = Vec::with_capacity(16 + metadata.len());
+        self.append_to(&mut out);
+        out.extend_from_slice(metadata);
+        Bytes::from(out)
+    }
+
+    /// The inverse of [`Extent::encode`].
+    ///
+    /// # Errors
+    /// [`Malformed`] for anything that it does not produce.
+    pub fn decode(bytes: Bytes) -> Result<(Extent, Bytes), Malformed> {
+        let mut input = Decoder::new(bytes);
+        Ok((input.take()?, input.rest()))
+    }
+}
+
+/// What the record of a hash says about its fields that expire (ADR-0046).
+///
+/// It follows the version in the metadata of a hash, if any field has an expiry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FieldExpiries {
+    /// How many fields have an expiry. Each of them takes two more elements.
+    pub count: u64,
+    pub earliest: Timestamp,
+    pub latest: Timestamp,
+    /// The expiry that clients have given to the key. That of the record is earlier if all fields expire before it.
+    pub of_key: Option<Timestamp>,
+}
+
+impl FieldExpiries {
+    /// Those in the metadata of a hash.
+    pub fn parse(metadata: &Bytes) -> Option<Self> {
+        let mut input = Decoder::new(metadata.clone());
+        let mut next = || input.varint().ok();
+        let (_version, count) = (next()?, next()?);
+        let mut time = || next().map(Timestamp);
+        Some(FieldExpiries { count, earliest: time()?, latest: time()?, of_key: time() })
+    }
+
+    /// Appends the persisted form to a version.
+    pub fn put(self, out: &mut Vec<u8>) {
+        put_varint(out, self.count);
+        let times = [self.earliest, self.latest].into_iter().chain(self.of_key);
+        times.for_each(|time| put_varint(out, time.0));
+    }
+
+    /// The number of all stored fields.
+    pub fn fields(self, extent: Extent) -> u64 {
+        extent.count.saturating_sub(self.count.saturating_mul(2))
+    }
+
+    /// When the record expires: with the key, or with the last field.
+    pub fn of_record(self, extent: Extent) -> Option<Timestamp> {
+        let last = (self.fields(extent) <= self.count).then_some(self.latest);
+        last.into_iter().chain(self.of_key).min()
+    }
 }
 
 #[cfg(test)]

@@ -4,15 +4,13 @@
 //! Everything here is persisted in logs and sent between nodes: numbers of variants are never
 //! reused, and fields keep their order. The module `codec` says how a declaration becomes bytes.
 
-mod awaited;
 mod keys;
 mod read;
 mod waiter;
 mod write;
 
-pub use awaited::WaitFor;
 pub use read::{Read, TtlUnit};
-pub use waiter::{WaiterId, WaiterRequest, WaiterStep};
+pub use waiter::{WaitFor, WaiterId, WaiterRequest, WaiterStep};
 pub use write::Write;
 
 pub use crate::database::operation::{Browse, DatabaseRead, DatabaseWrite};
@@ -35,8 +33,9 @@ pub use crate::queue::results::{
 pub use crate::queue::settings::{QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueSetting, QueueSettings};
 pub use crate::refusal::Refusal;
 pub use crate::reply::{KeyPage, PairPage, Reply};
-pub use crate::sorted_set::operation::{AddCondition, SortedSetRead, SortedSetWrite};
-pub use crate::sorted_set::range::{Boundary, SortedRange};
+pub use crate::sorted_set::operation::{
+    AddCondition, Boundary, SortedRange, SortedSetRead, SortedSetWrite,
+};
 pub use crate::sorted_set::score::{Score, scored_members};
 pub use crate::stream::operation::{
     Claim, ConsumerGroupWrite, Delivered, ENTRIES_MAX, EntryId, NewEntryId, Producer,

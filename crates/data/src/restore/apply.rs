@@ -6,9 +6,9 @@ use crate::database::operation::DatabaseWrite;
 use crate::keys::{EngineKey, Record};
 use crate::operation::Write;
 use crate::reply::Reply;
+use crate::restore::RestoreState;
 use crate::restore::operation::{RestoreStatus, RestoreWrite};
 use crate::restore::row::Row;
-use crate::restore::state::RestoreState;
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 

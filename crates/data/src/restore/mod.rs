@@ -6,8 +6,20 @@
 pub(crate) mod apply;
 pub(crate) mod operation;
 mod row;
-pub(crate) mod state;
 
 pub use operation::{RestoreStatus, RestoreWrite};
 pub use row::{Row, read_pages};
-pub use state::RestoreState;
+
+use crate::codec::wire;
+
+/// The last restore into a partition. It is persisted in the partition's record.
+#[wire]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RestoreState {
+    /// Identifies the restored data; 0 if there was no restore, or the partition was emptied since.
+    pub id: u64,
+    /// Whether it has begun and not finished.
+    pub is_running: bool,
+    /// Added to the log index where ids and versions are made of it, so that they are greater than all restored ones.
+    pub index_offset: u64,
+}

@@ -4,7 +4,6 @@ pub(crate) mod apply;
 mod layout;
 mod node;
 pub(crate) mod operation;
-pub(crate) mod range;
 pub(crate) mod read;
 pub(crate) mod score;
 mod set;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::apply::collection::Collection;
 use crate::collection::Elements;
 use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corrupt, parse_score};
-use crate::sorted_set::range::{Boundary, SortedRange};
+use crate::sorted_set::operation::{Boundary, SortedRange};
 use crate::sorted_set::score::Score;
 use crate::sorted_set::tree::Tree;
 use flin_storage::engine::Result;

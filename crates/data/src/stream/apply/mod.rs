@@ -2,7 +2,6 @@
 
 mod consumer_group;
 mod groups;
-mod producers;
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -13,7 +12,7 @@ use flin_batch::{BATCH_BYTES_MAX, Batch};
 
 use crate::apply::collection::Collection;
 use crate::apply::context::ApplyContext;
-use crate::collection::{Elements, Stored};
+use crate::collection::{Elements, Stored, load};
 use crate::keys::Kind;
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::refusal::Refusal;
@@ -21,7 +20,9 @@ use crate::reply::Reply;
 use crate::stream::entries::{
     StoredEntries, batch_of, entries_around, first_ids, unpack, visit_ids,
 };
-use crate::stream::layout::{Entry, StreamState, entry, id_of, key_of_entry, last_entry_of_key};
+use crate::stream::layout::{
+    Entry, ProducerState, StreamState, entry, id_of, key_of_entry, last_entry_of_key, producer,
+};
 use crate::stream::operation::{
     ENTRIES_MAX, EntryId, NewEntryId, Producer, StreamWrite, Trim, TrimStrategy,
 };
@@ -29,6 +30,12 @@ use flin_storage::engine::Result;
 
 /// The most batches from which one operation deletes single entries. The entries of each, up to a megabyte, are written anew.
 const BATCHES_SPLIT_MAX: usize = COMMAND_BYTES_MAX / BATCH_BYTES_MAX;
+
+/// How long a producer is remembered after its last append.
+const PRODUCER_RETENTION_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// The most producers that a stream remembers.
+const PRODUCERS_MAX: usize = 1_000;
 
 /// The reply, or why nothing was done; the outer error is that of the engine.
 type WriteResult = Result<std::result::Result<Reply, Refusal>>;
@@ -399,6 +406,47 @@ fn ids_after(last: EntryId, now_ms: u64, count: u64) -> Option<(EntryId, EntryId
         None => EntryId { ms: first.ms.checked_add(1)?, sequence: 0 },
     };
     Some((first, EntryId { sequence: first.sequence + (count - 1), ..first }))
+}
+
+/// Idempotent producers: an append that is repeated is done once.
+impl Stream<'_> {
+    /// Compares a producer's sequence number with its last one, and stores it if it is greater.
+    fn record_sequence(&mut self, sent: Producer) -> Result<Ordering> {
+        let element = producer(&sent.name);
+        let known: Option<ProducerState> = load(&self.elements, &element)?;
+        let order = known.map_or(Ordering::Greater, |known| sent.sequence.cmp(&known.sequence));
+        if order.is_gt() {
+            if known.is_none() {
+                self.evict_producers()?;
+            }
+            let state = ProducerState { sequence: sent.sequence, seen_ms: self.now_ms };
+            self.elements.put(element, state.encode())?;
+        }
+        Ok(order)
+    }
+
+    /// Removes the producers that were silent for too long, and makes room for one more.
+    fn evict_producers(&mut self) -> Result<()> {
+        let prefix = producer(b"");
+        let mut found = Vec::new();
+        self.elements.visit_prefix(&prefix, &prefix, &mut |element, value| {
+            found.push((Bytes::copy_from_slice(element), Bytes::copy_from_slice(value)));
+            ControlFlow::Continue(())
+        })?;
+        let mut producers = Vec::with_capacity(found.len());
+        for (element, value) in found {
+            let seen_ms = ProducerState::decode(value.clone())?.seen_ms;
+            producers.push((seen_ms, element, value.len()));
+        }
+        producers.sort_unstable();
+        let surplus = (producers.len() + 1).saturating_sub(PRODUCERS_MAX);
+        for (index, (seen_ms, element, bytes)) in producers.into_iter().enumerate() {
+            if index < surplus || seen_ms.saturating_add(PRODUCER_RETENTION_MS) <= self.now_ms {
+                self.elements.remove_existing(element, bytes);
+            }
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]

@@ -3,13 +3,11 @@
 //! A stream keeps entries in the order in which they were added. Readers pass the id after which they read, and remove nothing. A
 //! consumer group shares the entries of a stream: each is delivered to one consumer, and pending until that one acknowledges it.
 
-mod group;
 mod read;
 mod write;
 
-pub use group::ConsumerGroupWrite;
 pub use read::StreamRead;
-pub use write::{Producer, STREAM_LIMITS, StreamWrite};
+pub use write::{ConsumerGroupWrite, Producer, STREAM_LIMITS, StreamWrite};
 
 use std::fmt;
 use std::str::FromStr;
