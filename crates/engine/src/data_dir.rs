@@ -21,7 +21,6 @@
 
 mod embedded;
 mod identity;
-mod marks;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -35,7 +34,6 @@ use rustix::io::Errno;
 pub use embedded::EmbeddedDir;
 pub use identity::Identity;
 use identity::{Owner, read_owner, write_identity_file};
-pub use marks::Mark;
 
 const IDENTITY: &str = "identity";
 const IDENTITY_UNFINISHED: &str = "identity.new";
@@ -288,6 +286,25 @@ impl DataDir {
     pub fn retire_with_nonce(&self, nonce: &str) -> Result<(), DataDirError> {
         write_atomically(&self.path, RETIRED_UNFINISHED, RETIRED, nonce, "write the mark in")
     }
+
+    /// Marks the directory, durably. `cause` is for people, and a crash or a full disk may lose it.
+    pub fn mark(&self, mark: Mark, cause: &str) -> Result<(), DataDirError> {
+        let path = self.path.join(mark.file());
+        let write = || {
+            let mut file = File::create(&path)?;
+            let _ = file.write_all(cause.as_bytes());
+            file.sync_all()
+        };
+        write().map_err(failed("write", &path))?;
+        sync_dir(&self.path)
+    }
+
+    /// The cause of a mark, which is never empty; `None` if the directory does not have it.
+    pub fn marked(&self, mark: Mark) -> Option<String> {
+        let cause = fs::read(self.path.join(mark.file())).ok()?;
+        let cause = String::from_utf8_lossy(&cause).into_owned();
+        Some(if cause.is_empty() { "an unknown cause".to_owned() } else { cause })
+    }
 }
 
 /// Creates the directory if it is missing, and locks it unless it is foreign.
@@ -425,4 +442,28 @@ fn sync_dir(path: &Path) -> Result<(), DataDirError> {
 fn failed(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DataDirError {
     let path = path.to_path_buf();
     move |source| DataDirError::Disk { act, path, source }
+}
+
+/// Something that is wrong with the data of a directory. A file keeps what the node has found out,
+/// until the directory is emptied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mark {
+    /// A file cannot be read.
+    Damaged,
+    /// The log lacks entries that the node has acknowledged, although it can be read. The node must not vote with it.
+    LogLost,
+    /// A replica has computed another result than its leader.
+    Differs,
+}
+
+impl Mark {
+    const ALL: [Mark; 3] = [Mark::Damaged, Mark::LogLost, Mark::Differs];
+
+    const fn file(self) -> &'static str {
+        match self {
+            Mark::Damaged => "damaged",
+            Mark::LogLost => "log-lost",
+            Mark::Differs => "differs",
+        }
+    }
 }

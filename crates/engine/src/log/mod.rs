@@ -22,10 +22,8 @@
 //! until the log is opened again. There is one exception: if a new segment cannot be created, as on
 //! a full disk, nothing was written, and the same write can be tried again.
 
-mod cache;
 mod end_marker;
 mod format;
-mod group;
 mod index;
 mod locations;
 mod metadata;
