@@ -2,18 +2,16 @@
 //!
 //! Start at [`worker`], which owns the replicas, and [`round`], which is one turn of its loop.
 
-pub(crate) mod catch_up_pace;
-pub(crate) mod commit_times;
 mod defects;
 pub(crate) mod flow_control;
 pub(crate) mod group;
 pub(crate) mod leader_transfer;
 pub mod log_compaction;
+pub(crate) mod pace;
 pub(crate) mod pending;
 pub(crate) mod proposals;
 pub(crate) mod recipient;
 pub(crate) mod round;
-pub(crate) mod snapshot_pace;
 pub(crate) mod suspension;
 pub(crate) mod ticks;
 pub(crate) mod traffic;

@@ -11,8 +11,8 @@ use tracing::warn;
 
 use crate::error::Fatal;
 use crate::executor::task::Task;
-use crate::raft::commit_times::CommitTimes;
 use crate::raft::group::{CatchUp, Group};
+use crate::raft::pace::CommitTimes;
 use crate::raft::worker::Worker;
 use crate::read::lease;
 use crate::routing::cluster_view::UPGRADING;

@@ -1,7 +1,6 @@
 //! Runs a transaction until it commits.
 
 mod flush;
-mod paged_copy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -13,13 +12,13 @@ use bytes::Bytes;
 use flin_data::operation::KEY_BYTES_MAX;
 use flin_data::slot::partition_of_key;
 use flin_data::transaction::{
-    Abort, Fetch, PagedCopy, Prepare, Status, Transaction, TransactionId, TransactionWrite,
+    Abort, Fetch, Page, PagedCopy, Prepare, Status, Transaction, TransactionId, TransactionWrite,
     Workspace,
 };
 use flin_storage::ids::{PartitionId, Timestamp};
 use futures::future::join_all;
 
-use super::participants::{Participants, Statuses, has_committed};
+use super::participants::{Participants, Statuses, for_all, has_committed};
 use super::source::Replicas;
 use crate::clock::Clock;
 use crate::routing::requests::{RequestError, Requests};
@@ -316,6 +315,46 @@ impl<R: Requests> Coordinator<R> {
         let (reads, expected) = prepare.into_checks();
         let found = self.participants.requests.read(partition, reads).await.map_err(not_done)?;
         if found == expected { Ok(()) } else { Err(Failure::Aborted(Abort::Conflict)) }
+    }
+
+    /// Stages all elements of a large value ahead of its transaction, with one page in memory at a
+    /// time. The attempt has locked both keys. [`PagedCopy`] has the protocol.
+    async fn copy_pages(&self, attempt: &Attempt, mut copy: PagedCopy) -> Result<(), Failure> {
+        let target = partition_of_key(&copy.to, attempt.partitions);
+        let locked = Vec::from_iter(attempt.locked.iter().copied());
+        let replicas = self.replicas(attempt);
+        while let Some(fetch) = copy.next_fetch() {
+            let rows = replicas.rows(&copy.from, fetch).await;
+            let page = rows.and_then(|rows| copy.next_page(rows));
+            let page = page.map_err(|abort| Failure::of_read(abort, &replicas))?;
+
+            // An empty page keeps the locks in the other partitions.
+            let mut steps = for_all(&locked, &TransactionWrite::Stage(Page::default()));
+            steps.insert(target, TransactionWrite::Stage(page));
+            let statuses = self.participants.send_with_retries(attempt.id, steps, |_| true).await;
+            for status in statuses.into_values() {
+                if status.map_err(not_done)? != Status::Locked {
+                    return Err(Failure::Aborted(Abort::Conflict));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets `prepares` pass the fences that were raised during the copy, in the `partitions` that were locked before they were read.
+    ///
+    /// Those fences are meant for others: nobody inquires about a transaction, or orders a flush after it, before it has sent
+    /// a `Prepare`. What they have changed is found by its marks.
+    async fn pass_fences(
+        &self,
+        partitions: &[PartitionId],
+        prepares: &mut BTreeMap<PartitionId, Prepare>,
+    ) -> Result<(), Failure> {
+        let indexes = self.applied_indexes(partitions).await.map_err(not_done)?;
+        for (partition, index) in partitions.iter().zip(indexes) {
+            prepares.entry(*partition).and_modify(|share| share.read_index = index);
+        }
+        Ok(())
     }
 }
 
