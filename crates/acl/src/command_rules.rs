@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::catalog::{self, CommandInfo};
-use crate::category::CATEGORIES;
+use crate::catalog::{self, CATEGORIES, CommandInfo};
 use crate::error::Problem;
 
 /// Includes what client libraries send when they connect. Scripts are allowed, because each of their commands is checked.

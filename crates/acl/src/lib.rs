@@ -7,17 +7,14 @@
 //! For requests that name no keys and cover many, a [`User`] also says which names it may see.
 
 mod catalog;
-mod category;
 mod command_rules;
-mod coverage;
 mod error;
 mod keys;
 mod password;
 mod selector;
 mod user;
 
-pub use catalog::CommandInfo;
-pub use category::{CATEGORIES, categories_of};
+pub use catalog::{CATEGORIES, CommandInfo, categories_of};
 pub use error::{Denial, Problem, RULES_BYTES_MAX, RuleError, shown};
 pub use keys::{KeyUse, keys_of};
 pub use password::PasswordHash;
