@@ -12,7 +12,6 @@ mod ingest;
 mod log;
 mod replay;
 mod scratch;
-mod touched;
 mod users;
 
 use std::path::Path;

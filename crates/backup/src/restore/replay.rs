@@ -16,11 +16,12 @@ use flin_data::apply::Digest;
 use flin_data::command::Command;
 use flin_data::database::Database;
 use flin_data::keys::{EngineKey, PartitionState, partition_range};
-use flin_data::operation::Write;
+use flin_data::operation::{DatabaseWrite, Write};
 use flin_data::restore::{RestoreState, RestoreWrite, Row, read_pages};
 use flin_data::transaction::{Phase, TransactionId, TransactionWrite};
 use flin_storage::engine::{Edit, Engine, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Snapshot;
@@ -30,10 +31,12 @@ use crate::progress::Progress;
 use crate::restore::ingest::Ingest;
 use crate::restore::log::{Log, LoggedCommand};
 use crate::restore::scratch::{ReplayEntry, Scratch};
-use crate::restore::touched::TouchedKeys;
 
 /// The bytes of commands that are applied together.
 const RUN_BYTES: usize = 256 << 10;
+
+/// The size of the filter in [`TouchedKeys`].
+const FILTER_BITS: u64 = 1 << 23;
 
 /// The way of rows from the store to the target.
 pub(super) struct Replay<'a> {
@@ -212,4 +215,57 @@ fn required_digest(logged: &LoggedCommand) -> Option<Digest> {
 
 fn decode(origin: &str, page: Bytes) -> Result<Vec<Row>> {
     Row::decode_page(page).map_err(|error| Error::damaged(origin, error))
+}
+
+/// The keys that the replay of a partition's log may read or change.
+///
+/// A Bloom filter with one hash. A key that is in it by mistake is only restored more slowly.
+struct TouchedKeys {
+    bits: Vec<u8>,
+    has_all: bool,
+}
+
+impl TouchedKeys {
+    fn new() -> Self {
+        TouchedKeys { bits: vec![0; FILTER_BITS as usize / 8], has_all: false }
+    }
+
+    fn add(&mut self, write: &Write) {
+        match write {
+            Write::Transaction { write: TransactionWrite::Prepare(share), .. } => {
+                share.marks.iter().for_each(|(key, _)| self.insert(key));
+            }
+            Write::Transaction { write: TransactionWrite::PrepareFlush(_), .. } => {
+                self.has_all = true;
+            }
+            // Their keys are those that are locked or expire, which the snapshot names.
+            Write::Transaction { .. } | Write::ExpireDue { .. } => {}
+            Write::Database(DatabaseWrite::ResetTime { .. }) => {}
+            Write::Atomic(writes) => writes.iter().for_each(|write| self.add(write)),
+            Write::IfUnchanged { marks, writes } => {
+                marks.iter().for_each(|(key, _)| self.insert(key));
+                writes.iter().for_each(|write| self.add(write));
+            }
+            write => {
+                let keys = write.keys();
+                self.has_all |= keys.is_empty();
+                keys.iter().for_each(|key| self.insert(key));
+            }
+        }
+    }
+
+    fn contains(&self, key: &[u8]) -> bool {
+        let (byte, mask) = bit(key);
+        self.has_all || self.bits[byte] & mask != 0
+    }
+
+    fn insert(&mut self, key: &[u8]) {
+        let (byte, mask) = bit(key);
+        self.bits[byte] |= mask;
+    }
+}
+
+fn bit(key: &[u8]) -> (usize, u8) {
+    let number = (xxh3_64(key) % FILTER_BITS) as usize;
+    (number / 8, 1 << (number % 8))
 }
