@@ -282,7 +282,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::balance::choose::choose;
+    use crate::balance::goals::choose;
 
     /// The least that any even layout costs, found by trying all.
     fn least(

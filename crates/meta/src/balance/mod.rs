@@ -9,7 +9,6 @@
 
 mod automatic;
 mod bundle;
-mod choose;
 mod cycle;
 mod first;
 mod fixed;
