@@ -107,7 +107,8 @@ impl Replica {
             self.update_newest_replica();
         }
         let mut messages = self.encode(light.take_messages());
-        // They tell a change as committed that only the next ready persists.
+        // These messages announce a committed configuration change. Hold them until the commit
+        // index is on disk.
         if self.must_persist_commit() {
             self.delayed_messages = std::mem::take(&mut messages);
         }
