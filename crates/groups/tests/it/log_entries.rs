@@ -104,7 +104,9 @@ fn followers_apply_sections_before_they_learn_of_level_3() {
         sections,
         [Section::new(PARTITION, sections[0].index, sections[0].digest, &[increment()])]
     );
-    assert_eq!(cluster.read(follower, "n"), Some(Reply::Bytes("2".into())));
+    (0..3).for_each(|_| cluster.run_tick());
+    let row = cluster.nodes[follower].engine.get(&EngineKey::Data(b"n").to_bytes(PARTITION));
+    assert_eq!(Record::parse(&row.unwrap().unwrap()).unwrap().value, "2");
     assert_eq!(mismatches(&cluster), [0; 3]);
 }
 
