@@ -20,7 +20,6 @@
 
 mod call;
 mod command;
-mod docs;
 pub mod errors;
 mod exec;
 mod lookups;
@@ -34,6 +33,5 @@ pub use command::procedure::{self, Operation, Procedure};
 pub use command::syntax::{Argument, ArgumentKind};
 pub use command::tx::{Effect, Outcome, Result, Stop, Tx};
 pub use command::{Command, Flag, Group, Keys, Scope};
-pub use docs::markdown;
 pub use exec::{Exec, Step};
 pub use lookups::Lookups;

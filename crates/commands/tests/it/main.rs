@@ -1,5 +1,7 @@
 //! The commands without a server.
 
 mod golden;
+#[path = "../../examples/commands/page.rs"]
+mod page;
 mod rows;
 mod table;

@@ -10,7 +10,7 @@ fn the_generated_page_is_committed() {
     let path = format!("{package}/../../docs/reference/commands.md");
     let committed = std::fs::read_to_string(path).expect("docs/reference/commands.md is committed");
     assert!(
-        committed == flin_commands::markdown(),
+        committed == crate::page::markdown(),
         "docs/reference/commands.md is stale: cargo run -p flin-commands --example commands > docs/reference/commands.md"
     );
 }

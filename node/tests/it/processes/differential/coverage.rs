@@ -51,7 +51,7 @@ async fn every_command_and_option_of_redis_is_supported_or_listed_as_missing() {
     let redis = documented(server.connect().await).await;
     let lacking = &redis - &documented(Connection::tcp(&port.address.to_string()).await).await;
 
-    let page = flin_commands::markdown();
+    let page = include_str!("../../../../../docs/reference/commands.md");
     let rows = page.split_once("## Not supported").unwrap().1.lines();
     let cells = rows.filter_map(|row| row.split('|').nth(1));
     let listed = Vec::from_iter(cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)));
