@@ -1,6 +1,6 @@
 //! A cluster behind the gRPC port of any of its nodes.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use flin_proto::admin::{
     ReadSnapshotRequest, ReadUsersRequest, RestoreRequest, StoredUser,
 };
 use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId};
+use flin_storage::mutex::lock;
 use tokio::runtime::Handle;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -47,11 +48,7 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
 
     /// Sends all further calls over another channel.
     pub fn set_channel(&self, channel: InterceptedService<Channel, I>) {
-        *self.channel() = channel;
-    }
-
-    fn channel(&self) -> MutexGuard<'_, Connection<I>> {
-        self.channel.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.channel) = channel;
     }
 
     fn call<T>(
@@ -61,7 +58,7 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
     ) -> Answer<T> {
         let deadline = Instant::now() + retry_time;
         loop {
-            let channel = self.channel().clone();
+            let channel = lock(&self.channel).clone();
             let answer = self
                 .runtime
                 .block_on(async { tokio::time::timeout(CALL_TIMEOUT, call(channel)).await });

@@ -1,9 +1,10 @@
 //! How far a backup or restore is, how fast it may go, and whether it should stop.
 
 use std::num::NonZeroU64;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex};
 use std::time::{Duration, Instant};
 
+use flin_storage::mutex::lock;
 use serde::Serialize;
 
 use crate::error::{Error, Result};
@@ -43,12 +44,12 @@ impl Progress {
 
     /// What is done so far.
     pub fn counts(&self) -> Counts {
-        self.state().counts
+        lock(&self.state).counts
     }
 
     /// Lets the work end soon, with [`Error::Cancelled`].
     pub fn cancel(&self) {
-        self.state().is_cancelled = true;
+        lock(&self.state).is_cancelled = true;
         self.cancelled.notify_all();
     }
 
@@ -57,20 +58,21 @@ impl Progress {
     /// # Errors
     /// [`Error::Cancelled`], at once.
     pub fn pause(&self, time: Duration) -> Result<()> {
-        drop(self.cancelled.wait_timeout_while(self.state(), time, |state| !state.is_cancelled));
+        let state = lock(&self.state);
+        drop(self.cancelled.wait_timeout_while(state, time, |state| !state.is_cancelled));
         self.check()
     }
 
     pub(crate) fn check(&self) -> Result<()> {
-        if self.state().is_cancelled { Err(Error::Cancelled) } else { Ok(()) }
+        if lock(&self.state).is_cancelled { Err(Error::Cancelled) } else { Ok(()) }
     }
 
     pub(crate) fn begin(&self, partitions: usize) {
-        self.state().counts = Counts { partitions, ..Counts::default() };
+        lock(&self.state).counts = Counts { partitions, ..Counts::default() };
     }
 
     pub(crate) fn finish_partition(&self) {
-        self.state().counts.partitions_done += 1;
+        lock(&self.state).counts.partitions_done += 1;
     }
 
     /// Counts rows, and waits until the rate allows them.
@@ -79,16 +81,12 @@ impl Progress {
     }
 
     fn reserve(&self, bytes: u64, now: Instant) -> Duration {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.counts.bytes += bytes;
         let Some(rate) = self.bytes_per_second else { return Duration::ZERO };
         let start = state.next.map_or(now, |next| next.max(now));
         state.next = Some(start + Duration::from_secs_f64(bytes as f64 / rate.get() as f64));
         start - now
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -18,10 +18,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_storage::ids::{NodeId, Timestamp};
+use flin_storage::mutex::lock;
 
 use crate::clock::{Clock, ClockComparison, Sleep};
 
@@ -75,7 +76,7 @@ impl AgreedClock {
     pub fn observe(&self, node: NodeId, clock_ms: u64) {
         let now_ms = self.boot_ms();
         let boot_time_ms = boot_time_ms(Timestamp(clock_ms), now_ms);
-        let mut peers = self.peers();
+        let mut peers = lock(&self.peers);
         let first = PeerClock { boot_time_ms, heard_ms: now_ms, earlier: None };
         peers.clocks.entry(node).or_insert(first).observe(boot_time_ms, now_ms);
         peers.heard_ms = now_ms;
@@ -89,10 +90,6 @@ impl AgreedClock {
 
     fn agreed_boot_time_ms(&self) -> Option<i64> {
         Some(self.boot_time_ms.load(Relaxed)).filter(|time| *time != NONE)
-    }
-
-    fn peers(&self) -> MutexGuard<'_, PeerClocks> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -109,7 +106,7 @@ impl Clock for AgreedClock {
     }
 
     fn compare(&self) -> ClockComparison {
-        let mut peers = self.peers();
+        let mut peers = lock(&self.peers);
         let (machine, now_ms) = (self.machine.now(), self.boot_ms());
         let own = boot_time_ms(machine, now_ms);
         let agreed = peers.agree(own, self.agreed_boot_time_ms(), now_ms);

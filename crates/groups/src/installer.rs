@@ -13,12 +13,13 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use flin_data::keys::{GroupState, PartitionState, group_key, group_range, partition_range};
 use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Engine, KeyRange, WriteBatch};
 use flin_storage::ids::{GroupId, LogIndex, PartitionId, Term};
+use flin_storage::mutex::lock;
 
 use crate::error::Fatal;
 use crate::handover::local::LocalOwnership;
@@ -72,22 +73,19 @@ impl InstallerQueue {
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        self.content().has_work()
+        lock(&self.content).has_work()
     }
 
     fn change(&self, change: impl FnOnce(&mut Content)) {
-        change(&mut self.content());
+        change(&mut lock(&self.content));
         self.changed.notify_one();
     }
 
     /// Waits for a job. Returns false once the worker has ended.
     fn wait(&self) -> bool {
-        let content = self.changed.wait_while(self.content(), |it| !it.is_closed && !it.has_work());
+        let content =
+            self.changed.wait_while(lock(&self.content), |it| !it.is_closed && !it.has_work());
         !content.unwrap_or_else(PoisonError::into_inner).is_closed
-    }
-
-    fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -116,7 +114,7 @@ impl Installer {
 
     /// Does one job, if there is one.
     pub(crate) fn turn(&self) -> Result<(), Fatal> {
-        let mut content = self.queue.content();
+        let mut content = lock(&self.queue.content);
         let Some(Replacement { group, by, done }) = content.replacements.pop_front() else {
             let is_due = std::mem::take(&mut content.is_reclaim_due);
             drop(content);

@@ -12,4 +12,5 @@ pub mod ids;
 pub mod log;
 pub mod membership;
 pub mod merge;
+pub mod mutex;
 pub mod overlay;

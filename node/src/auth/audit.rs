@@ -7,9 +7,10 @@ use std::collections::HashMap;
 use std::io::{self, Write};
 use std::mem;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use flin_storage::mutex::lock;
 use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 use tokio::sync::Notify;
@@ -101,7 +102,7 @@ impl AuditLog {
         if !(self.filter)(event.audit) {
             return;
         }
-        let mut buffer = self.lock();
+        let mut buffer = lock(&self.buffer);
         if let Some(repetitions) = buffer.repetitions.get_mut(&event) {
             *repetitions += 1;
         } else if buffer.insert(event) {
@@ -117,25 +118,21 @@ impl AuditLog {
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,
-                _ = ends.tick() => self.lock().end_interval(),
+                _ = ends.tick() => lock(&self.buffer).end_interval(),
                 () = self.filled.notified() => {}
             }
             self.flush().await;
         }
-        self.lock().end_interval();
+        lock(&self.buffer).end_interval();
         self.flush().await;
     }
 
     async fn flush(&self) {
-        let lines = mem::take(&mut self.lock().lines);
+        let lines = mem::take(&mut lock(&self.buffer).lines);
         let write = move || io::stdout().write_all(lines.as_bytes());
         if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
             warn!(%error, "cannot write the audit log");
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Buffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -196,8 +193,12 @@ mod tests {
         for (kind, number) in events {
             log.record(Event::new(kind, "ada", client, "", &format!("\"\n{number}")));
         }
-        log.lock().end_interval();
-        log.lock().lines.lines().map(|line| line.parse().expect("each line is JSON")).collect()
+        lock(&log.buffer).end_interval();
+        lock(&log.buffer)
+            .lines
+            .lines()
+            .map(|line| line.parse().expect("each line is JSON"))
+            .collect()
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! The latest refusals of this node, for `ACL LOG`.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use flin_acl::User;
+use flin_storage::mutex::lock;
 
 use super::audit::Client;
 
@@ -54,7 +55,7 @@ struct Entries {
 impl RefusalLog {
     pub(super) fn record(&self, refusal: Refusal, client: Client) {
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        let Entries { latest_first, next_id } = &mut *self.lock();
+        let Entries { latest_first, next_id } = &mut *lock(&self.0);
         let is_same = |entry: &LoggedRefusal| {
             entry.refusal == refusal && now_ms - entry.last_ms < GROUPING_MS
         };
@@ -80,14 +81,10 @@ impl RefusalLog {
             "channel" => reader.sees_all_channels(),
             _ => true,
         };
-        self.lock().latest_first.iter().filter(is_visible).take(count).cloned().collect()
+        lock(&self.0).latest_first.iter().filter(is_visible).take(count).cloned().collect()
     }
 
     pub(crate) fn clear(&self) {
-        self.lock().latest_first.clear();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).latest_first.clear();
     }
 }

@@ -1,7 +1,7 @@
 //! The snapshots that backups are reading. Each has a thread that holds a view of the engine and reads a page ahead.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use flin_data::keys::{GroupState, PartitionState};
 use flin_data::restore::read_pages;
 use flin_storage::engine::{self, Engine, Reader};
 use flin_storage::ids::PartitionId;
+use flin_storage::mutex::lock;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -55,7 +56,7 @@ impl Cursors {
 
     /// Keeps the rest of a snapshot. The id that it returns is good for one page, so that none can be skipped.
     pub fn keep(&self, pages: Pages) -> u64 {
-        let (mut open, id) = (self.open(), rand::random());
+        let (mut open, id) = (lock(&self.open), rand::random());
         if open.len() == CURSORS_MAX {
             open.pop_front();
         }
@@ -64,13 +65,9 @@ impl Cursors {
     }
 
     pub fn take(&self, id: u64) -> Result<Pages, Status> {
-        let mut open = self.open();
+        let mut open = lock(&self.open);
         let found = open.iter().position(|(other, _)| *other == id).and_then(|at| open.remove(at));
         found.map(|(_, pages)| pages).ok_or_else(closed)
-    }
-
-    fn open(&self) -> MutexGuard<'_, VecDeque<(u64, Pages)>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

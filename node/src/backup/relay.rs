@@ -1,7 +1,7 @@
 //! Brings a read to the node that has the replica, over a connection that Raft does not share.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_proto::admin::backup_replica_client::BackupReplicaClient;
@@ -11,6 +11,7 @@ use flin_proto::admin::{
     ReadSnapshotResponse,
 };
 use flin_storage::ids::NodeId;
+use flin_storage::mutex::lock;
 use tokio::sync::OnceCell;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -107,8 +108,4 @@ impl Relay {
         }));
         Ok(Client::new(connection.channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
-}
-
-fn lock(connections: &Mutex<Connections>) -> MutexGuard<'_, Connections> {
-    connections.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use flin_data::keys::PartitionState;
@@ -18,6 +18,7 @@ use flin_proto::admin::{
 use flin_storage::engine::Engine;
 use flin_storage::ids::{LogIndex, PartitionId};
 use flin_storage::log::{Entry, EntryKind, Log, LogError};
+use flin_storage::mutex::lock;
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -135,7 +136,7 @@ impl LocalReplicas {
         partition: PartitionId,
         wanted: RangeInclusive<LogIndex>,
     ) -> Result<Vec<Bytes>, Status> {
-        let mut index = self.sections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut index = lock(&self.sections);
         // A compaction may come in between. The next attempt knows whether it has taken these entries.
         index.update(&*self.engine, &*self.log).map_err(unavailable)?;
         index.read(&*self.log, partition, wanted, ENTRIES_BYTES as usize).map_err(unavailable)

@@ -1,11 +1,12 @@
 //! The load of the cluster over time. It comes from the reports that nodes send each other anyway.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_storage::ids::PartitionId;
+use flin_storage::mutex::lock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
@@ -70,14 +71,14 @@ impl History {
             seconds.tick().await;
             let sample = Sample::take(&admin.cluster_view, admin.clock.monotonic_ms());
             let sample = Sample { time_ms: admin.clock.now().0, ..sample };
-            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = lock(&self.0);
             all.iter_mut().for_each(|series| series.add(&sample));
         }
     }
 
     /// The steps of a window as rates, the oldest first.
     pub(super) fn to_json(&self, window: Window, partitions: u16, with_rows: bool) -> Value {
-        let series = &self.0.lock().unwrap_or_else(PoisonError::into_inner)[window as usize];
+        let series = &lock(&self.0)[window as usize];
         let rate = |sum: u64| sum.div_ceil(series.step_seconds);
         let steps = series.steps.iter().map(|step| {
             let rows = step.rows.iter().filter(|_| with_rows).map(|sum| rate(*sum));

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use flin_dispatch::client_memory::ClientMemory;
+use flin_storage::mutex::lock;
 use flin_tls::{Acceptor, Mode, NodeTls, Protocol, Refusal};
 use prometheus_client::metrics::gauge::Gauge;
 use tonic::Status;
@@ -83,7 +84,7 @@ impl Port {
     }
 
     fn may_log(&self, refusal: Refusal, now: Instant) -> bool {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = lock(&self.logged);
         let is_due = logged.get(&refusal).is_none_or(|last| now >= *last + LOG_INTERVAL);
         if is_due {
             logged.insert(refusal, now);

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use flin_commands::{Command, Group};
+use flin_storage::mutex::lock;
 use tokio::time::Instant;
 
 use super::inbox::{Inbox, Subject};
@@ -34,17 +35,17 @@ struct State {
 
 impl Monitors {
     pub(crate) fn insert(&self, id: u64, inbox: Arc<Inbox>) {
-        self.state().inboxes.insert(id, inbox);
+        lock(&self.state).inboxes.insert(id, inbox);
     }
 
     pub(crate) fn remove(&self, id: u64) {
-        self.state().inboxes.remove(&id);
+        lock(&self.state).inboxes.remove(&id);
     }
 
     /// Whether some node has a monitor.
     pub(crate) fn are_listening(&self) -> bool {
         self.has_lease.load(Relaxed) && {
-            let state = self.state();
+            let state = lock(&self.state);
             let has_lease = state.renewed.is_some_and(|at| at.elapsed() < LEASE_TIME);
             self.has_lease.store(has_lease, Relaxed);
             has_lease
@@ -52,20 +53,16 @@ impl Monitors {
     }
 
     pub(super) fn renew(&self) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.renewed = Some(Instant::now());
         self.has_lease.store(true, Relaxed);
     }
 
     /// Gives a line, which ends with CRLF, to the monitors of this node.
     pub(super) fn deliver(&self, line: &Bytes) {
-        let (state, subject) = (self.state(), subject_of(line));
+        let (state, subject) = (lock(&self.state), subject_of(line));
         let admitted = state.inboxes.values().filter(|inbox| inbox.admits(subject));
         admitted.for_each(|inbox| inbox.push_line(line));
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

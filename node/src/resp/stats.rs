@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use flin_commands::Command;
 use flin_dispatch::transaction::TransactionMetrics;
+use flin_storage::mutex::lock;
 
 use super::clients::{ConnectionInfo, Connections};
 use super::diagnostics::hot_keys::HotKeys;
@@ -210,16 +211,13 @@ impl Stats {
     /// An empty list of clients for a new port.
     pub(super) fn add_port(&self) -> Arc<Connections> {
         let connections = Arc::default();
-        self.ports
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(Arc::downgrade(&connections));
+        lock(&self.ports).push(Arc::downgrade(&connections));
         connections
     }
 
     /// The clients of all ports.
     pub(super) fn clients(&self) -> Vec<Arc<ConnectionInfo>> {
-        let ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let ports = lock(&self.ports);
         ports.iter().filter_map(Weak::upgrade).flat_map(|port| port.cards()).collect()
     }
 
@@ -248,7 +246,7 @@ impl Stats {
 
     /// Counts an error reply with this `text`.
     pub(super) fn replied_error(&self, text: &[u8]) {
-        let mut codes = self.error_codes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut codes = lock(&self.error_codes);
         let word = text.split(u8::is_ascii_whitespace).next().unwrap_or_default();
         let code = str::from_utf8(word).ok().filter(|code| {
             (1..=ERROR_CODE_BYTES_MAX).contains(&code.len())
@@ -259,7 +257,7 @@ impl Stats {
     }
 
     pub(super) fn error_codes(&self) -> BTreeMap<String, u64> {
-        self.error_codes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.error_codes).clone()
     }
 
     pub(super) fn unknown_command(&self) {

@@ -16,13 +16,14 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flin_proto::peer::RaftBatch;
 use flin_replica::Message;
+use flin_storage::mutex::lock;
 use flin_tls::Stream;
 use prost::Message as _;
 use rustix::net::sockopt;
@@ -254,8 +255,4 @@ async fn read_batch(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<RaftBat
     let mut frame = vec![0; length];
     socket.read_exact(&mut frame).await?;
     Ok(RaftBatch::decode(Bytes::from(frame))?)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

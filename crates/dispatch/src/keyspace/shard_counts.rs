@@ -1,10 +1,11 @@
 //! Caches how many shards each queue has.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_storage::mutex::lock;
 use tokio::time::Instant;
 
 /// How long it is remembered how many shards a queue has, and of how many queues.
@@ -18,19 +19,19 @@ pub struct ShardCounts(Mutex<HashMap<Bytes, (u32, Instant)>>);
 impl ShardCounts {
     /// The number of shards of `queue`, if it was read lately.
     pub fn shards(&self, queue: &Bytes) -> Option<u32> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = lock(&self.0);
         let (shards, until) = known.get(queue)?;
         (Instant::now() < *until).then_some(*shards)
     }
 
     /// The number that was read last, however long ago.
     pub(super) fn stale(&self, queue: &Bytes) -> Option<u32> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = lock(&self.0);
         known.get(queue).map(|(shards, _)| *shards)
     }
 
     pub(super) fn note(&self, queue: &Bytes, shards: u32) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
@@ -39,6 +40,6 @@ impl ShardCounts {
     }
 
     pub(super) fn forget(&self, queue: &Bytes) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(queue);
+        lock(&self.0).remove(queue);
     }
 }

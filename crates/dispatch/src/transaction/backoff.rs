@@ -1,6 +1,8 @@
 //! Remembers which kinds of transactions the executors have declined. Each attempt wastes time, so they back off exponentially.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
+
+use flin_storage::mutex::lock;
 
 /// So many kinds are told apart.
 const KINDS: usize = 256;
@@ -42,7 +44,7 @@ impl Backoff {
     }
 
     fn of(&self, kind: u64) -> MutexGuard<'_, OfKind> {
-        self.0[kind as usize % KINDS].lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0[kind as usize % KINDS])
     }
 }
 

@@ -7,9 +7,10 @@
 //! that ignores it.
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use flin_storage::disk::Disk;
+use flin_storage::mutex::lock;
 
 /// The end of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,12 +41,12 @@ impl EndMarker {
     }
 
     pub fn position(&self) -> Option<Position> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.0)
     }
 
     /// Moves it forward to a position that is durable, in a segment whose name is durable.
     pub fn advance(&self, disk: &impl Disk, dir: &Path, to: Position) {
-        let mut position = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut position = lock(&self.0);
         if *position >= Some(to) {
             return;
         }

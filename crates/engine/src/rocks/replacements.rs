@@ -4,10 +4,11 @@
 //! groups, and find none meanwhile. A lasting view, such as that of a backup, fails in a range that was replaced since it was opened.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use flin_storage::engine::{EngineError, KeyRange, Reader, Result, Visit, contains};
+use flin_storage::mutex::lock;
 
 /// The running replacement of an engine, and its lasting views.
 #[derive(Debug, Default)]
@@ -99,8 +100,4 @@ impl Reader for LastingReader<'_> {
         self.view.scan_back(from, to, visit)?;
         self.check_range(from, to)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

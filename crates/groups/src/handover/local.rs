@@ -4,13 +4,14 @@
 //! change of this table.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use flin_data::handover::Ownership;
 use flin_data::keys::{GroupState, Owner, PartitionState, PartitionVersion, partition_range};
 use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{Edit, Engine, Reader, Result, WriteBatch};
 use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId};
+use flin_storage::mutex::lock;
 
 /// The lock around the [`OwnershipTable`] of a node.
 #[derive(Default)]
@@ -30,7 +31,7 @@ pub(crate) struct OwnershipTable {
 
 impl LocalOwnership {
     pub(crate) fn lock(&self) -> MutexGuard<'_, OwnershipTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

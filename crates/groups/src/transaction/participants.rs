@@ -1,12 +1,13 @@
 //! Sends the steps of the commit protocol, and remembers what the replies say about partitions.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_data::operation::Write;
 use flin_data::transaction::{Status, TransactionId, TransactionWrite, Vote};
 use flin_storage::ids::{LogIndex, PartitionId};
+use flin_storage::mutex::lock;
 
 use crate::clock::Clock;
 use crate::raft::proposals::EAGER_COMMIT_MS;
@@ -39,10 +40,6 @@ impl<R: Requests> Participants<R> {
         Participants { requests, clock, known: Mutex::default() }
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Known>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The number of partitions.
     pub fn count(&self) -> Result<u16, RequestError> {
         let count = self.requests.topology().cluster.as_ref().map(|cluster| cluster.partitions);
@@ -51,13 +48,13 @@ impl<R: Requests> Participants<R> {
 
     /// What a follower must have applied to be probably up to date; `None` if there is no telling.
     pub fn recent_index(&self, partition: PartitionId) -> Option<LogIndex> {
-        let (index, at_ms) = self.known().get(&partition)?.last_step?;
+        let (index, at_ms) = lock(&self.known).get(&partition)?.last_step?;
         (self.clock.monotonic_ms() < at_ms + EAGER_COMMIT_MS).then_some(index)
     }
 
     /// Lets the partitions drop an outcome with their next steps.
     pub fn forget_later(&self, id: TransactionId, partitions: &[PartitionId]) {
-        let mut known = self.known();
+        let mut known = lock(&self.known);
         partitions
             .iter()
             .for_each(|partition| known.entry(*partition).or_default().finished.push(id));
@@ -73,7 +70,7 @@ impl<R: Requests> Participants<R> {
         let batches =
             steps.into_iter().map(|(partition, step)| self.batch(partition, id, step)).collect();
         let results = self.requests.run_all(batches).await;
-        let (mut known, now_ms) = (self.known(), self.clock.monotonic_ms());
+        let (mut known, now_ms) = (lock(&self.known), self.clock.monotonic_ms());
         let mut statuses = Statuses::new();
         for (partition, result) in partitions.into_iter().zip(results) {
             let vote = result.and_then(|mut replies| {
@@ -150,7 +147,8 @@ impl<R: Requests> Participants<R> {
     }
 
     fn batch(&self, partition: PartitionId, id: TransactionId, write: TransactionWrite) -> Batch {
-        let finished = std::mem::take(&mut self.known().entry(partition).or_default().finished);
+        let finished =
+            std::mem::take(&mut lock(&self.known).entry(partition).or_default().finished);
         let forget = |id| Write::Transaction {
             id,
             write: TransactionWrite::Forget { by_coordinator: true },

@@ -3,7 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::mem;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
+
+use flin_storage::mutex::lock;
 
 /// One of so many requests is sampled.
 pub(super) const SAMPLE_RATE: u32 = 256;
@@ -53,7 +55,7 @@ impl HotKeys {
     }
 
     fn windows(&self, now_ms: u64) -> MutexGuard<'_, Windows> {
-        let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = lock(&self.0);
         let passed = (now_ms / WINDOW_MS).saturating_sub(windows.number);
         windows.number += passed;
         for _ in 0..passed.min(2) {

@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_storage::mutex::lock;
 
 /// As Redis has by default.
 pub(crate) const ENTRIES_MAX: usize = 128;
@@ -64,7 +65,7 @@ impl SlowLog {
     }
 
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.history)
     }
 
     pub(super) fn is_slow(&self, duration: Duration) -> bool {
@@ -80,6 +81,6 @@ impl SlowLog {
 
     /// The entries with their ids.
     pub(crate) fn entries(&self) -> MutexGuard<'_, VecDeque<(u64, Entry)>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.entries)
     }
 }

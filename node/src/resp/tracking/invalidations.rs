@@ -1,10 +1,11 @@
 //! The invalidations that wait for one connection.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
 use flin_resp::{Protocol, Value};
+use flin_storage::mutex::lock;
 use tokio::sync::Notify;
 
 /// A client that is so far behind is told to flush its cache instead.
@@ -28,7 +29,7 @@ struct Pending {
 
 impl Invalidations {
     pub(super) fn push(&self, key: &Bytes) {
-        let mut pending = self.pending();
+        let mut pending = lock(&self.pending);
         if pending.bytes <= BYTES_MAX && pending.keys.insert(key.clone()) {
             pending.bytes += size_of::<Bytes>() + key.len();
             self.filled.notify_one();
@@ -36,12 +37,12 @@ impl Invalidations {
     }
 
     pub(super) fn push_flush(&self) {
-        self.pending().bytes = usize::MAX;
+        lock(&self.pending).bytes = usize::MAX;
         self.filled.notify_one();
     }
 
     pub(super) fn push_broken_redirect(&self, id: u64) {
-        self.pending().broken_redirect = Some(id);
+        lock(&self.pending).broken_redirect = Some(id);
         self.filled.notify_one();
     }
 
@@ -57,7 +58,7 @@ impl Invalidations {
         protocol: Protocol,
         is_visible: F,
     ) -> impl Iterator<Item = Value> + use<F> {
-        let Pending { keys, bytes, broken_redirect } = std::mem::take(&mut *self.pending());
+        let Pending { keys, bytes, broken_redirect } = std::mem::take(&mut *lock(&self.pending));
         let keys = match bytes {
             0 => None,
             1..=BYTES_MAX if keys.iter().all(is_visible) => {
@@ -76,10 +77,6 @@ impl Invalidations {
             .map(|id| vec![Value::text("tracking-redir-broken"), Value::Integer(id.cast_signed())]);
         invalidation.into_iter().chain(broken).map(Value::Push)
     }
-
-    fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[cfg(test)]
@@ -90,7 +87,7 @@ mod tests {
     fn client_that_is_far_behind_is_told_to_flush() {
         let invalidations = Invalidations::default();
         (0..9).for_each(|byte| invalidations.push(&vec![byte; BYTES_MAX / 2].into()));
-        assert_eq!(invalidations.pending().keys.len(), 2);
+        assert_eq!(lock(&invalidations.pending).keys.len(), 2);
         let flush = Value::Push(vec![Value::text("invalidate"), Value::Null]);
         assert_eq!(Vec::from_iter(invalidations.take(Protocol::Resp3, |_| true)), [flush]);
     }

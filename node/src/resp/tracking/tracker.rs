@@ -1,7 +1,7 @@
 //! Follows the changes of all partitions, while a port has clients that track keys.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use flin_data::operation::Read;
 use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::Requests;
 use flin_storage::ids::{LogIndex, PartitionId};
+use flin_storage::mutex::lock;
 use futures::future::join_all;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
@@ -37,11 +38,7 @@ pub(crate) struct Tracker {
 
 impl Tracker {
     pub(super) fn table(&self) -> MutexGuard<'_, TrackingTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn cursors(&self) -> MutexGuard<'_, Vec<LogIndex>> {
-        self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.table)
     }
 
     /// The number of tracked keys, counted once for each client.
@@ -68,7 +65,7 @@ impl Tracker {
             let first = ChangesRequest { after: LogIndex(0), wait_ms: 0 };
             let replies =
                 join_all(partitions().map(|partition| ask(&requests, partition, first))).await;
-            *self.cursors() =
+            *lock(&self.cursors) =
                 replies.into_iter().map(|it| it.map_or(first.after, |it| it.applied)).collect();
             self.is_following.send_replace(true);
             tokio::select! {
@@ -80,7 +77,7 @@ impl Tracker {
 
     /// Tells clients of all writes of `keys` that have been acknowledged.
     pub(super) async fn catch_up(&self, requests: &impl Requests, keys: &[Bytes]) {
-        let count = self.cursors().len() as u16;
+        let count = lock(&self.cursors).len() as u16;
         let partitions: BTreeSet<_> = keys.iter().map(|key| partition_of_key(key, count)).collect();
         join_all(partitions.into_iter().map(|partition| self.poll(requests, partition, 0))).await;
     }
@@ -109,13 +106,13 @@ impl Tracker {
 
     /// Returns whether the leader has replied.
     async fn poll(&self, requests: &impl Requests, partition: PartitionId, wait_ms: u32) -> bool {
-        let after = self.cursors()[usize::from(partition.0)];
+        let after = lock(&self.cursors)[usize::from(partition.0)];
         let Some(changes) = ask(requests, partition, ChangesRequest { after, wait_ms }).await
         else {
             self.table().flush_all();
             return false;
         };
-        let cursor = &mut self.cursors()[usize::from(partition.0)];
+        let cursor = &mut lock(&self.cursors)[usize::from(partition.0)];
         // Another poll may have been faster.
         if *cursor == after || *cursor < changes.applied {
             self.deliver(changes.keys, *cursor);

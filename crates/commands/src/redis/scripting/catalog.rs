@@ -10,8 +10,8 @@ use bytes::Bytes;
 use flin_data::operation::{MemberPart, MembersRead, Reply};
 use flin_resp::Value;
 use flin_script::{Function, Library};
+use flin_storage::mutex::lock;
 
-use super::lock;
 use super::system_key::SystemKey;
 use crate::{Result, Scheduling, Tx, reply};
 

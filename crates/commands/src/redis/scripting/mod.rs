@@ -9,7 +9,6 @@ mod script_store;
 mod scripts;
 mod system_key;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -104,8 +103,4 @@ fn is_flush_mode(options: &[Bytes]) -> bool {
         && options
             .iter()
             .all(|mode| mode.eq_ignore_ascii_case(b"sync") || mode.eq_ignore_ascii_case(b"async"))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

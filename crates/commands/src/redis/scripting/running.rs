@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use flin_storage::mutex::lock;
 
-use super::lock;
 use crate::Args;
 
 /// A script that takes longer is slow: it leaves its batch, and can be killed.

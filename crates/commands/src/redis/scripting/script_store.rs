@@ -10,8 +10,8 @@ use bytes::Bytes;
 use flin_data::operation::{MembersRead, Reply};
 use flin_resp::Value;
 use flin_script::{Digest, Script};
+use flin_storage::mutex::lock;
 
-use super::lock;
 use super::system_key::SystemKey;
 use crate::{Result, Tx};
 

@@ -9,11 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use flin_mutant::{Bug, is_active};
 use flin_proto::peer::PositionsQuestion;
 use flin_storage::ids::{NodeId, PartitionId};
+use flin_storage::mutex::lock;
 
 use super::{Attempt, Destination, Forwardable, REPLICA_TIME, Router};
 use crate::clock::{within, yield_now};
@@ -76,7 +77,7 @@ impl Router {
         };
 
         let done = self.groups.partitions.read(job, count, &ReadAccess::Positions(positions));
-        let (progress, mut shared) = (done.progress(), self.shared());
+        let (progress, mut shared) = (done.progress(), lock(&self.follower_reads));
         for position in 0..progress.done {
             let history = shared.partitions.entry(job.partition(position)).or_default();
             history.unreported_reads = history.unreported_reads.saturating_add(1);
@@ -96,7 +97,7 @@ impl Router {
         wanted: &BTreeSet<PartitionId>,
     ) -> Option<BTreeMap<PartitionId, Position>> {
         let (asked_before, last) = {
-            let (mut shared, now_ms) = (self.shared(), self.clock.monotonic_ms());
+            let (mut shared, now_ms) = (lock(&self.follower_reads), self.clock.monotonic_ms());
             let is_worth_asking = |partition: &PartitionId| {
                 self.groups.partitions.may_have_position(*partition)
                     && shared
@@ -125,7 +126,7 @@ impl Router {
 
     /// Asks the next question. If that fails, the answer has no positions.
     async fn ask(&self, leader: NodeId) -> Answer {
-        let (number, partitions, question) = self.shared().next_question(leader);
+        let (number, partitions, question) = lock(&self.follower_reads).next_question(leader);
         let to = Destination::Partition(partitions.first().copied().unwrap_or(PartitionId(0)));
         let replies =
             match within(&*self.clock, REPLICA_TIME, self.on_peer(leader, to, &question)).await {
@@ -137,10 +138,6 @@ impl Router {
             number,
             positions: partitions.into_iter().zip(&replies).filter_map(known).collect(),
         }
-    }
-
-    fn shared(&self) -> MutexGuard<'_, FollowerReads> {
-        self.follower_reads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
