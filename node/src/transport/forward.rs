@@ -152,7 +152,7 @@ impl PendingRequests {
         let mut bytes = 0;
         let fitting = waiting.iter().take_while(|request| {
             let fits = bytes < BATCH_BYTES;
-            bytes += request.run.size_bytes();
+            bytes += request.run.encoded_len();
             fits
         });
         let fitting = fitting.count();
@@ -160,7 +160,7 @@ impl PendingRequests {
             self.next_id += 1;
             self.answers.insert(self.next_id, request.answer);
             let group = u32::from(request.group.0);
-            ForwardRequest { id: self.next_id, group, request: Some(request.run.body()) }
+            ForwardRequest { id: self.next_id, group, request: Some(request.run) }
         });
         ForwardBatch { requests: requests.collect() }
     }
@@ -197,7 +197,7 @@ mod tests {
     async fn request_does_not_wait_for_a_peer_that_cannot_be_reached() {
         let (queue, mut requests) = mpsc::channel(1);
         let (answer, outcome) = oneshot::channel();
-        let run = Run::Writes(Bytes::new());
+        let run = Run::Write(Bytes::new());
         queue.try_send(Forwarded { group: GroupId(1), run, answer }).ok().unwrap();
         let stop = CancellationToken::new();
         let connecting = reject_during(std::future::pending::<()>(), &stop, &mut requests);

@@ -66,7 +66,7 @@ impl Forward for Transport {
         let id = outgoing.next_request;
         outgoing.waiting.insert(id, (node, request.answer));
         let group = u32::from(request.group.0);
-        let payload = Payload::Request { id, group, operations: request.run.body() };
+        let payload = Payload::Request { id, group, operations: request.run };
         outgoing.packets.push((Packet { from: self.node, to: node, payload }, false));
         Ok(())
     }

@@ -301,12 +301,7 @@ impl ClusterView {
 
     /// Whether `node` has reported recently. This node always counts as alive.
     pub fn is_alive(&self, node: NodeId, now_ms: u64) -> bool {
-        let observed = self.observed.read().expect(POISON);
-        node == self.node
-            || observed
-                .reported_ms
-                .get(&node)
-                .is_some_and(|at| now_ms.saturating_sub(*at) <= LIVENESS_TIMEOUT_MS)
+        self.unresponsive_ms(node, now_ms).is_some_and(|ms| ms <= LIVENESS_TIMEOUT_MS)
     }
 
     /// The members of a group, if its current leader has recently reported them as settled.

@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use flin_data::Malformed;
 use flin_data::operation::{Read, Reply, Write};
-use flin_proto::peer::PositionsQuestion;
-use flin_proto::peer::forward_request::Request as Body;
+pub use flin_proto::peer::forward_request::Request as Run;
 use flin_proto::peer::forward_result::Result as Outcome;
 use flin_storage::ids::{GroupId, NodeId};
 use tokio::sync::oneshot;
@@ -17,53 +16,10 @@ use crate::routing::requests::{BatchResult, RequestError};
 pub struct Forwarded {
     /// The meta group, or the [first group](PartitionId::first_group) of the partition, whichever group has that now.
     pub group: GroupId,
-    /// The operations.
+    /// The encoded operations.
     pub run: Run,
     /// Where the outcome goes. Dropped, it says that the request never left this node.
     pub answer: oneshot::Sender<Result<Outcome, Lost>>,
-}
-
-/// Encoded operations.
-#[derive(Clone, Debug)]
-pub enum Run {
-    /// Writes of a partition.
-    Writes(Bytes),
-    /// Reads of a partition.
-    Reads(Bytes),
-    /// A change of the meta state.
-    Change(Bytes),
-    /// The requests of one client for one group.
-    Part(Bytes),
-    /// The same for a leader of 0.3.0, which takes only transactions.
-    Transactions(Bytes),
-    /// How far partitions are, for reads on a follower.
-    Positions(PositionsQuestion),
-}
-
-impl Run {
-    /// Its length on the wire.
-    pub fn size_bytes(&self) -> usize {
-        match self {
-            Run::Writes(bytes)
-            | Run::Reads(bytes)
-            | Run::Change(bytes)
-            | Run::Part(bytes)
-            | Run::Transactions(bytes) => bytes.len(),
-            Run::Positions(question) => 2 * size_of_val(&question.partitions[..]),
-        }
-    }
-
-    /// As it crosses the wire.
-    pub fn body(self) -> Body {
-        match self {
-            Run::Writes(bytes) => Body::Write(bytes),
-            Run::Reads(bytes) => Body::Read(bytes),
-            Run::Change(bytes) => Body::Change(bytes),
-            Run::Part(bytes) => Body::Part(bytes),
-            Run::Transactions(bytes) => Body::Transactions(bytes),
-            Run::Positions(question) => Body::Positions(question),
-        }
-    }
 }
 
 /// Why there is no outcome.
@@ -86,32 +42,30 @@ pub trait Forward: Send + Sync + 'static {
 pub async fn serve<F: Future<Output = BatchResult>>(
     groups: &Groups,
     group: u32,
-    body: Option<Body>,
+    body: Option<Run>,
     run_part: impl FnOnce(Bytes) -> F,
 ) -> Outcome {
     let malformed = |what: String| Outcome::Refused(format!("malformed forwarded request: {what}"));
     let group = u16::try_from(group).ok().map(GroupId);
     match (group.and_then(GroupId::first_partition), body) {
-        (Some(partition), Some(Body::Write(bytes))) => match Write::decode_all(bytes) {
+        (Some(partition), Some(Run::Write(bytes))) => match Write::decode_all(bytes) {
             Ok(writes) => outcome(groups.write(partition, writes).await),
             Err(error) => malformed(error.to_string()),
         },
-        (Some(partition), Some(Body::Read(bytes))) => match Read::decode_all(bytes) {
+        (Some(partition), Some(Run::Read(bytes))) => match Read::decode_all(bytes) {
             Ok(reads) => outcome(groups.read(partition, reads).await),
             Err(error) => malformed(error.to_string()),
         },
-        (_, Some(Body::Part(bytes))) => outcome(run_part(bytes).await),
+        (_, Some(Run::Part(bytes))) => outcome(run_part(bytes).await),
         // A node of 0.3.0 runs all that has no reply itself, and would not understand the mark for that.
-        (_, Some(Body::Transactions(bytes))) => {
-            outcome(run_part(bytes).await.map(|mut replies| {
-                replies.pop_if(|last| *last == Reply::Nil);
-                replies
-            }))
-        }
-        (_, Some(Body::Positions(question))) => {
+        (_, Some(Run::Transactions(bytes))) => outcome(run_part(bytes).await.map(|mut replies| {
+            replies.pop_if(|last| *last == Reply::Nil);
+            replies
+        })),
+        (_, Some(Run::Positions(question))) => {
             outcome(Ok(groups.partitions.answer_positions(&question)))
         }
-        (None, Some(Body::Change(json))) if group == Some(GroupId::META) => {
+        (None, Some(Run::Change(json))) if group == Some(GroupId::META) => {
             match serde_json::from_slice(&json) {
                 Ok(change) => outcome(groups.change(change).await.map(|()| vec![Reply::Ok])),
                 Err(error) => malformed(error.to_string()),

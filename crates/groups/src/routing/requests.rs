@@ -4,7 +4,6 @@ use std::future::Future;
 use std::sync::Arc;
 
 use flin_data::operation::{Read, Reply, Write};
-use flin_data::slot::partition_of_key;
 use flin_meta::ClusterState;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
@@ -60,11 +59,6 @@ impl Topology {
     /// The number of partitions; 1 until the cluster is known.
     pub fn partitions(&self) -> u16 {
         self.cluster.as_ref().map_or(1, |cluster| cluster.partitions)
-    }
-
-    /// The partition of `key`, once the cluster is known.
-    pub fn partition_of(&self, key: &[u8]) -> Option<PartitionId> {
-        Some(partition_of_key(key, self.cluster.as_ref()?.partitions))
     }
 
     /// Whether this node leads `partition`.

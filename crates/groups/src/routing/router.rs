@@ -79,8 +79,8 @@ impl Forwardable for Operations {
 
     fn encode(&self) -> Run {
         match self {
-            Operations::Writes(writes) => Run::Writes(Write::encode_all(writes)),
-            Operations::Reads(reads) => Run::Reads(Read::encode_all(reads)),
+            Operations::Writes(writes) => Run::Write(Write::encode_all(writes)),
+            Operations::Reads(reads) => Run::Read(Read::encode_all(reads)),
         }
     }
 }
@@ -122,7 +122,7 @@ impl Requests for Router {
         operations: Operations,
         route: Route,
     ) -> BatchResult {
-        self.check_serving()?;
+        self.topology().serving.clone().map_err(RequestError::TryLater)?;
         if let Operations::Reads(reads) = &operations
             && let Some(result) = self.read_operations(partition, reads, route).await
         {
@@ -166,10 +166,6 @@ impl Router {
             Some((partition, self.groups.partitions.transactions(partition)?))
         })
         .collect()
-    }
-
-    fn check_serving(&self) -> Result<(), RequestError> {
-        self.cluster_view.topology().serving.clone().map_err(RequestError::TryLater)
     }
 
     fn leader_of(&self, destination: Destination) -> Option<NodeId> {

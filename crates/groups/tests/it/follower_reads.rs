@@ -109,7 +109,7 @@ impl Reading {
         let groups = self.cluster.nodes[self.leader].groups.clone();
         let answer = |Forwarded { run, answer, .. }| {
             let is_question = matches!(run, Run::Positions(_));
-            let served = serve(&groups, GROUP.0.into(), Some(run.body()), async |_| Ok(Vec::new()));
+            let served = serve(&groups, GROUP.0.into(), Some(run), async |_| Ok(Vec::new()));
             answer.send(Ok(self.cluster.wait(served))).expect("the router waits");
             is_question
         };

@@ -146,7 +146,7 @@ impl Forward for Network {
                 let _ = faults.wait_for(|faults| faults.is_empty()).await;
             }
             let run_part = |message| Box::pin(serve_part(&services, message));
-            let outcome = forward::serve(&groups, group.0.into(), Some(run.body()), run_part).await;
+            let outcome = forward::serve(&groups, group.0.into(), Some(run), run_part).await;
             let _ = answer.send(if is_reply_lost { Err(Lost::Sent) } else { Ok(outcome) });
         });
         Ok(())

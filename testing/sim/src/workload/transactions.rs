@@ -142,7 +142,7 @@ impl TransactionClient {
         let topology = self.client.random_node()?.1.cluster_view.topology();
         let group_of = |key| {
             let name = key_of(&Operation::Read(key, Vec::new()));
-            topology.group_of(topology.partition_of(&name)?)
+            topology.group_of(partition_of_key(&name, topology.partitions()))
         };
         let mut unwritten = UNWRITTEN_KEYS;
         unwritten.find(|other| group_of(*other) != group_of(key))

@@ -17,7 +17,7 @@ use crate::routing::cluster_view::ClusterView;
 ///
 /// Those about the whole cluster are set on the node that leads the meta group and zero on all others, so that
 /// a sum over all nodes is right.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct RebalanceMetrics {
     moving: Gauge,
     replicas_left: Gauge,
@@ -42,19 +42,7 @@ struct History {
 impl RebalanceMetrics {
     /// Metrics that `registry` exports.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = RebalanceMetrics {
-            moving: Gauge::default(),
-            replicas_left: Gauge::default(),
-            bytes_left: Gauge::default(),
-            stalled: Gauge::default(),
-            data_bytes: Gauge::default(),
-            raft_groups: Gauge::default(),
-            handovers_running: Gauge::default(),
-            handovers: Family::default(),
-            moves_finished: Counter::default(),
-            moves_undone: Counter::default(),
-            history: Arc::default(),
-        };
+        let metrics = RebalanceMetrics::default();
         let m = &metrics;
         let gauges = [
             ("rebalance_moving", "Moves of replicas under way in the cluster", &m.moving),
