@@ -46,15 +46,6 @@ impl Command {
     }
 }
 
-/// The writes of a section, whose binary forms follow each other.
-pub(crate) fn decode_writes(bytes: Bytes) -> Result<Vec<Write>, Malformed> {
-    let (mut input, mut writes) = (Decoder::new(bytes), Vec::new());
-    while !input.is_at_end() {
-        writes.push(input.take()?);
-    }
-    Ok(writes)
-}
-
 /// A committed entry, decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed<C> {

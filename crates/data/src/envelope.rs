@@ -13,8 +13,8 @@
 use bytes::Bytes;
 
 use crate::apply::Digest;
-use crate::codec::{Decoder, Encoder, Malformed, Wire, put_bytes, wire};
-use crate::command::{VERSION, decode_writes};
+use crate::codec::{Decoder, Encoder, Malformed, Wire, decode_to_end, put_bytes, wire};
+use crate::command::VERSION;
 use crate::handover::HandoverStep;
 use crate::operation::Write;
 use flin_storage::ids::{FeatureLevel, LogIndex, PARTITIONS_MAX, PartitionId, Timestamp};
@@ -152,7 +152,7 @@ impl Section {
     /// # Errors
     /// [`Malformed`] for an unknown operation and for damage. Its offset counts from the first write.
     pub fn writes(&self) -> Result<Vec<Write>, Malformed> {
-        decode_writes(self.writes.clone())
+        decode_to_end(self.writes.clone())
     }
 }
 

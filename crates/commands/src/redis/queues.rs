@@ -1,7 +1,6 @@
 //! Commands on queues. Their names begin with `Q.`, as those of Redis modules do.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -153,7 +152,7 @@ fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
         let known = names.iter().position(|known| name.eq_ignore_ascii_case(known.as_bytes()));
         let setting =
             QueueSetting::ALL[known.ok_or_else(|| errors::unknown_setting(name, &names))?];
-        let (unit, allowed) = unit_and_range(setting);
+        let (unit, allowed) = setting.unit_and_range();
         Ok((setting, number_in(setting.as_str(), unit, value, allowed)?))
     };
     let settings = pairs.iter().map(setting).collect::<Result<_, Value>>()?;
@@ -213,20 +212,6 @@ fn count_or(args: &mut Args, otherwise: u32) -> Result<u32, Value> {
         0 => Ok(otherwise),
         2 if args.flag("count") => message_count(args),
         _ => Err(SYNTAX),
-    }
-}
-
-/// The unit and the allowed values of a setting.
-pub fn unit_and_range(setting: QueueSetting) -> (&'static str, RangeInclusive<u64>) {
-    match setting {
-        QueueSetting::MaxDeliveries => ("", 0..=u64::from(u32::MAX)),
-        QueueSetting::MaxLength => ("messages", 0..=u64::MAX),
-        QueueSetting::DropOldest => ("", 0..=1),
-        QueueSetting::Shards => ("", 1..=u64::from(QUEUE_SHARDS_MAX)),
-        QueueSetting::VisibilityMs => ("milliseconds", 1..=QUEUE_MS_MAX),
-        QueueSetting::RetentionMs | QueueSetting::DeduplicationMs => {
-            ("milliseconds", 0..=QUEUE_MS_MAX)
-        }
     }
 }
 

@@ -13,8 +13,7 @@ use flin_mutant::{Bug, is_active};
 use crate::apply::context::{ApplyContext, CommandEffects};
 use crate::apply::meter::{MeteredReader, STEP_BYTES};
 use crate::apply::{Apply, RUN_BYTES_MAX, is_locked};
-use crate::codec::{Wire, put_varint};
-use crate::command::decode_writes;
+use crate::codec::{Wire, decode_to_end, put_varint};
 use crate::envelope::{Envelope, Section};
 use crate::event::EventLog;
 use crate::keys::PartitionState;
@@ -242,7 +241,7 @@ impl<'a> OpenEntry<'a> {
                 kept.extend_from_slice(&self.encoded[write.bytes.clone()]);
             }
             let mut context = self.apply.context(partition);
-            for write in decode_writes(kept.into()).expect("they were encoded here") {
+            for write in decode_to_end::<Write>(kept.into()).expect("they were encoded here") {
                 context.next_write(write)?;
             }
         }

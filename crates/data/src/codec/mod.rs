@@ -105,6 +105,15 @@ pub(crate) fn decode_all<T: Wire>(bytes: Bytes) -> Result<Vec<T>, Malformed> {
     input.take_last()
 }
 
+/// Decodes items whose binary forms follow each other, without a number before them.
+pub(crate) fn decode_to_end<T: Wire>(bytes: Bytes) -> Result<Vec<T>, Malformed> {
+    let (mut input, mut items) = (Decoder::new(bytes), Vec::new());
+    while !input.is_at_end() {
+        items.push(input.take()?);
+    }
+    Ok(items)
+}
+
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push((value as u8) | 0x80);

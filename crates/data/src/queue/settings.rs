@@ -1,5 +1,7 @@
 //! The settings of a queue, and their limits.
 
+use std::ops::RangeInclusive;
+
 use crate::codec::{Decoder, Malformed, put_varint, wire};
 
 /// The longest time that a message can be delayed, leased or kept, in milliseconds: ten years.
@@ -61,16 +63,23 @@ impl QueueSetting {
         }
     }
 
+    /// The unit and the allowed values.
+    pub fn unit_and_range(self) -> (&'static str, RangeInclusive<u64>) {
+        match self {
+            QueueSetting::MaxDeliveries => ("", 0..=u64::from(u32::MAX)),
+            QueueSetting::MaxLength => ("messages", 0..=u64::MAX),
+            QueueSetting::DropOldest => ("", 0..=1),
+            QueueSetting::Shards => ("", 1..=u64::from(QUEUE_SHARDS_MAX)),
+            QueueSetting::VisibilityMs => ("milliseconds", 1..=QUEUE_MS_MAX),
+            QueueSetting::RetentionMs | QueueSetting::DeduplicationMs => {
+                ("milliseconds", 0..=QUEUE_MS_MAX)
+            }
+        }
+    }
+
     /// Whether this value is allowed.
     pub(super) fn allows(self, value: u64) -> bool {
-        match self {
-            QueueSetting::MaxDeliveries => value <= u64::from(u32::MAX),
-            QueueSetting::MaxLength => true,
-            QueueSetting::DropOldest => value <= 1,
-            QueueSetting::Shards => (1..=u64::from(QUEUE_SHARDS_MAX)).contains(&value),
-            QueueSetting::VisibilityMs => (1..=QUEUE_MS_MAX).contains(&value),
-            QueueSetting::RetentionMs | QueueSetting::DeduplicationMs => value <= QUEUE_MS_MAX,
-        }
+        self.unit_and_range().1.contains(&value)
     }
 }
 

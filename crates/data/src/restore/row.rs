@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_bytes, wire};
+use crate::codec::{Malformed, decode_to_end, put_bytes, wire};
 use crate::keys::{
     EngineKey, PartitionState, Record, RecordHeader, Space, element_of, element_range, space_range,
     unreadable_record, user_key_of_data,
@@ -43,11 +43,7 @@ impl Row {
     /// # Errors
     /// [`Malformed`] for anything that [`read_pages`] does not produce.
     pub fn decode_page(page: Bytes) -> Result<Vec<Row>, Malformed> {
-        let (mut input, mut rows) = (Decoder::new(page), Vec::new());
-        while !input.is_at_end() {
-            rows.push(input.take()?);
-        }
-        Ok(rows)
+        decode_to_end(page)
     }
 }
 

@@ -79,8 +79,7 @@ pub struct Position {
 pub enum TopicRead {
     /// Returns `Int`: the number of shards; `Nil` if the key does not hold a topic.
     Shards = 1,
-    /// Returns an `Array` of groups by name, each an `Array` of its name, its members and its shards. Those are an `Array` each of the
-    /// fields in [`TopicRead::MEMBER`] and [`TopicRead::SHARD`].
+    /// Returns a [`GroupDescription`](crate::operation::GroupDescription) of each group, by name.
     Groups = 2,
     /// Returns one group.
     Group { name: Bytes } = 3,
@@ -95,9 +94,6 @@ impl TopicGroupWrite {
 impl TopicRead {
     /// The fields of a member.
     pub const MEMBER: &'static [&'static str] = &["name", "shards", "idle"];
-
-    /// The fields of a shard.
-    pub const SHARD: &'static [&'static str] = &["shard", "owner", "position"];
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         if let TopicRead::Group { name } = self { check_name(name) } else { Ok(()) }

@@ -208,19 +208,7 @@ impl Scope for InEntry<'_, '_> {
         self.used.iter().filter(|(_, of)| **of == partition).map(|(key, _)| key.clone()).collect()
     }
 
-    fn expect(&mut self, _: Vec<Bytes>) {}
-
-    /// Only `DUMP` asks, which reads a whole key and may take long.
-    fn has_expiring_fields(&mut self, _: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
-        Err(Abort::Declined)
-    }
-
     fn renames(&self) -> bool {
         true
-    }
-
-    /// No write of the log copies a key.
-    fn copy(&mut self, _: &Bytes, _: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
-        Err(Abort::Declined)
     }
 }

@@ -106,16 +106,6 @@ impl Scope for OnSnapshot<'_, '_> {
     fn used_keys(&self, _: PartitionId) -> Vec<Bytes> {
         Vec::new()
     }
-
-    fn expect(&mut self, _: Vec<Bytes>) {}
-
-    fn has_expiring_fields(&mut self, _: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
-        Err(Abort::Declined)
-    }
-
-    fn copy(&mut self, _: &Bytes, _: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
-        Err(Abort::Declined)
-    }
 }
 
 struct NoSource;

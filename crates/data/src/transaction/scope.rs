@@ -42,13 +42,19 @@ pub(super) trait Scope {
     }
     fn has_used(&self, key: &[u8]) -> bool;
     fn used_keys(&self, partition: PartitionId) -> Vec<Bytes>;
-    fn expect(&mut self, keys: Vec<Bytes>);
-    fn has_expiring_fields(&mut self, key: &Bytes, call: Call<'_>) -> Result<bool, Abort>;
+    fn expect(&mut self, _keys: Vec<Bytes>) {}
+    /// Only a workspace answers. `DUMP` asks, which reads a whole key and may take long.
+    fn has_expiring_fields(&mut self, _key: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
+        Err(Abort::Declined)
+    }
     /// Whether it can execute [`Write::Rename`].
     fn renames(&self) -> bool {
         false
     }
-    fn copy(&mut self, from: &Bytes, to: &Bytes, call: Call<'_>) -> Result<bool, Abort>;
+    /// Only a workspace can, because no write of the log copies a key.
+    fn copy(&mut self, _from: &Bytes, _to: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
+        Err(Abort::Declined)
+    }
     fn has_paged_copy(&self) -> bool {
         false
     }

@@ -1,7 +1,6 @@
 //! The allowed values of a queue's settings, for errors that name them.
 
 use flin_commands::errors::out_of_range;
-use flin_commands::redis::queues::unit_and_range;
 use flin_data::operation::QueueSetting;
 use flin_groups::routing::requests::RequestError;
 
@@ -10,7 +9,7 @@ use super::OperationError;
 /// Refuses a value that its setting does not allow, and names both. The state machine's refusal is only a number, which cannot.
 pub(super) fn check(settings: &[(QueueSetting, u64)]) -> Result<(), OperationError> {
     for (setting, value) in settings {
-        let (unit, allowed) = unit_and_range(*setting);
+        let (unit, allowed) = setting.unit_and_range();
         if !allowed.contains(value) {
             let error = RequestError::Refused(out_of_range(setting.as_str(), unit, &allowed));
             return Err(OperationError::Failed { error, is_write: true });
@@ -39,7 +38,7 @@ mod tests {
     #[test]
     fn ranges_of_settings_are_those_that_a_queue_accepts() {
         for setting in QueueSetting::ALL {
-            let (_, allowed) = unit_and_range(setting);
+            let (_, allowed) = setting.unit_and_range();
             let (least, most) = (*allowed.start(), *allowed.end());
             for value in [least.saturating_sub(1), least, most, most.saturating_add(1)] {
                 let write = QueueWrite::Configure { settings: vec![(setting, value)] };

@@ -28,7 +28,7 @@ pub enum StreamRead {
     Behind { id: EntryId } = 11,
     /// Returns an `Array` of `Int`: the number of entries after an id, and the time in the id of the first of them, or 0.
     Lag { id: EntryId } = 13,
-    /// Returns an `Array` of the fields in [`StreamRead::SUMMARY`] and the [limits](super::STREAM_LIMITS); `Nil` if there is no stream.
+    /// Returns a [`StreamSummary`](crate::operation::StreamSummary); `Nil` if there is no stream.
     Summary = 10,
     /// Returns an `Array` of the fields in [`StreamRead::INFO`].
     Info = 5,
@@ -59,9 +59,6 @@ pub enum StreamRead {
 }
 
 impl StreamRead {
-    /// The fields of [`StreamRead::Summary`].
-    pub const SUMMARY: &'static [&'static str] = &["length", "bytes", "last-id"];
-
     /// The fields of [`StreamRead::Info`].
     pub const INFO: &'static [&'static str] = &[
         "length",
