@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use flin_data::operation::Refusal;
 use flin_resp::{ProtocolError, Value};
 
 use crate::Command;
@@ -30,11 +29,6 @@ pub const WRONGPASS: Value =
 /// An error reply of constant text, which begins with the error code.
 pub const fn constant(words: &'static str) -> Value {
     Value::Error(Cow::Borrowed(words))
-}
-
-/// The error reply to a command that the state machine refused.
-pub fn refused(refusal: Refusal, command: &Command) -> Value {
-    Value::error(refusal.error_for(command.name))
 }
 
 /// The error reply to bytes that are no request.
@@ -76,12 +70,12 @@ pub fn unknown_subcommand(container: &Command, name: &Bytes) -> Value {
     ))
 }
 
-/// Arguments that a subcommand does not take.
-pub fn subcommand_syntax(container: &Command, name: &Bytes) -> Value {
+/// The error reply to arguments that the subcommand `name` of `container` does not take.
+pub fn subcommand_syntax(container: &str, name: &Bytes) -> Value {
     Value::error(format!(
         "ERR unknown subcommand or wrong number of arguments for '{}'. Try {} HELP.",
         String::from_utf8_lossy(name),
-        container.name.to_uppercase()
+        container.to_uppercase()
     ))
 }
 

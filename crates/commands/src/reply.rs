@@ -82,10 +82,7 @@ pub(crate) fn pairs(reply: Reply) -> Value {
 /// The values of fields with these `names`.
 pub(crate) fn fields(reply: Reply, names: &[&'static str]) -> Value {
     match reply {
-        Reply::Array(replies) => {
-            let names = names.iter().map(|name| Value::text(name));
-            Value::Map(names.zip(values(replies)).collect())
-        }
+        Reply::Array(replies) => Value::map(names.iter().copied().zip(values(replies))),
         reply => plain(reply),
     }
 }

@@ -3,7 +3,7 @@
 //! MOVED, TRYAGAIN and CLUSTERDOWN are only returned if the command was surely not executed, because clients send it again
 //! on their own. UNKNOWNOUTCOME is returned if a write may still take effect.
 
-use flin_commands::errors::{constant, refused};
+use flin_commands::errors::constant;
 use flin_commands::{Command, Mode};
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::Value;
@@ -57,7 +57,7 @@ pub fn operation(
     topology: &Topology,
 ) -> Value {
     match error {
-        OperationError::Refused(refusal) => refused(*refusal, command),
+        OperationError::Refused(refusal) => Value::error(refusal.error_for(command.name)),
         OperationError::Failed { error, is_write } => {
             failed(error, *is_write, slot, mode, topology)
         }

@@ -71,6 +71,11 @@ impl Value {
         Value::Bulk(Bytes::from_static(text.as_bytes()))
     }
 
+    /// A map whose names are constant text.
+    pub fn map(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
+        Value::Map(fields.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
+    }
+
     /// Whether this is an error.
     pub fn is_error(&self) -> bool {
         matches!(self, Value::Error(_))

@@ -280,14 +280,14 @@ fn greeting(id: u64, protocol: Protocol, options: &RespOptions) -> Value {
         Mode::Proxy => "standalone",
         Mode::Redirect => "cluster",
     };
-    Value::Map(vec![
-        (Value::text("server"), Value::text(options.server_name)),
-        (Value::text("version"), Value::text(REDIS_VERSION)),
-        (Value::text("proto"), Value::Integer(version)),
-        (Value::text("id"), Value::Integer(i64::try_from(id).unwrap_or(i64::MAX))),
-        (Value::text("mode"), Value::text(mode)),
-        (Value::text("role"), Value::text("master")),
-        (Value::text("modules"), Value::Array(Vec::new())),
+    Value::map([
+        ("server", Value::text(options.server_name)),
+        ("version", Value::text(REDIS_VERSION)),
+        ("proto", Value::Integer(version)),
+        ("id", Value::Integer(i64::try_from(id).unwrap_or(i64::MAX))),
+        ("mode", Value::text(mode)),
+        ("role", Value::text("master")),
+        ("modules", Value::Array(Vec::new())),
     ])
 }
 

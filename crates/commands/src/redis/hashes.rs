@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use flin_data::operation::{
     ExpireCondition, ExpireTime, Kind, MemberPart, MembersRead, MembersWrite, Read, Refusal, Reply,
-    SCAN_COUNT_MAX, Write,
+    SCAN_COUNT_MAX, TtlUnit, Write,
 };
 use flin_resp::Value;
 
@@ -22,9 +22,9 @@ pub(super) const COMMANDS: &[Command] = {
     &[
         command("hdel", -3, &[Write, Fast], Hash).runs(hdel).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Removes fields and returns how many existed; removes the hash with its last field."),
         command("hexists", 3, &[ReadOnly, Fast], Hash).runs(hexists).over(ONE_KEY, Scope::Key).says("key field", "Returns 1 if a hash has this field, else 0."),
-        command("hexpire", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, Unit::Seconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "Gives fields a time to live. Returns for each 1, 2 if it was removed at once, 0 if the condition does not hold, -2 if it is absent."),
-        command("hexpireat", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, Unit::Seconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIRE`, with a point in time."),
-        command("hexpiretime", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, Unit::Seconds, true)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HTTL`, as Unix time."),
+        command("hexpire", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Seconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "Gives fields a time to live. Returns for each 1, 2 if it was removed at once, 0 if the condition does not hold, -2 if it is absent."),
+        command("hexpireat", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Seconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIRE`, with a point in time."),
+        command("hexpiretime", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Seconds, true)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HTTL`, as Unix time."),
         command("hget", 3, &[ReadOnly, Fast], Hash).runs(hget).over(ONE_KEY, Scope::Key).says("key field", "Returns the value of a field."),
         command("hgetall", 2, &[ReadOnly], Hash).runs(|tx, args| all(tx, args, MemberPart::Both)).over(ONE_KEY, Scope::Key).says("key", "Returns every field with its value."),
         command("hgetdel", -5, &[Write, Fast], Hash).runs(hgetdel).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Returns the values of fields and removes them."),
@@ -36,30 +36,23 @@ pub(super) const COMMANDS: &[Command] = {
         command("hmget", -3, &[ReadOnly, Fast], Hash).runs(hmget).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Returns the values of several fields."),
         command("hmset", -4, &[Write, DenyOom, Fast], Hash).runs(hmset).over(ONE_KEY, Scope::Key).says("key field value [field value ...]", "The same as `HSET`, but returns OK."),
         command("hpersist", -5, &[Write, Fast], Hash).runs(hpersist).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Removes the expiries of fields."),
-        command("hpexpire", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, Unit::Milliseconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIRE`, in milliseconds."),
-        command("hpexpireat", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, Unit::Milliseconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIREAT`, in milliseconds."),
-        command("hpexpiretime", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, Unit::Milliseconds, true)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HEXPIRETIME`, in milliseconds."),
-        command("hpttl", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, Unit::Milliseconds, false)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HTTL`, in milliseconds."),
+        command("hpexpire", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Milliseconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIRE`, in milliseconds."),
+        command("hpexpireat", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Milliseconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIREAT`, in milliseconds."),
+        command("hpexpiretime", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Milliseconds, true)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HEXPIRETIME`, in milliseconds."),
+        command("hpttl", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Milliseconds, false)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HTTL`, in milliseconds."),
         command("hrandfield", -2, &[ReadOnly], Hash).runs(hrandfield).over(ONE_KEY, Scope::Key).says("key [count [WITHVALUES]]", "Returns random fields; with a negative count a field may be repeated."),
         command("hscan", -3, &[ReadOnly], Hash).runs(|tx, args| scan(tx, args, Kind::Hash)).over(ONE_KEY, Scope::Key).says("key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Iterates over the fields; a field that exists throughout is returned at least once."),
         command("hset", -4, &[Write, DenyOom, Fast], Hash).runs(hset).over(ONE_KEY, Scope::Key).says("key field value [field value ...]", "Sets fields and returns how many are new."),
         command("hsetex", -6, &[Write, DenyOom, Fast], Hash).runs(hsetex).over(ONE_KEY, Scope::Key).says("key [NX|XX] [FNX|FXX] [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | KEEPTTL] FIELDS numfields field value [field value ...]", "Sets fields with one expiry, all or none; returns 1 or 0. `NX` and `XX` concern the key, `FNX` and `FXX` every field."),
         command("hsetnx", 4, &[Write, DenyOom, Fast], Hash).runs(hsetnx).over(ONE_KEY, Scope::Key).says("key field value", "Sets a field if it is absent; returns 1 or 0."),
         command("hstrlen", 3, &[ReadOnly, Fast], Hash).runs(hstrlen).over(ONE_KEY, Scope::Key).says("key field", "Returns the length of a field's value."),
-        command("httl", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, Unit::Seconds, false)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Returns the seconds until each field expires, -1 if it does not, -2 if it is absent."),
+        command("httl", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Seconds, false)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Returns the seconds until each field expires, -1 if it does not, -2 if it is absent."),
         command("hvals", 2, &[ReadOnly], Hash).runs(|tx, args| all(tx, args, MemberPart::Value)).over(ONE_KEY, Scope::Key).says("key", "Returns every value."),
     ]
 };
 
 /// The latest expiry that HGETEX and HSETEX accept, as in Redis.
 const EXPIRY_MS_MAX: i64 = (1 << 46) - 1;
-
-/// The unit of a time in a request or a reply.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Unit {
-    Seconds,
-    Milliseconds,
-}
 
 fn hset(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
@@ -147,7 +140,7 @@ pub(super) fn scan(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
     tx.read(Read::Members { key, kind, read }).map(page)
 }
 
-fn hexpire(tx: &mut Tx, args: &mut Args, unit: Unit, time: fn(i64) -> ExpireTime) -> Result {
+fn hexpire(tx: &mut Tx, args: &mut Args, unit: TtlUnit, time: fn(i64) -> ExpireTime) -> Result {
     let (key, at) = (args.value()?, time(expiry_ms(args, unit)?));
     let condition = match () {
         () if args.flag("nx") => ExpireCondition::Nx,
@@ -161,9 +154,9 @@ fn hexpire(tx: &mut Tx, args: &mut Args, unit: Unit, time: fn(i64) -> ExpireTime
     tx.write_hash(key, MembersWrite::Expire { members, at, condition }).map(plain)
 }
 
-fn httl(tx: &mut Tx, args: &mut Args, unit: Unit, absolute: bool) -> Result {
+fn httl(tx: &mut Tx, args: &mut Args, unit: TtlUnit, absolute: bool) -> Result {
     let (key, members) = (args.value()?, fields(args)?.to_vec());
-    let format = if unit == Unit::Seconds { seconds } else { plain };
+    let format = if unit == TtlUnit::Seconds { seconds } else { plain };
     tx.read_hash(key, MembersRead::Ttl { members, absolute }).map(format)
 }
 
@@ -278,8 +271,11 @@ impl<'a> Update<'a> {
                 }
                 _ if args.rest().is_empty() => return Err(constant("ERR missing expire time")),
                 _ => {
-                    let unit =
-                        if name.starts_with('E') { Unit::Seconds } else { Unit::Milliseconds };
+                    let unit = if name.starts_with('E') {
+                        TtlUnit::Seconds
+                    } else {
+                        TtlUnit::Milliseconds
+                    };
                     let time = if name.ends_with("AT") { ExpireTime::At } else { ExpireTime::In };
                     update.at = Some(time(expiry_ms(args, unit)?));
                 }
@@ -341,8 +337,8 @@ fn expire(key: &Bytes, members: Vec<Bytes>, at: ExpireTime) -> Write {
 }
 
 /// Takes the time of an expiry, which may be zero.
-fn expiry_ms(args: &mut Args, unit: Unit) -> Result<i64, Value> {
-    match milliseconds(args.value()?, unit == Unit::Seconds, args.name)? {
+fn expiry_ms(args: &mut Args, unit: TtlUnit) -> Result<i64, Value> {
+    match milliseconds(args.value()?, unit == TtlUnit::Seconds, args.name)? {
         ..0 => Err(constant("ERR invalid expire time, must be >= 0")),
         ms => Ok(ms),
     }

@@ -41,14 +41,11 @@ pub(super) fn call(
     if reply.is_error() { Err(reply.into()) } else { Ok(reply) }
 }
 
-/// All strings of a reply, in their order.
+/// The strings of an array or a set, in their order.
 pub(super) fn strings(reply: Value) -> Vec<Bytes> {
     match reply {
         Value::Bulk(string) => vec![string],
         Value::Array(values) | Value::Set(values) => values.into_iter().flat_map(strings).collect(),
-        Value::Map(pairs) => {
-            pairs.into_iter().flat_map(<[Value; 2]>::from).flat_map(strings).collect()
-        }
         _ => Vec::new(),
     }
 }

@@ -20,12 +20,11 @@ pub(super) async fn run(
         Action::Create { shards, limits } => flag(topics.create(&name, shards, limits).await?),
         Action::SetLimits(limits) => topics.limit(&name, limits).await.map(|()| Value::OK)?,
         Action::GetLimits => topics.describe(&name).await?.map_or(Value::Null, |topic| {
-            let limits = topic.limits.into_iter().map(count);
-            Value::Map(STREAM_LIMITS.iter().map(|name| Value::text(name)).zip(limits).collect())
+            Value::map(STREAM_LIMITS.into_iter().zip(topic.limits.map(count)))
         }),
         Action::Describe => topics.describe(&name).await?.map_or(Value::Null, |topic| {
             let shards = topic.shards.into_iter().map(|(stream, summary)| {
-                named([
+                Value::map([
                     ("stream", stream_name(&stream)),
                     ("length", count(summary.entries)),
                     ("bytes", count(summary.bytes)),
@@ -84,20 +83,16 @@ fn count(number: u64) -> Value {
     Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-fn named<const N: usize>(pairs: [(&'static str, Value); N]) -> Value {
-    Value::Map(pairs.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
-}
-
 fn group(Group { description: group, lags }: Group) -> Value {
     let shards = group.shards.into_iter().zip(lags).map(|(share, lag)| {
-        named([
+        Value::map([
             ("shard", count(share.shard.into())),
             ("owner", share.owner.map_or(Value::Null, Value::Bulk)),
             ("position", Value::bulk(share.position.to_string())),
             ("lag", count(lag)),
         ])
     });
-    named([
+    Value::map([
         ("name", Value::Bulk(group.name)),
         ("members", table(Reply::of(group.members), TopicRead::MEMBER)),
         ("shards", Value::Array(shards.collect())),

@@ -11,7 +11,6 @@ use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
 use super::LaterReply;
-use super::table::map;
 use crate::auth::{
     Auth, DEFAULT_USER, Denied, Edit, EditError, LoggedRefusal, Login, RequestContext,
 };
@@ -148,9 +147,9 @@ fn describe(user: &User) -> Value {
     fields.extend(rights(root));
     fields.push((
         "selectors",
-        Value::Array(selectors.iter().map(|it| map(rights(it).into())).collect()),
+        Value::Array(selectors.iter().map(|it| Value::map(rights(it))).collect()),
     ));
-    map(fields)
+    Value::map(fields)
 }
 
 fn log(auth: &Auth, login: &Login, count: usize) -> Value {
@@ -167,7 +166,7 @@ fn log_entry(entry: LoggedRefusal, now_ms: i64) -> Value {
         RequestContext::Script => "lua",
     };
     let client = format!("addr={} user={}", client.address, refusal.user);
-    map(vec![
+    Value::map(vec![
         ("count", Value::Integer(entry.count)),
         ("reason", Value::text(refusal.reason)),
         ("context", Value::text(context)),

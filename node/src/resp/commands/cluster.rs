@@ -41,7 +41,7 @@ pub(super) fn answer(
         _ => {}
     }
     let Some(cluster) = &topology.cluster else {
-        return errors::constant("LOADING this node does not know its cluster yet");
+        return errors::LOADING;
     };
     let seats = || match mode == Mode::Redirect || session.stale_reads.is_allowed() {
         true => leaders_first(ranges(topology, cluster, true)),
@@ -149,10 +149,7 @@ fn shards(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
         let mut nodes = vec![shard_node(leader, cluster.members.get(&leader)?, "master")];
         let known = replicas.iter().filter_map(|node| Some((*node, cluster.members.get(node)?)));
         nodes.extend(known.map(|(node, member)| shard_node(node, member, "replica")));
-        Some(Value::Map(vec![
-            (Value::text("slots"), Value::Array(slots)),
-            (Value::text("nodes"), Value::Array(nodes)),
-        ]))
+        Some(Value::map([("slots", Value::Array(slots)), ("nodes", Value::Array(nodes))]))
     };
     Value::Array(shards.into_iter().filter_map(shard).collect())
 }
@@ -168,7 +165,7 @@ fn shard_node(node: NodeId, member: &Member, role: &'static str) -> Value {
         ("replication-offset", Value::Integer(0)),
         ("health", Value::text("online")),
     ];
-    Value::Map(fields.map(|(name, value)| (Value::text(name), value)).into())
+    Value::map(fields)
 }
 
 /// One line for each node: `id host:port@peer-port flags master ping pong epoch link slots...`

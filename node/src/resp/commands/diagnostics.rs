@@ -102,10 +102,7 @@ fn histogram(counts: &CommandCounts) -> Value {
         calls += count;
         buckets.extend((count > 0).then(|| (integer(bound_us), integer(calls))));
     }
-    Value::Map(vec![
-        (Value::text("calls"), integer(counts.calls)),
-        (Value::text("histogram_usec"), Value::Map(buckets)),
-    ])
+    Value::map([("calls", integer(counts.calls)), ("histogram_usec", Value::Map(buckets))])
 }
 
 /// `FLIN.HOTKEYS [count]`
@@ -122,10 +119,10 @@ pub(super) fn hot_keys(
     let keys = options.stats.hot_keys.hottest(options.clock.monotonic_ms());
     let visible = keys.into_iter().filter(|((_, key), _)| sees_recorded_key(user, key));
     let rows = visible.take(count).map(|((database, key), requests)| {
-        Value::Map(vec![
-            (Value::text("key"), Value::bulk(key)),
-            (Value::text("db"), Value::Integer(database.into())),
-            (Value::text("requests"), Value::Integer(requests.cast_signed())),
+        Value::map([
+            ("key", Value::bulk(key)),
+            ("db", Value::Integer(database.into())),
+            ("requests", Value::Integer(requests.cast_signed())),
         ])
     });
     Ok(Value::Array(rows.collect()))

@@ -48,7 +48,7 @@ fn parse_query(command: &Command, rest: &[Bytes]) -> Result<SubscriptionQuery, V
             check_name(SubscriptionKind::Pattern, pattern)?;
             (Some(pattern.clone()), Vec::new())
         }
-        _ => return Err(errors::subcommand_syntax(command, &rest[0])),
+        _ => return Err(errors::subcommand_syntax(command.name, &rest[0])),
     };
     Ok(SubscriptionQuery { kind: kind.into(), pattern, names })
 }

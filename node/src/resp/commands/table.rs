@@ -80,13 +80,13 @@ fn docs(named: &[Bytes]) -> Value {
 
 fn doc(command: &'static Command, container: Option<&'static Command>) -> Value {
     let mut fields = vec![
-        (Value::text("summary"), Value::text(command.summary)),
-        (Value::text("since"), Value::text("0.1.0")),
-        (Value::text("group"), Value::text(command.group.name())),
+        ("summary", Value::text(command.summary)),
+        ("since", Value::text("0.1.0")),
+        ("group", Value::text(command.group.name())),
     ];
     let arguments = command.arguments();
     if !arguments.is_empty() {
-        fields.push((Value::text("arguments"), argument_docs(&arguments, command)));
+        fields.push(("arguments", argument_docs(&arguments, command)));
     }
     if !command.subcommands.is_empty() {
         let subcommands = command
@@ -94,10 +94,10 @@ fn doc(command: &'static Command, container: Option<&'static Command>) -> Value 
             .iter()
             .map(|below| (full_name(below, Some(command)), doc(below, Some(command))))
             .collect();
-        fields.push((Value::text("subcommands"), Value::Map(subcommands)));
+        fields.push(("subcommands", Value::Map(subcommands)));
     }
     debug_assert!(container.is_none() || command.subcommands.is_empty());
-    Value::Map(fields)
+    Value::map(fields)
 }
 
 fn argument_docs(arguments: &[Argument], command: &Command) -> Value {
@@ -128,11 +128,7 @@ fn argument_doc(argument: &Argument, command: &Command) -> Value {
         fields.push(("flags", Value::Set(flags)));
     }
     fields.extend(content);
-    map(fields)
-}
-
-pub(super) fn map(fields: Vec<(&'static str, Value)>) -> Value {
-    Value::Map(fields.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
+    Value::map(fields)
 }
 
 /// The ten fields that Redis 7 answers for a command.
@@ -166,7 +162,9 @@ fn full_name(command: &'static Command, container: Option<&'static Command>) -> 
 }
 
 fn key_specifications(command: &Command) -> Vec<Value> {
-    let step = |kind, spec| map(vec![("type", Value::text(kind)), ("spec", map(spec))]);
+    let step = |kind, spec: Vec<_>| {
+        Value::map(vec![("type", Value::text(kind)), ("spec", Value::map(spec))])
+    };
     let numbers = |kind, spec: &[(&'static str, i64)]| {
         step(kind, spec.iter().map(|(name, number)| (*name, Value::Integer(*number))).collect())
     };
@@ -178,7 +176,7 @@ fn key_specifications(command: &Command) -> Vec<Value> {
     let access = if command.has(Flag::ReadOnly) { "RO" } else { "RW" };
     let specification = |begin, find| {
         let flags = Value::Set(vec![Value::Simple(access.into())]);
-        map(vec![("flags", flags), ("begin_search", begin), ("find_keys", find)])
+        Value::map(vec![("flags", flags), ("begin_search", begin), ("find_keys", find)])
     };
     match command.keys {
         Keys::None => Vec::new(),

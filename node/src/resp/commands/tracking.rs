@@ -156,10 +156,10 @@ fn redirect(tracking: Option<&Registration>) -> Value {
 fn describe(port: &Port, tracking: Option<&Registration>) -> Value {
     let flags = tracking.map_or(vec!["off"], |tracking| flags(port, tracking));
     let prefixes = tracking.iter().flat_map(|tracking| &tracking.options.prefixes);
-    Value::Map(vec![
-        (Value::text("flags"), Value::Set(flags.into_iter().map(Value::text).collect())),
-        (Value::text("redirect"), redirect(tracking)),
-        (Value::text("prefixes"), Value::Array(prefixes.cloned().map(Value::Bulk).collect())),
+    Value::map([
+        ("flags", Value::Set(flags.into_iter().map(Value::text).collect())),
+        ("redirect", redirect(tracking)),
+        ("prefixes", Value::Array(prefixes.cloned().map(Value::Bulk).collect())),
     ])
 }
 

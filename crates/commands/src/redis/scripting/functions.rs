@@ -12,8 +12,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::catalog::{self, Catalog};
 use super::host::{self, Access};
 use super::is_flush_mode;
-use crate::errors::{self, SYNTAX, constant};
-use crate::{Args, Command, Result, Tx};
+use crate::errors::{constant, subcommand_syntax};
+use crate::{Args, Result, Tx};
 
 /// A dump is this, each source after its length, and a checksum. Users keep dumps: keep it stable.
 const DUMP_HEADER: &[u8] = b"FLINFN\x01";
@@ -51,10 +51,7 @@ pub(super) fn function(tx: &mut Tx, args: &mut Args) -> Result {
         ("DUMP", []) => Ok(dump(&*catalog::read(tx)?)),
         ("RESTORE", [payload]) => restore(tx, payload, b"append"),
         ("RESTORE", [payload, policy]) => restore(tx, payload, &policy.to_ascii_lowercase()),
-        _ => {
-            let container = Command::find(args.name.as_bytes());
-            Ok(container.map_or(SYNTAX, |container| errors::subcommand_syntax(container, name)))
-        }
+        _ => Ok(subcommand_syntax(args.name, name)),
     }
 }
 
@@ -120,11 +117,11 @@ fn describe_library(library: &Library, with_code: bool) -> Value {
         ("functions", Value::Array(library.functions.iter().map(describe_function).collect())),
     ];
     let code = with_code.then(|| ("library_code", Value::Bulk(library.source.clone())));
-    map(fields.into_iter().chain(code))
+    Value::map(fields.into_iter().chain(code))
 }
 
 fn describe_function(function: &Function) -> Value {
-    map([
+    Value::map([
         ("name", Value::bulk(function.name.clone())),
         ("description", function.description.clone().map_or(Value::Null, Value::Bulk)),
         (
@@ -141,7 +138,7 @@ fn stats(catalog: &Catalog, running: Value, sees_arguments: bool) -> Value {
         Value::Array(mut words) if words.len() > 2 => {
             let duration_ms = words.remove(0);
             words.truncate(if sees_arguments { usize::MAX } else { 2 });
-            map([
+            Value::map([
                 ("name", words[1].clone()),
                 ("command", Value::Array(words)),
                 ("duration_ms", duration_ms),
@@ -151,15 +148,11 @@ fn stats(catalog: &Catalog, running: Value, sees_arguments: bool) -> Value {
     };
 
     let functions = catalog.libraries().map(|library| library.functions.len() as i64).sum();
-    let counts = map([
+    let counts = Value::map([
         ("libraries_count", Value::Integer(catalog.libraries().len() as i64)),
         ("functions_count", Value::Integer(functions)),
     ]);
-    map([("running_script", oldest), ("engines", map([("LUA", counts)]))])
-}
-
-fn map(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
-    Value::Map(fields.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
+    Value::map([("running_script", oldest), ("engines", Value::map([("LUA", counts)]))])
 }
 
 fn dump(catalog: &Catalog) -> Value {

@@ -7,8 +7,8 @@ use flin_data::operation::{
 use flin_resp::Value;
 
 use crate::arguments::integer;
-use crate::errors::{self, SYNTAX, constant};
-use crate::{Args, Command, Result, Tx};
+use crate::errors::constant;
+use crate::{Result, Tx};
 
 impl Tx<'_, '_> {
     pub(super) fn read_stream(&mut self, key: &Bytes, read: StreamRead) -> Result<Reply> {
@@ -77,10 +77,4 @@ fn completed_id(argument: &[u8], sequence: u64) -> Result<EntryId, Value> {
 pub(super) fn count(argument: &Bytes) -> Result<u32, Value> {
     let count = integer(argument)?.max(0);
     Ok(u32::try_from(count).unwrap_or(u32::MAX))
-}
-
-/// The error reply to a `request` with arguments that its subcommand does not take.
-pub(super) fn subcommand_syntax(request: Args) -> Value {
-    let container = Command::find(request.name.as_bytes());
-    container.map_or(SYNTAX, |container| errors::subcommand_syntax(container, &request.rest()[0]))
 }

@@ -6,9 +6,9 @@ use flin_data::operation::{
 };
 use flin_resp::Value;
 
-use super::arguments::{count, end, id, ids, position, start, subcommand_syntax};
+use super::arguments::{count, end, id, ids, position, start};
 use crate::arguments::integer;
-use crate::errors::{SYNTAX, constant};
+use crate::errors::{SYNTAX, constant, subcommand_syntax};
 use crate::reply::{entries, plain};
 use crate::{Args, Result, Tx};
 
@@ -16,7 +16,7 @@ use crate::{Args, Result, Tx};
 const AUTOCLAIM_COUNT: u32 = 100;
 
 pub(super) fn xgroup(tx: &mut Tx, args: &mut Args) -> Result {
-    let (request, subcommand) = (*args, args.option().unwrap_or_default());
+    let (name, subcommand) = (&args.rest()[0], args.option().unwrap_or_default());
     let (key, group, argument) = (args.value()?, args.value()?, args.parse::<Bytes>().ok());
     let (mut create, mut entries_read) = (false, None);
     while let Some(option) = args.option() {
@@ -29,7 +29,7 @@ pub(super) fn xgroup(tx: &mut Tx, args: &mut Args) -> Result {
                 }
                 entries_read = u64::try_from(count).ok();
             }
-            _ => return Ok(subcommand_syntax(request)),
+            _ => return Ok(subcommand_syntax(args.name, name)),
         }
     }
 
@@ -42,7 +42,7 @@ pub(super) fn xgroup(tx: &mut Tx, args: &mut Args) -> Result {
         ("DESTROY", None) => ConsumerGroupWrite::Delete,
         ("CREATECONSUMER", Some(consumer)) => ConsumerGroupWrite::CreateConsumer { consumer },
         ("DELCONSUMER", Some(consumer)) => ConsumerGroupWrite::DeleteConsumer { consumer },
-        _ => return Ok(subcommand_syntax(request)),
+        _ => return Ok(subcommand_syntax(args.name, name)),
     };
     let Some(count) = entries_read else { return tx.write_group(key, group, write).map(plain) };
 

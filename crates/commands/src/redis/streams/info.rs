@@ -5,7 +5,7 @@ use flin_data::operation::{EntryId, Reply, StreamRead};
 use flin_resp::Value;
 use flin_storage::ids::Timestamp;
 
-use super::arguments::subcommand_syntax;
+use crate::errors::subcommand_syntax;
 use crate::reply::{fields, plain, table};
 use crate::{Args, Result, Tx};
 
@@ -13,7 +13,8 @@ use crate::{Args, Result, Tx};
 const COUNT: u32 = 10;
 
 pub(super) fn xinfo(tx: &mut Tx, args: &mut Args) -> Result {
-    let (request, subcommand, key) = (*args, args.option().unwrap_or_default(), args.value()?);
+    let (name, subcommand) = (&args.rest()[0], args.option().unwrap_or_default());
+    let key = args.value()?;
     match (subcommand.as_str(), args.rest().len()) {
         ("STREAM", 0) => Ok(fields(tx.read_stream(key, StreamRead::Info)?, StreamRead::INFO)),
         ("STREAM", 1) if args.flag("full") => full(tx, key, None),
@@ -24,7 +25,7 @@ pub(super) fn xinfo(tx: &mut Tx, args: &mut Args) -> Result {
         ("CONSUMERS", 1) => {
             tx.read_stream(key, StreamRead::Consumers { group: args.parse()? }).map(consumers)
         }
-        _ => Ok(subcommand_syntax(request)),
+        _ => Ok(subcommand_syntax(args.name, name)),
     }
 }
 
@@ -67,14 +68,16 @@ impl Description<'_, '_, '_> {
         let summary = names.zip(self.read(StreamRead::Info)?);
         let (from, to, count) = (EntryId::default(), EntryId::MAX, Some(self.count));
         let entries = self.read(StreamRead::Range { from, to, count, reversed: false })?;
-        Ok(map(summary.chain([("entries", Value::Array(entries)), ("groups", self.groups()?)])))
+        Ok(Value::map(
+            summary.chain([("entries", Value::Array(entries)), ("groups", self.groups()?)]),
+        ))
     }
 
     fn groups(&mut self) -> Result {
         let mut groups = Vec::new();
         for row in self.rows(StreamRead::Groups)? {
             let [Value::Bulk(name), _, pending, last, read, lag] = row else { continue };
-            groups.push(map([
+            groups.push(Value::map([
                 ("name", Value::Bulk(name.clone())),
                 ("last-delivered-id", last),
                 ("entries-read", read),
@@ -91,7 +94,7 @@ impl Description<'_, '_, '_> {
         let mut consumers = Vec::new();
         for row in self.rows(StreamRead::Consumers { group: group.clone() })? {
             let [Value::Bulk(name), pending, idle] = row else { continue };
-            consumers.push(map([
+            consumers.push(Value::map([
                 ("name", Value::Bulk(name.clone())),
                 ("seen-time", self.time_before(idle.clone())),
                 ("active-time", self.time_before(idle)),
@@ -127,8 +130,4 @@ impl Description<'_, '_, '_> {
         let items = self.tx.read_stream(self.key, read)?.into_array().unwrap_or_default();
         Ok(items.into_iter().map(plain).collect())
     }
-}
-
-fn map(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
-    Value::Map(fields.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
 }

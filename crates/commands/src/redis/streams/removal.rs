@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    ConsumerGroupWrite, ENTRIES_MAX, EntryId, Refusal, Reply, StreamRead, StreamWrite, Trim,
-    TrimStrategy, Write,
+    ConsumerGroupWrite, ENTRIES_MAX, EntryId, Refusal, Reply, StreamGroup, StreamRead, StreamWrite,
+    Trim, TrimStrategy, Write,
 };
 use flin_resp::Value;
 
@@ -148,8 +148,8 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         let mut stream = Stream { tx, key, policy, groups: Vec::new() };
         if policy != Policy::KeepPending {
             for row in stream.rows(StreamRead::Groups)? {
-                if let Ok([Reply::Bytes(name), _, _, Reply::Bytes(last), _, _]) = row.into_parts() {
-                    stream.groups.push((name, EntryId::parse(&last, 0)?));
+                if let Ok(StreamGroup { name, last_id, .. }) = row.parse() {
+                    stream.groups.push((name, last_id));
                 }
             }
         }

@@ -40,7 +40,7 @@ pub(super) fn lcs(tx: &mut Tx, args: &mut Args) -> Result {
     let length = Value::Integer(matches.len() as i64);
     Ok(if indexes {
         let ranges = ranges(&matches, length_min, with_lengths);
-        Value::Map(vec![(Value::text("matches"), ranges), (Value::text("len"), length)])
+        Value::map([("matches", ranges), ("len", length)])
     } else if only_length {
         length
     } else {
