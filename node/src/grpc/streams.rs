@@ -178,7 +178,7 @@ impl Streams for StreamsService {
         let found = loop {
             let (source, slice) =
                 ((stream.clone(), WaitFor::Entry { after: id }), deadline.next_slice());
-            let has_entries = keyspace.wait_for_any([source], slice).await?.is_some();
+            let has_entries = keyspace.wait_for_any(None, [source], slice).await?.is_some();
             caller.check_request(&needed)?;
             if has_entries {
                 let read = match batches {

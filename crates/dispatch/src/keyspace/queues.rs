@@ -281,7 +281,7 @@ impl Queues<'_> {
     ) -> Result<Option<u32>, OperationError> {
         let shards: Vec<u32> = among.collect();
         let sources = shards.iter().map(|shard| (key_of(queue, *shard), WaitFor::Message));
-        let found = self.keyspace.wait_for_any(sources, time);
+        let found = self.keyspace.wait_for_any(None, sources, time);
         let found = match time_limit {
             None => found.await,
             Some(limit) => timeout(limit, found).await.unwrap_or_else(|_elapsed| {

@@ -44,19 +44,11 @@ impl Deadline {
 
 impl Keyspace<'_> {
     /// Waits until one of `sources` has what is awaited there, and returns its position; `None` if none had within `time`.
+    /// A `waiter` joins the wait queues of the keys, and has to leave them when it is done.
     ///
     /// # Errors
     /// If no source had something and one could not be asked.
     pub async fn wait_for_any(
-        &self,
-        sources: impl IntoIterator<Item = (Bytes, WaitFor)>,
-        time: Duration,
-    ) -> Result<Option<usize>, OperationError> {
-        self.wait_as(None, sources, time).await
-    }
-
-    /// The same; a `waiter` joins the wait queues of the keys, and has to leave them when it is done.
-    pub async fn wait_as(
         &self,
         waiter: Option<WaiterId>,
         sources: impl IntoIterator<Item = (Bytes, WaitFor)>,

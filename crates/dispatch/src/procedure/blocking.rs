@@ -125,7 +125,7 @@ impl Run<'_> {
         }
         let awaited: Vec<_> =
             sources.iter().map(|source| (source.key.clone(), source.awaited.clone())).collect();
-        if self.keyspace.wait_as(self.waiter, awaited, slice).await.is_err() {
+        if self.keyspace.wait_for_any(self.waiter, awaited, slice).await.is_err() {
             self.clock().sleep(RETRY_PAUSE.min(deadline.next_slice())).await;
         }
     }

@@ -248,7 +248,8 @@ impl<D: Disk> Log for SharedLog<D> {
         bytes_max: u64,
     ) -> Result<Vec<Entry>, LogError> {
         self.check()?;
-        self.read_entries(group, from, to, bytes_max)
+        let sources = self.index().locate_range(group, from, to, bytes_max)?;
+        self.fetch(group, &sources)
     }
 
     fn prefetched_entries(

@@ -27,17 +27,6 @@ impl<D: Disk> SharedLog<D> {
         Ok(log.groups.get(&id).and_then(|group| group.term(index)).unwrap_or_default())
     }
 
-    pub(super) fn read_entries(
-        &self,
-        id: GroupId,
-        from: LogIndex,
-        to: LogIndex,
-        bytes_max: u64,
-    ) -> Result<Vec<Entry>, LogError> {
-        let sources = self.index().locate_range(id, from, to, bytes_max)?;
-        self.fetch(id, &sources)
-    }
-
     pub(super) fn read_prefetched_entries(
         &self,
         id: GroupId,
