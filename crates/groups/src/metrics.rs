@@ -112,11 +112,11 @@ impl RaftMetrics {
 }
 
 /// Creates metrics that a registry exports.
-struct Registration<'a>(&'a mut Registry);
+pub(crate) struct Registration<'a>(pub(crate) &'a mut Registry);
 
 impl Registration<'_> {
-    /// A counter or a gauge.
-    fn metric<M: Metric + Clone + Default>(&mut self, name: &str, help: &str) -> M {
+    /// A counter, a gauge, or a family of them.
+    pub(crate) fn metric<M: Metric + Clone + Default>(&mut self, name: &str, help: &str) -> M {
         let metric = M::default();
         self.0.register(name, help, metric.clone());
         metric

@@ -11,13 +11,14 @@ use prometheus_client::registry::Registry;
 use super::moment::Moment;
 use super::move_rate::MoveRate;
 use super::progress::{Progress, StallWatch};
+use crate::metrics::Registration;
 use crate::routing::cluster_view::ClusterView;
 
 /// The balancer's metrics; clones share them.
 ///
 /// Those about the whole cluster are set on the node that leads the meta group and zero on all others, so that
 /// a sum over all nodes is right.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct RebalanceMetrics {
     moving: Gauge,
     replicas_left: Gauge,
@@ -42,47 +43,31 @@ struct History {
 impl RebalanceMetrics {
     /// Metrics that `registry` exports.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = RebalanceMetrics::default();
-        let m = &metrics;
-        let gauges = [
-            ("rebalance_moving", "Moves of replicas under way in the cluster", &m.moving),
-            ("rebalance_replicas_left", "Replicas that have yet to be moved", &m.replicas_left),
-            ("rebalance_bytes_left", "Live data of replicas yet to be moved", &m.bytes_left),
-            (
+        let mut new = Registration(registry);
+        let metrics = RebalanceMetrics {
+            moving: new.metric("rebalance_moving", "Moves of replicas under way in the cluster"),
+            replicas_left: new
+                .metric("rebalance_replicas_left", "Replicas that have yet to be moved"),
+            bytes_left: new.metric("rebalance_bytes_left", "Live data of replicas yet to be moved"),
+            stalled: new.metric(
                 "rebalance_stalled",
                 "Transfers, moves, splits and merges without progress",
-                &m.stalled,
             ),
-            ("data_bytes", "Live data of the replicas on this node, estimated", &m.data_bytes),
-            (
-                "raft_groups",
-                "Raft groups that own partitions, as this node knows them",
-                &m.raft_groups,
-            ),
-            (
-                "handovers_running",
-                "Splits and merges of Raft groups under way",
-                &m.handovers_running,
-            ),
-        ];
-        for (name, help, gauge) in gauges {
-            registry.register(name, help, gauge.clone());
-        }
-        let counters = [
-            ("rebalance_moves_finished", "Moves of replicas done", &m.moves_finished),
-            ("rebalance_moves_undone", "Moves of replicas taken back", &m.moves_undone),
-        ];
-        for (name, help, counter) in counters {
-            registry.register(name, help, counter.clone());
-        }
+            data_bytes: new
+                .metric("data_bytes", "Live data of the replicas on this node, estimated"),
+            raft_groups: new
+                .metric("raft_groups", "Raft groups that own partitions, as this node knows them"),
+            handovers_running: new
+                .metric("handovers_running", "Splits and merges of Raft groups under way"),
+            moves_finished: new.metric("rebalance_moves_finished", "Moves of replicas done"),
+            moves_undone: new.metric("rebalance_moves_undone", "Moves of replicas taken back"),
+            handovers: new.metric("handovers", "Splits and merges of Raft groups that have ended"),
+            history: Arc::default(),
+        };
+
         for outcome in ["split", "merge", "called_off"] {
-            drop(m.handovers.get_or_create(&[("outcome", outcome)]));
+            drop(metrics.handovers.get_or_create(&[("outcome", outcome)]));
         }
-        registry.register(
-            "handovers",
-            "Splits and merges of Raft groups that have ended",
-            m.handovers.clone(),
-        );
         metrics
     }
 
