@@ -2,8 +2,7 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_commands::{Call as CommandCall, Procedure};
-use flin_commands::{Command, Flag, Group};
+use flin_commands::{Call as CommandCall, Command, Flag, Group, Procedure};
 use flin_data::database::Database;
 use flin_data::keys::prefix_end;
 use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Kind, Read};

@@ -1,8 +1,7 @@
 //! The broker as transactions use it.
 
 use bytes::Bytes;
-use flin_commands::Command;
-use flin_commands::Messages;
+use flin_commands::{Command, Messages};
 use flin_data::database::Database;
 use flin_data::event::KeyEvent;
 use flin_groups::EventSink;

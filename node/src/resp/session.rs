@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use flin_commands::Flag;
-use flin_commands::Mode;
 use flin_commands::errors::{self, WRONGPASS};
+use flin_commands::{Flag, Mode};
 use flin_data::database::Database;
 use flin_resp::{Limits, Protocol, Value};
 

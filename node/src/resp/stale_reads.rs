@@ -4,8 +4,7 @@
 //! so because a node writes only as the leader, and has then applied it. What another node wrote for the connection may
 //! not be here yet: until it surely is, its reads are answered by leaders.
 
-use flin_commands::Mode;
-use flin_commands::{Command, Flag, Scope};
+use flin_commands::{Command, Flag, Mode, Scope};
 use flin_groups::STALENESS_MAX;
 use tokio::time::Instant;
 

@@ -166,7 +166,7 @@ fn log_entry(entry: LoggedRefusal, now_ms: i64) -> Value {
         RequestContext::Script => "lua",
     };
     let client = format!("addr={} user={}", client.address, refusal.user);
-    Value::map(vec![
+    Value::map([
         ("count", Value::Integer(entry.count)),
         ("reason", Value::text(refusal.reason)),
         ("context", Value::text(context)),

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_acl::User;
-use flin_commands::Command;
-use flin_commands::errors;
 use flin_commands::redis::databases;
+use flin_commands::{Command, errors};
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::Value;
 

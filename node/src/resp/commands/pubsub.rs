@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::Command;
 use flin_commands::redis::pubsub::check_name;
-use flin_commands::{Mode, errors};
+use flin_commands::{Command, Mode, errors};
 use flin_data::operation::Write;
 use flin_dispatch::keyspace::Keyspace;
 use flin_groups::routing::requests::Topology;

@@ -3,9 +3,8 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
-use flin_commands::Mode;
 use flin_commands::arguments::integer;
-use flin_commands::errors;
+use flin_commands::{Mode, errors};
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 

@@ -162,9 +162,8 @@ fn full_name(command: &'static Command, container: Option<&'static Command>) -> 
 }
 
 fn key_specifications(command: &Command) -> Vec<Value> {
-    let step = |kind, spec: Vec<_>| {
-        Value::map(vec![("type", Value::text(kind)), ("spec", Value::map(spec))])
-    };
+    let step =
+        |kind, spec: Vec<_>| Value::map([("type", Value::text(kind)), ("spec", Value::map(spec))]);
     let numbers = |kind, spec: &[(&'static str, i64)]| {
         step(kind, spec.iter().map(|(name, number)| (*name, Value::Integer(*number))).collect())
     };
@@ -176,7 +175,7 @@ fn key_specifications(command: &Command) -> Vec<Value> {
     let access = if command.has(Flag::ReadOnly) { "RO" } else { "RW" };
     let specification = |begin, find| {
         let flags = Value::Set(vec![Value::Simple(access.into())]);
-        Value::map(vec![("flags", flags), ("begin_search", begin), ("find_keys", find)])
+        Value::map([("flags", flags), ("begin_search", begin), ("find_keys", find)])
     };
     match command.keys {
         Keys::None => Vec::new(),

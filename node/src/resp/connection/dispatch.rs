@@ -1,9 +1,8 @@
 //! Decides what becomes of a request: it is refused, queued for EXEC, answered at once, or added to the pipeline.
 
 use bytes::Bytes;
-use flin_commands::Command;
 use flin_commands::errors::{self, NOAUTH};
-use flin_commands::{Call, Exec, Step};
+use flin_commands::{Call, Command, Exec, Step};
 use flin_dispatch::client_memory::MemoryReservation;
 use flin_dispatch::pipeline::Pipeline;
 use flin_resp::Value;

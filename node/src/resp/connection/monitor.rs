@@ -1,8 +1,7 @@
 //! A connection as a monitor, and as a source of what monitors see.
 
 use bytes::Bytes;
-use flin_commands::Command;
-use flin_commands::errors;
+use flin_commands::{Command, errors};
 use flin_dispatch::pipeline::Pipeline;
 use flin_resp::Value;
 

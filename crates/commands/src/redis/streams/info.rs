@@ -68,9 +68,8 @@ impl Description<'_, '_, '_> {
         let summary = names.zip(self.read(StreamRead::Info)?);
         let (from, to, count) = (EntryId::default(), EntryId::MAX, Some(self.count));
         let entries = self.read(StreamRead::Range { from, to, count, reversed: false })?;
-        Ok(Value::map(
-            summary.chain([("entries", Value::Array(entries)), ("groups", self.groups()?)]),
-        ))
+        let lists = [("entries", Value::Array(entries)), ("groups", self.groups()?)];
+        Ok(Value::map(summary.chain(lists)))
     }
 
     fn groups(&mut self) -> Result {
