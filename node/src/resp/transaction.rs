@@ -1,6 +1,6 @@
 //! MULTI, DISCARD and WATCH: what a connection has queued for EXEC.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use flin_commands::errors;
 use flin_dispatch::client_memory::MemoryReservation;
 use flin_dispatch::errors::exhausted;
@@ -110,7 +110,7 @@ impl Transaction {
             self.abort();
             return exhausted(error);
         }
-        self.requests.get_or_insert_default().push(arguments.to_vec());
+        self.requests.get_or_insert_default().push(copy_of(arguments));
         QUEUED
     }
 
@@ -141,4 +141,15 @@ impl Transaction {
         }
         Ok(queued)
     }
+}
+
+/// Copies arguments into one allocation of their size. As slices of the input they would keep its
+/// buffers, which can be twice as large as what the reservation counts.
+fn copy_of(arguments: &[Bytes]) -> Vec<Bytes> {
+    let mut buffer = BytesMut::with_capacity(arguments.iter().map(Bytes::len).sum());
+    let copy = |argument: &Bytes| {
+        buffer.extend_from_slice(argument);
+        buffer.split().freeze()
+    };
+    arguments.iter().map(copy).collect()
 }

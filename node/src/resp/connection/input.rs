@@ -52,12 +52,9 @@ impl Connection<'_> {
         }
     }
 
-    /// Frees a large input buffer, unless a request that is incomplete or queued still has a part of it.
+    /// Frees a large input buffer, unless an incomplete request still has a part of it.
     pub(super) fn release_input(&mut self) {
-        if !self.input.is_empty()
-            || self.decoder.request_bytes() > 0
-            || self.session.transaction.is_open()
-        {
+        if !self.input.is_empty() || self.decoder.request_bytes() > 0 {
             return;
         }
         self.backlog = None;

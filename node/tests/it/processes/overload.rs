@@ -221,7 +221,8 @@ async fn refusal_of_large_transaction(memory: &'static str) -> String {
     assert!(aborted.starts_with("-EXECABORT "), "{aborted}");
     assert_eq!(wire.ask("EXISTS large-1").await, ":0");
     bystander.check(address).await;
-    assert_peak(&cluster, 1, 512.0).await;
+    // The queued commands take their 256 MiB, and do not keep the buffers that they arrived in.
+    assert_peak(&cluster, 1, 448.0).await;
     replies.retain(|reply| reply != "QUEUED");
     assert_eq!(replies.len(), 1, "{replies:?}");
     replies.remove(0)
