@@ -3,13 +3,12 @@
 //! MOVED, TRYAGAIN and CLUSTERDOWN are only returned if the command was surely not executed, because clients send it again
 //! on their own. UNKNOWNOUTCOME is returned if a write may still take effect.
 
+use flin_commands::Mode;
 use flin_commands::errors::constant;
-use flin_commands::{Command, Mode};
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::Value;
 
 use crate::client_memory::Exhausted;
-use crate::keyspace::OperationError;
 
 /// The error reply to a failed request: `slot` is the hash slot of its first key, if it has one, and `write` whether it would
 /// have changed something.
@@ -45,22 +44,6 @@ pub fn failed(
         )),
         RequestError::Unknown(words) => Value::error(format!("TRYAGAIN {words}")),
         RequestError::Refused(words) => Value::error(format!("ERR {words}")),
-    }
-}
-
-/// The error reply to a command of which an operation failed.
-pub fn operation(
-    error: &OperationError,
-    command: &Command,
-    slot: Option<u16>,
-    mode: Mode,
-    topology: &Topology,
-) -> Value {
-    match error {
-        OperationError::Refused(refusal) => Value::error(refusal.error_for(command.name)),
-        OperationError::Failed { error, is_write } => {
-            failed(error, *is_write, slot, mode, topology)
-        }
     }
 }
 

@@ -5,9 +5,9 @@
 #![no_main]
 
 use bytes::{BufMut, Bytes, BytesMut};
+use flin_commands::Command;
 use flin_fuzz::memory;
 use flin_fuzz::stream::chunks;
-use flin_commands::Command;
 use flin_resp::{Limits, ProtocolError, RequestDecoder};
 use libfuzzer_sys::fuzz_target;
 

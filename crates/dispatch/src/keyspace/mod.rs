@@ -13,21 +13,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::{Call, Exec, Mode, Step};
+use flin_commands::{Call, Command, Exec, Mode, Step};
 use flin_data::database::Database;
 use flin_data::operation::{Read, Refusal, Reply, Write};
 use flin_data::slot::partition_of_key;
-use flin_groups::routing::requests::{BatchResult, Operations, RequestError, Requests, Route};
+use flin_groups::routing::requests::{
+    BatchResult, Operations, RequestError, Requests, Route, Topology,
+};
 use flin_resp::{Protocol, Value};
 use flin_storage::ids::PartitionId;
 
 pub use wait::Deadline;
 
-use crate::Services;
 use crate::part::request::{Content, PartRequest};
 use crate::part::typed::TypedRequest;
 use crate::part::{Answer, Part};
 use crate::transaction::submission::{Origin, Submission};
+use crate::{Services, errors};
 
 /// The keys of a cluster, wherever their partitions are led.
 #[derive(Clone, Copy)]
@@ -74,6 +76,22 @@ impl OperationError {
         match self {
             OperationError::Refused(refusal) => refusal.to_string(),
             OperationError::Failed { error, .. } => error.to_string(),
+        }
+    }
+
+    /// The error reply to the `command` that the operation was a step of.
+    pub fn reply(
+        &self,
+        command: &Command,
+        slot: Option<u16>,
+        mode: Mode,
+        topology: &Topology,
+    ) -> Value {
+        match self {
+            OperationError::Refused(refusal) => Value::error(refusal.error_for(command.name)),
+            OperationError::Failed { error, is_write } => {
+                errors::failed(error, *is_write, slot, mode, topology)
+            }
         }
     }
 

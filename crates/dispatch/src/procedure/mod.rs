@@ -24,7 +24,7 @@ use futures::future::try_join_all;
 use crate::keyspace::queues::Queues;
 use crate::keyspace::reply::unexpected;
 use crate::keyspace::{Keyspace, OperationError};
-use crate::{Caller, Client, errors};
+use crate::{Caller, Client};
 
 /// The surroundings of a running procedure.
 pub(crate) struct Context<'a> {
@@ -78,7 +78,7 @@ impl Context<'_> {
     /// The reply after an operation has failed. With its `key` the client can be redirected.
     fn error(&self, key: Option<&Bytes>, error: &OperationError) -> Value {
         let slot = key.map(|key| slot_of(key));
-        errors::operation(error, self.command, slot, self.mode, self.topology)
+        error.reply(self.command, slot, self.mode, self.topology)
     }
 
     async fn versions(&self, keys: &[Bytes]) -> Result<Vec<u64>, OperationError> {

@@ -90,7 +90,7 @@ pub(super) fn set_event_filter(
     Ok(Box::pin(async move {
         let write = Write::set(EventSetting::key(), filter.to_string());
         if let Err(error) = Keyspace::new(&services).write(write).await {
-            return flin_dispatch::errors::operation(&error, command, None, Mode::Proxy, &topology);
+            return error.reply(command, None, Mode::Proxy, &topology);
         }
         let request = BrokerRequest { event_filter: Some(filter.0), ..BrokerRequest::default() };
         broker.broadcast(request).await;
