@@ -28,11 +28,14 @@ async fn follower_of_a(mode: Mode) -> (Arc<TestCluster>, [Port; 2], Wire) {
     (cluster, ports, wire)
 }
 
-/// A first read gives up if the follower takes long to learn how stale it is, so the tests do not make that one.
+/// Waits until node 2 answers without asking its leader. The first read that it answers has only
+/// waited for the check of its freshness; a second one shows that this check has ended.
 async fn wait_until_fresh(cluster: &TestCluster) {
     let route = Route { forward: false, stale_reads: true };
     let keyspace = Keyspace { route, ..Keyspace::new(&cluster.node(2).services) };
-    wait_until(async || keyspace.read(Read::Get { key: "a".into() }).await.is_ok()).await;
+    for _ in 0..2 {
+        wait_until(async || keyspace.read(Read::Get { key: "a".into() }).await.is_ok()).await;
+    }
 }
 
 #[tokio::test]
