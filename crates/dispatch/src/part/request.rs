@@ -4,7 +4,7 @@ use std::{mem, slice};
 
 use bytes::{Bytes, BytesMut};
 use flin_commands::errors::constant;
-use flin_commands::{Call, Exec, Group, Interrupt, Outcome, Procedure, Scheduling, Stop, Tx};
+use flin_commands::{Call, Exec, Group, Interrupt, Outcome, Procedure, Scheduling, Scope, Stop, Tx};
 use flin_data::operation::REPLY_BYTES_MAX;
 use flin_data::slot::{partition_of, slot_of};
 use flin_data::transaction::{Abort, Transaction};
@@ -253,7 +253,17 @@ impl PartRequest {
         }
 
         let answer = match &self.content {
-            Content::Call(call) => Answer::Value(call.run(tx)?),
+            Content::Call(call) => match call.run(tx)? {
+                // `DEL` has removed the keys of the partitions before the one that refused it.
+                error @ Value::Error(_)
+                    if call.command.scope == Scope::PartitionEach
+                        && self.location.spans_partitions
+                        && !self.only_reads =>
+                {
+                    return Err(Stop::Rollback(error));
+                }
+                reply => Answer::Value(reply),
+            },
             Content::Exec(exec) => Answer::Value(exec.run(tx)?),
             Content::Typed(typed) => Answer::Typed(Ok(tx.with_events("", |tx| typed.run(tx))?)),
         };

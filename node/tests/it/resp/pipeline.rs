@@ -129,6 +129,25 @@ async fn full_disk_refuses_only_the_growing_commands_of_a_pipeline() {
 }
 
 #[tokio::test]
+async fn del_that_one_partition_refuses_removes_no_key_of_another() {
+    let (_cluster, port) = proxy().await;
+    let key_in = |number: u16| {
+        (0..).map(|i| format!("k{i}")).find(|key| partition(key).0 == number).unwrap()
+    };
+    // The partitions are visited in ascending order.
+    let (plain, queue) = (key_in(0), key_in(1));
+    let script = format!(
+        r#"
+        SET {plain} 1 => OK
+        Q.CONFIG {queue} shards 2 => OK
+        DEL {plain} {queue} => -ERR a queue with several shards cannot expire or be replaced*
+        GET {plain} => "1"
+        "#
+    );
+    Wire::connect(port.address).await.check_pipeline(&script).await;
+}
+
+#[tokio::test]
 async fn writes_of_one_group_that_follow_each_other_are_one_entry() {
     let (cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
