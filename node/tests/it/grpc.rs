@@ -366,6 +366,7 @@ async fn errors_tell_what_happened() {
         .network
         .fail_requests([partition("k")], Answer::Unknown("no majority confirmed it".into()));
     assert_eq!(keys.set(set("k", "v")).await.unwrap_err().code(), Code::Unknown);
+    assert_eq!(keys.get(get("k")).await.unwrap_err().code(), Code::Unavailable);
     server.close().await;
 }
 

@@ -175,8 +175,12 @@ impl Part {
         }
 
         let (slot, mode) = (request.location.slot, self.submission.mode);
-        match request.content {
-            Content::Typed(_) => Answer::Typed(Err(error.clone())),
+        match (&request.content, error) {
+            // A read has no effect that could be unknown, so it can always be sent again.
+            (Content::Typed(_), RequestError::Unknown(words)) if request.only_reads => {
+                Answer::Typed(Err(RequestError::TryLater(words.clone())))
+            }
+            (Content::Typed(_), _) => Answer::Typed(Err(error.clone())),
             _ => Answer::Value(errors::failed(
                 error,
                 !request.only_reads,
