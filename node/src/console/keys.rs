@@ -145,8 +145,10 @@ pub(super) async fn command(call: &Call, request: CommandRequest) -> ApiResult {
 /// Runs a command, and returns one string of its reply.
 pub(super) async fn download(call: &Call, request: CommandRequest) -> ApiResult<Bytes> {
     let reply = run(call, &request).await?;
-    let found =
-        request.path.iter().try_fold(reply, |reply, at| elements(reply).ok()?.into_iter().nth(*at));
+    let found = request.path.iter().try_fold(reply, |reply, at| match reply {
+        Resp::Array(values) => values.into_iter().nth(*at),
+        _ => None,
+    });
     match found {
         Some(Resp::Bulk(bytes)) => Ok(bytes),
         _ => Err(ApiError::not_found("the value is not there any more")),
@@ -217,32 +219,20 @@ fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandC
     matches!(call.procedure(1), Ok(Some(Procedure::Operations(_))) | Err(_)).then_some((call, key))
 }
 
-/// The elements of an aggregate, pairs one after the other; or the value if it is none.
-fn elements(value: Resp) -> Result<Vec<Resp>, Resp> {
-    match value {
-        Resp::Array(values) | Resp::Set(values) | Resp::Push(values) => Ok(values),
-        Resp::Map(pairs) | Resp::Pairs(pairs) | Resp::Named(pairs) => {
-            Ok(pairs.into_iter().flat_map(<[Resp; 2]>::from).collect())
-        }
-        value => Err(value),
-    }
-}
-
 fn to_json(value: Resp, strings_left: &mut usize) -> ApiResult {
-    Ok(match elements(value) {
-        Ok(values) => {
+    Ok(match value {
+        Resp::Array(values) => {
             let values = values.into_iter().map(|value| to_json(value, strings_left));
             Value::Array(values.collect::<ApiResult<_>>()?)
         }
-        Err(Resp::Bulk(bytes) | Resp::Verbatim(bytes)) => {
+        Resp::Bulk(bytes) => {
             let too_long = || ApiError::invalid("the reply is too long; ask for a part of it");
             *strings_left = strings_left.checked_sub(1).ok_or_else(too_long)?;
             excerpt(&bytes)
         }
-        Err(Resp::Simple(words) | Resp::Error(words)) => json!(words),
-        Err(Resp::Double(number)) => excerpt(number.to_string().as_bytes()),
-        Err(Resp::Integer(number)) => json!(number),
-        Err(Resp::Boolean(flag)) => json!(u8::from(flag)),
-        Err(_) => Value::Null,
+        Resp::Simple(words) | Resp::Error(words) => json!(words),
+        Resp::Integer(number) => json!(number),
+        // RESP2 has no other types than these and null.
+        _ => Value::Null,
     })
 }
