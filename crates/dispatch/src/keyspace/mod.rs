@@ -249,7 +249,7 @@ impl<'a> Keyspace<'a> {
 }
 
 /// The replies to `count` operations.
-pub fn checked(
+fn checked(
     result: Result<Vec<Reply>, RequestError>,
     count: usize,
     is_write: bool,

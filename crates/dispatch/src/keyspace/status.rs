@@ -25,7 +25,7 @@ pub fn refusal(refusal: Refusal) -> Status {
 }
 
 /// What a failed request is told; only [`Code::Unknown`] leaves open whether it was done.
-pub fn failure(error: RequestError) -> Status {
+fn failure(error: RequestError) -> Status {
     let words = error.to_string();
     match error {
         RequestError::NotLeader { .. } | RequestError::TryLater(_) => Status::unavailable(words),

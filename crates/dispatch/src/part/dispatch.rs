@@ -99,7 +99,7 @@ impl Part {
     async fn step(&mut self) -> Result<(), StepError> {
         let (services, count) = (self.submission.services.clone(), self.step_len());
         let (location, stale_reads) = (self.requests[0].location, self.requests[0].stale_reads);
-        let is_forwarded = self.submission.mode == Mode::Proxy;
+        let may_forward = self.submission.mode == Mode::Proxy;
         let failed = |error| StepError::Failed { count, error };
         self.topology.serving.clone().map_err(|why| failed(RequestError::TryLater(why)))?;
 
@@ -112,7 +112,7 @@ impl Part {
         }
 
         if location.group.is_some() && self.only_reads(count) {
-            let route = Route { forward: is_forwarded, stale_reads };
+            let route = Route { forward: may_forward, stale_reads };
             if self.read_here(count, route).await?.done > 0 {
                 return Ok(());
             }
@@ -121,7 +121,7 @@ impl Part {
         let Some(leader) = leader else {
             return Err(StepError::Retry("no leader is known".into()));
         };
-        if !is_forwarded {
+        if !may_forward {
             return Err(failed(RequestError::NotLeader { leader: Some(leader) }));
         }
         match self.forwardable(count) {

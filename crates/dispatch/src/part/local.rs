@@ -1,13 +1,14 @@
 //! The steps that run on this node: on a snapshot, in the executor, or as an optimistic transaction.
 
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use flin_commands::{Interrupt, Scheduling};
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::routing::requests::{RequestError, Route};
 use flin_groups::routing::router::Attempt;
 use flin_groups::{Job, JobProgress, STEP_BYTES_MAX, SharedJob};
+use flin_storage::mutex::lock;
 
 use super::{OPTIMISTIC_REQUESTS_MAX, Part, StepError};
 use crate::part::request::PartRequest;
@@ -148,8 +149,4 @@ impl Part {
         front.append(&mut self.requests);
         self.requests = front;
     }
-}
-
-fn lock(job: &Mutex<Part>) -> MutexGuard<'_, Part> {
-    job.lock().unwrap_or_else(PoisonError::into_inner)
 }

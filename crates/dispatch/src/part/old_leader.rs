@@ -3,8 +3,7 @@
 //! Such a leader takes operations of one partition, and transactions. Plain commands must not go
 //! there as transactions: a push would not wait for blocked clients, and `DEL` would be refused on
 //! a full disk. So a command of one operation is sent as the operation that its dry run asks for.
-//! As in 0.3.0, these keep
-//! their order only within a partition.
+//! As in 0.3.0, these keep their order only within a partition.
 
 use flin_commands::Lookups;
 use flin_data::operation::Refusal;

@@ -139,13 +139,14 @@ impl PartRequest {
             Content::Typed(typed) => !typed.operations.are_writes(),
             _ => content.calls().all(Call::only_reads),
         };
-        // A follower may have applied a transaction to only some of its partitions.
-        let may_be_torn = |call: &Call| {
+        // A follower may have applied a transaction to only some of its partitions. Only commands
+        // whose operations do not depend on each other, such as `MGET`, may see that.
+        let is_independent = |call: &Call| {
             matches!(call.procedure(topology.partitions()), Ok(Some(Procedure::Operations(_))))
         };
         let stale_reads = stale_reads
             && only_reads
-            && (!location.spans_partitions || content.calls().all(may_be_torn));
+            && (!location.spans_partitions || content.calls().all(is_independent));
         PartRequest {
             place,
             content,
