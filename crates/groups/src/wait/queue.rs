@@ -86,7 +86,10 @@ impl WaitQueues {
     pub(crate) fn has_waiters(&self, partition: PartitionId, key: &Bytes) -> bool {
         let queues = self.lock();
         let queue = queues.get(&(partition, key.clone()));
-        queue.is_some_and(|queue| queue.waiters.values().any(|waiter| !waiter.is_watcher))
+
+        // Watchers follow all other waiters, so the first one tells.
+        let first = queue.and_then(|queue| queue.waiters.values().next());
+        first.is_some_and(|waiter| !waiter.is_watcher)
     }
 
     /// The id of the next watcher. It follows all other waiters.
@@ -183,7 +186,7 @@ impl WaitQueue {
         // Only those that wait for the same thing compete: each consumer group gets every entry.
         let mut awaited = Vec::new();
         for waiter in self.waiters.values_mut() {
-            if waiter.is_watcher && !turn.is_for_one {
+            if !waiter.takes_items() || (waiter.is_watcher && !turn.is_for_one) {
                 waiter.begin(Turn { is_for_one: true, ..turn });
             } else if !awaited.contains(&waiter.what) {
                 awaited.push(waiter.what.clone());
@@ -255,7 +258,7 @@ impl WaitQueue {
         let Some(waiter) = self.waiters.remove(&id) else { return };
         waiter.wake.notify_one();
         if let Some(turn) = waiter.turn {
-            if !(has_taken && turn.is_accepted && turn.is_for_one) {
+            if waiter.takes_items() && !(has_taken && turn.is_accepted && turn.is_for_one) {
                 self.give(turn, &waiter.what, 1);
             }
             self.turn_ended.notify_waiters();
@@ -286,6 +289,12 @@ impl WaitQueue {
 }
 
 impl Waiter {
+    /// Whether it competes with others. The readers of a stream do not: every push wakes all of
+    /// them. One `XREAD` can add thousands with different ids, so none may cost a search.
+    fn takes_items(&self) -> bool {
+        !matches!(self.what, WaitFor::Entry { .. })
+    }
+
     /// Gives it `turn`, unless it has one.
     fn begin(&mut self, turn: Turn) {
         if self.turn.is_none() {
@@ -297,6 +306,7 @@ impl Waiter {
 
 #[cfg(test)]
 mod tests {
+    use flin_data::operation::EntryId;
     use futures::FutureExt as _;
 
     use super::*;
@@ -361,6 +371,32 @@ mod tests {
             assert_eq!(wakes.map(|wake| wake.notified().now_or_never().is_some()), woken);
             assert!(queue.in_turn(&(0..1)).is_empty());
         }
+    }
+
+    #[test]
+    fn readers_of_a_stream_are_all_woken_and_pass_no_turn_on() {
+        let (queues, mut queue) = (WaitQueues::default(), WaitQueue::default());
+        let what = WaitFor::Entry { after: EntryId::default() };
+        let ids = [(); 3].map(|()| queues.new_watcher());
+        let first = queue.join(ids[0], &what, true, 100);
+        let second = queue.join(ids[1], &what, true, 100);
+        queue.pushed(0, 1);
+
+        let late = queue.join(ids[2], &what, true, 100);
+        queue.leave(ids[0], false);
+        let woken = [first, second, late].map(|wake| wake.notified().now_or_never().is_some());
+        assert_eq!(woken, [true, true, false]);
+    }
+
+    #[test]
+    fn push_waits_only_at_a_key_with_more_than_watchers() {
+        let (queues, partition, key) = (WaitQueues::default(), PartitionId(1), Bytes::from("jobs"));
+        let watcher = queues.new_watcher();
+        queues.with(partition, &key, |queue| queue.join(watcher, &WaitFor::Message, true, 100));
+        assert!(!queues.has_waiters(partition, &key));
+
+        queues.with(partition, &key, |queue| queue.join(id(11), &WaitFor::Value, false, 100));
+        assert!(queues.has_waiters(partition, &key));
     }
 
     #[test]

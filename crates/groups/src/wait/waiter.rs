@@ -86,7 +86,8 @@ impl Groups {
 
             let is_idle = place.with(|queue| queue.decline(id, last_push));
             if place.is_watcher && due_in_ms < u64::MAX {
-                // It has a message to wait for, so the next watcher has to hear of the next one.
+                // This watcher sleeps until a delayed message is due. It goes to the end of the
+                // queue, so that the next push wakes another one.
                 place.id = place.queues.new_watcher();
                 place.with(|queue| queue.rename(id, place.id));
                 id = place.id;
