@@ -1,11 +1,12 @@
 //! The requests of one client for one Raft group, as this crate sees them: functions that it runs in
 //! their order.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use flin_data::transaction::{Abort, Transaction};
 use flin_storage::ids::PartitionId;
+pub(crate) use flin_storage::mutex::lock;
 
 use crate::routing::requests::RequestError;
 
@@ -58,8 +59,4 @@ pub struct JobProgress {
     pub done: usize,
     /// Whether the next one cannot run in an executor: it takes too long, or needs another group.
     pub is_declined: bool,
-}
-
-pub(crate) fn lock(job: &SharedJob) -> MutexGuard<'_, dyn Job + 'static> {
-    job.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,6 +11,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
 use flin_storage::engine::KeyRange;
+use flin_storage::mutex::lock;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB};
 
@@ -71,7 +72,7 @@ impl TombstoneCompactor {
         if wasted == 0 || self.allowance.fetch_sub(wasted, Ordering::Relaxed) > wasted {
             return;
         }
-        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut thread = lock(&self.thread);
         let is_running = thread.as_ref().is_some_and(|thread| !thread.is_finished());
         if is_running || !self.has_room.load(Ordering::Relaxed) {
             return;

@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use flin_data::event::KeyEvent;
 use flin_storage::ids::{LogIndex, PartitionId};
+use flin_storage::mutex::lock;
 use tokio::sync::watch;
 
 use crate::clock::Clock;
@@ -127,10 +128,6 @@ impl Window {
             self.after = index;
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

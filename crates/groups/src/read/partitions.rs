@@ -1,13 +1,14 @@
 //! The partitions of a node as all its threads see them: which replica serves each, and reads under that replica's lease.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use flin_data::keys::PartitionState;
 use flin_data::operation::Reply;
 use flin_data::transaction::TransactionTable;
 use flin_proto::peer::PositionsQuestion;
 use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId, Timestamp};
+use flin_storage::mutex::lock;
 
 use crate::clock::Clock;
 use crate::raft::traffic::Traffic;
@@ -59,12 +60,12 @@ impl LocalPartition {
         self.last_time.store(state.last_time.0, Ordering::Release);
         self.has_locks.store(state.transactions.has_locks(), Ordering::Release);
         self.has_transactions.store(!state.transactions.entries.is_empty(), Ordering::Release);
-        *self.position() = Some(Position::of(state));
+        *lock(&self.position) = Some(Position::of(state));
     }
 
     /// Tells readers of a state that the engine is about to get. Locks that it releases still count.
     pub(crate) fn announce(&self, state: &PartitionState) {
-        *self.position() = None;
+        *lock(&self.position) = None;
         // A reader with the time from before a reset would take the keys that follow it for expired.
         let is_reset = self.last_time.swap(state.last_time.0, Ordering::AcqRel) > state.last_time.0;
         // A reader that saw no locks could miss this transaction, and find a write that follows it.
@@ -76,16 +77,12 @@ impl LocalPartition {
 
     /// How far the engine is; `None` while that changes.
     pub(super) fn current_position(&self) -> Option<Position> {
-        *self.position()
+        *lock(&self.position)
     }
 
     /// Numbers that change whenever running reads become invalid.
     fn changes(&self, lease: &Lease) -> (u64, u64) {
         (lease.revocations(), self.invalidations.load(Ordering::Acquire))
-    }
-
-    fn position(&self) -> MutexGuard<'_, Option<Position>> {
-        self.position.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn replica(&self) -> RwLockReadGuard<'_, Option<(GroupId, Arc<Lease>)>> {

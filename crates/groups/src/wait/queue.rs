@@ -8,11 +8,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use flin_data::operation::{WaitFor, WaiterId};
 use flin_storage::ids::{NodeId, PartitionId, Timestamp};
+use flin_storage::mutex::lock;
 use tokio::sync::Notify;
 
 /// How long the node of a waiter has to use a turn, or to ask again.
@@ -73,10 +74,6 @@ struct Turn {
 }
 
 impl WaitQueues {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, Bytes), WaitQueue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether any client waits.
     pub(crate) fn is_used(&self) -> bool {
         self.is_used.load(Ordering::Relaxed)
@@ -84,7 +81,7 @@ impl WaitQueues {
 
     /// Whether a push to `key` has to wait for clients.
     pub(crate) fn has_waiters(&self, partition: PartitionId, key: &Bytes) -> bool {
-        let queues = self.lock();
+        let queues = lock(&self.queues);
         let queue = queues.get(&(partition, key.clone()));
 
         // Watchers follow all other waiters, so the first one tells.
@@ -110,7 +107,7 @@ impl WaitQueues {
         key: &Bytes,
         work: impl FnOnce(&mut WaitQueue) -> T,
     ) -> T {
-        let (mut queues, key) = (self.lock(), (partition, key.clone()));
+        let (mut queues, key) = (lock(&self.queues), (partition, key.clone()));
         let queue = queues.entry(key.clone()).or_default();
         let output = work(queue);
         if queue.waiters.is_empty() {
@@ -133,7 +130,7 @@ impl WaitQueues {
             return;
         }
 
-        let mut queues = self.lock();
+        let mut queues = lock(&self.queues);
         for AddedItems { partition, key, count } in added {
             if let Some(queue) = queues.get_mut(&(partition, key)) {
                 queue.pushed(self.next_push.fetch_add(1, Ordering::SeqCst), count);
@@ -147,7 +144,7 @@ impl WaitQueues {
             return;
         }
         self.next_sweep_ms.store(now_ms + SWEEP_INTERVAL_MS, Ordering::Relaxed);
-        let mut queues = self.lock();
+        let mut queues = lock(&self.queues);
         queues.retain(|_, queue| {
             queue.remove_if(|_, waiter| waiter.expires_ms <= now_ms);
             !queue.waiters.is_empty()
