@@ -12,7 +12,7 @@ use crate::limits::{
 ///
 /// The message is that of Redis without the error code, where Redis has one. The numbers are sent between nodes.
 #[wire]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum_macros::FromRepr, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[repr(u8)]
 pub enum Refusal {
     /// A counter's value is not a decimal integer of 64 bits.

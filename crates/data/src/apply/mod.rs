@@ -11,8 +11,8 @@
 //! applies one section after the other, and a restore applies one partition alone. So versions,
 //! namespaces, ids, counts, limits and digests are kept for each partition.
 //!
-//! Time is data: a command is applied at its timestamp, or at that of the command before it if that is
-//! later. An expired key is absent, and whoever finds it removes it.
+//! Time is data: a command is applied at its timestamp, or at that of the command before it if that
+//! is later. An expired key is absent, and the first write that finds it removes it.
 
 pub(crate) mod buffered_key;
 pub(crate) mod collection;

@@ -1,7 +1,7 @@
 //! The keys that the last entries of a partition have written, for nodes whose clients cache values (ADR-0047).
 //!
-//! A feed exists only while somebody asks for it. All of it may be lost at any time: the reply then says that any key may have
-//! changed.
+//! A feed exists only while a node asks for it. All of it may be lost at any time: the reply then
+//! says that any key may have changed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -68,7 +68,7 @@ impl ChangeFeeds {
         self.is_used.load(Relaxed)
     }
 
-    /// The feed of `partition`, if somebody still asks for it.
+    /// The feed of `partition`, if a node still asks for it.
     pub(crate) fn get(&self, partition: PartitionId, clock: &dyn Clock) -> Option<Arc<ChangeFeed>> {
         let mut feeds = self.is_used.load(Relaxed).then(|| lock(&self.feeds))?;
         let now_ms = clock.monotonic_ms();
@@ -82,13 +82,14 @@ impl ChangeFeeds {
 }
 
 impl ChangeFeed {
-    /// Adds an entry: the keys that its writes name unless one changes the whole partition, those that transactions have `installed`, and what has expired.
+    /// Adds the keys that an entry has changed: those that its writes name, those that transactions
+    /// have `installed`, and those that have expired. Without `written` any key may have changed.
     pub(crate) fn record(
         &self,
         index: LogIndex,
         written: Option<Vec<Bytes>>,
         installed: &[Bytes],
-        events: &[KeyEvent],
+        expirations: &[KeyEvent],
     ) {
         let mut window = lock(&self.window);
         if written.is_none() || window.last.next() != index {
@@ -97,9 +98,8 @@ impl ChangeFeed {
             window.bytes = 0;
         }
         window.last = index;
-        let expired = events.iter().filter(|event| event.is_expiration());
-        for key in written.iter().flatten().chain(installed).chain(expired.map(|event| &event.key))
-        {
+        let expired = expirations.iter().map(|event| &event.key);
+        for key in written.iter().flatten().chain(installed).chain(expired) {
             window.push(index, key);
         }
     }
