@@ -220,12 +220,21 @@ fn mset(tx: &mut Tx, args: &mut Args) -> Result {
     let (pairs, []) = args.rest().as_chunks::<2>() else { return Ok(args.wrong_arity()) };
     let pairs = pairs.iter().map(|[key, value]| (key.clone(), value.clone()));
     let parts = tx.by_partition(pairs, |(key, _)| key);
-    if parts.len() > 1 {
+    let writes = Vec::from_iter(parts.into_iter().map(|pairs| Write::SetMany { pairs }));
+    writes.iter().try_for_each(Write::check)?;
+    if writes.len() > 1 {
         tx.begin()?;
     }
 
-    let writes = parts.into_iter().map(|pairs| Operation::Write(Write::SetMany { pairs }));
-    tx.execute_each(writes.collect()).map(|_| Value::OK)
+    // Any partition may still refuse its keys, because one of them is a queue with shards.
+    for (position, write) in writes.into_iter().enumerate() {
+        if position == 0 {
+            tx.write(write)?;
+        } else {
+            write_or_roll_back(tx, write)?;
+        }
+    }
+    Ok(Value::OK)
 }
 
 fn msetnx(tx: &mut Tx, args: &mut Args) -> Result {
