@@ -289,6 +289,20 @@ async fn an_mset_that_one_partition_refuses_sets_no_key() {
     assert_eq!(wire.ask("EXISTS b").await, ":0");
 }
 
+#[tokio::test]
+async fn a_sort_that_cannot_store_its_values_keeps_its_destination() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    assert_eq!(wire.ask("RPUSH ids 1").await, ":1");
+    assert_eq!(wire.ask("RPUSH out old older").await, ":2");
+    // The first bit behind 16 MiB.
+    assert_eq!(wire.ask("SETBIT bitmap1 134217728 1").await, ":0");
+
+    let refused = "-ERR string exceeds maximum allowed size (16777216 bytes)";
+    assert_eq!(wire.ask("SORT ids GET bitmap* STORE out").await, refused);
+    assert_eq!(wire.ask("LLEN out").await, ":2");
+}
+
 /// Clients of two nodes, neither of which hears what the other is told.
 async fn two_ports() -> ([Wire; 2], [Port; 2]) {
     let (cluster, two) = follower(Layout::ONE_GROUP).await;

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal};
+use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal, VALUE_BYTES_MAX};
 use flin_resp::Value;
 
 use crate::arguments::integer;
@@ -54,6 +54,11 @@ pub(super) fn sort(tx: &mut Tx, args: &mut Args, may_store: bool) -> Result {
         let value = |value: Option<Bytes>| value.map_or(Value::Null, Value::Bulk);
         return Ok(Value::Array(values.into_iter().map(value).collect()));
     };
+
+    // A bitmap can be too long for a list, and the push comes after the destination is deleted.
+    if values.iter().flatten().any(|value| value.len() > VALUE_BYTES_MAX) {
+        return Err(Refusal::ValueTooLong.into());
+    }
 
     let key = tx.database.key(destination);
     let event = if values.is_empty() { "del" } else { "sortstore" };
