@@ -108,12 +108,6 @@ impl<A: FromArgs, B: FromArgs, C: FromArgs> FromArgs for (A, B, C) {
     }
 }
 
-impl<A: FromArgs, B: FromArgs, C: FromArgs, D: FromArgs> FromArgs for (A, B, C, D) {
-    fn take(args: &mut Args<'_>) -> Result<Self, Value> {
-        Ok((args.parse()?, args.parse()?, args.parse()?, args.parse()?))
-    }
-}
-
 /// A 64-bit integer as Redis reads it: exactly as it would write it.
 pub fn integer(argument: &Bytes) -> Result<i64, Value> {
     let digits = argument.strip_prefix(b"-").unwrap_or(argument);

@@ -134,7 +134,6 @@ fn set_if_equal(
     return_old: bool,
 ) -> Result {
     if expiry == Expiry::None && !return_old {
-        // This one also works before an upgrade is finalized.
         let swap = Write::CompareAndSet { key, expected: Some(expected), value: Some(value) };
         return tx.write(swap).map(ok_or_null);
     }
