@@ -25,7 +25,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - run: cargo xtask test --long --deny-skips
+      - run: cargo xtask test --long --restart --deny-skips
       - uses: actions/upload-artifact@v4
         if: failure()
         with:

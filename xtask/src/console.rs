@@ -128,6 +128,7 @@ fn read_tap(log: &str) -> Tests {
         failures,
         skipped,
         programs: log.lines().filter(|line| line.starts_with("# tests ")).count(),
+        ..Tests::default()
     }
 }
 

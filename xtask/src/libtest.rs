@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::AddAssign;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::progress::{Step, error_chain};
 use crate::shell::Run;
@@ -31,6 +31,10 @@ pub(crate) struct Tests {
     pub(crate) skipped: Vec<String>,
     /// How many programs reported a result. With none, nothing ran, whatever the counts are.
     pub(crate) programs: usize,
+    /// How many tests were left out because they have passed on this commit before.
+    pub(crate) passed_earlier: usize,
+    /// The units of a stage that were left out because the time was up.
+    pub(crate) not_begun: Vec<String>,
 }
 
 /// A test that failed.
@@ -47,11 +51,28 @@ impl Failure {
     }
 }
 
+impl Tests {
+    /// The result of a program that counts as one test.
+    pub(crate) fn one_passed() -> Self {
+        Self { passed: 1, programs: 1, ..Self::default() }
+    }
+
+    /// Whether something ran, and nothing has failed, was skipped or is left.
+    pub(crate) fn have_all_passed(&self) -> bool {
+        self.programs > 0
+            && self.failed == 0
+            && self.skipped.is_empty()
+            && self.not_begun.is_empty()
+    }
+}
+
 impl AddAssign<&Tests> for Tests {
     fn add_assign(&mut self, other: &Tests) {
         self.passed += other.passed;
         self.failed += other.failed;
         self.programs += other.programs;
+        self.passed_earlier += other.passed_earlier;
+        self.not_begun.extend(other.not_begun.iter().cloned());
         self.failures.extend(other.failures.iter().cloned());
         self.skipped.extend(other.skipped.iter().cloned());
     }
@@ -59,7 +80,17 @@ impl AddAssign<&Tests> for Tests {
 
 impl fmt::Display for Tests {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped.len())
+        write!(
+            f,
+            "{} passed, {} failed, {} skipped",
+            self.passed,
+            self.failed,
+            self.skipped.len()
+        )?;
+        if self.passed_earlier > 0 {
+            write!(f, ", {} passed earlier", self.passed_earlier)?;
+        }
+        Ok(())
     }
 }
 
@@ -210,10 +241,9 @@ pub(crate) fn run(tests: Run, harness: &[&str], step: &Step) -> Result<Tests> {
 
 /// Runs a test program, and counts the results in its output with `read`.
 pub(crate) fn run_to_end(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tests> {
+    let start = step.log_len();
     let ended = tests.silence(SILENCE).logged(step.log());
-    let log =
-        std::fs::read(step.log()).with_context(|| format!("read {}", step.log().display()))?;
-    let log = String::from_utf8_lossy(&log);
+    let log = step.log_from(start)?;
     let counts = read(&log);
     // Failed tests make the program fail too; without any, something else went wrong.
     match ended {
@@ -246,6 +276,9 @@ fn only_skips_failed(log: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::progress::Progress;
+    use crate::shell;
+    use crate::workspace::Workspace;
 
     const LOG: &str = "\
      Running unittests src/lib.rs (target/release/deps/flin_data-1)
@@ -387,6 +420,17 @@ error: test failed, to rerun pass `-p flin-backup --test it`
         assert_eq!(tests.failures, failures);
         assert_eq!(tests.skipped, ["scenario backup-settings: rclone is missing"]);
         assert_eq!(read_scenarios("could not connect").programs, 0);
+    }
+
+    #[test]
+    fn programs_that_share_a_log_are_counted_once() {
+        let progress = Progress::start(&Workspace::open().unwrap());
+        let counts = progress.step("example units", |step| {
+            let print = |line| run_to_end(shell::run("echo").arg(line), step, read_scenarios);
+            print("FAILED  install")?;
+            print("ok      scale")
+        });
+        assert_eq!(counts.unwrap(), Tests::one_passed());
     }
 
     #[test]

@@ -31,6 +31,7 @@ mod porcupine;
 mod process_tree;
 mod programs;
 mod progress;
+mod record;
 mod released;
 mod rocksdb;
 mod server;

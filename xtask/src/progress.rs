@@ -36,6 +36,18 @@ impl Step {
         &self.log
     }
 
+    /// The length of the log, in bytes.
+    pub(crate) fn log_len(&self) -> usize {
+        self.log.metadata().map_or(0, |log| log.len() as usize)
+    }
+
+    /// What the log has gained since it had the length `start`.
+    pub(crate) fn log_from(&self, start: usize) -> Result<String> {
+        let log =
+            std::fs::read(&self.log).with_context(|| format!("read {}", self.log.display()))?;
+        Ok(String::from_utf8_lossy(log.get(start..).unwrap_or_default()).into_owned())
+    }
+
     /// Appends whole lines to the log, from any thread.
     pub(crate) fn append(&self, lines: &str) -> Result<()> {
         let file = std::fs::File::options().create(true).append(true).open(&self.log);

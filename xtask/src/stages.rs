@@ -20,9 +20,19 @@ const CAUSE_CHARS_MAX: usize = 1_500;
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Outcome {
     Passed,
+    /// It was left out, because it has passed on this commit before.
+    PassedEarlier,
     Failed,
+    /// The time was up before it began, or before some of its units did.
+    Stopped,
     /// Another stage has failed, for this reason.
     NotRun(String),
+}
+
+impl Outcome {
+    fn has_passed(&self) -> bool {
+        matches!(self, Self::Passed | Self::PassedEarlier)
+    }
 }
 
 /// One line of the table.
@@ -87,8 +97,19 @@ impl<'a> Stages<'a> {
     /// Records a stage that cannot run because another one failed.
     pub(crate) fn not_run(&self, name: &str, why: &str) {
         println!("          -- {name}: not run, {why}");
-        let outcome = Outcome::NotRun(why.to_owned());
-        self.rows().push(Row { name: name.to_owned(), took: Duration::ZERO, tests: None, outcome });
+        self.leave_out(name, None, Outcome::NotRun(why.to_owned()));
+    }
+
+    /// Records a stage that has passed before, with the number of its tests.
+    pub(crate) fn passed_earlier(&self, name: &str, passed_earlier: usize) {
+        println!("          -- {name}: passed earlier");
+        let tests = (passed_earlier > 0).then(|| Tests { passed_earlier, ..Tests::default() });
+        self.leave_out(name, tests, Outcome::PassedEarlier);
+    }
+
+    /// Records a stage that does not begin because the time is up.
+    pub(crate) fn stopped(&self, name: &str) {
+        self.leave_out(name, None, Outcome::Stopped);
     }
 
     /// Prints the summary, and returns success if every stage passed.
@@ -97,11 +118,15 @@ impl<'a> Stages<'a> {
         if self.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 
+    fn leave_out(&self, name: &str, tests: Option<Tests>, outcome: Outcome) {
+        self.rows().push(Row { name: name.to_owned(), took: Duration::ZERO, tests, outcome });
+    }
+
     fn judge(&self, tests: &Tests) -> Result<()> {
-        let Tests { failed, failures, skipped, programs, .. } = tests;
+        let Tests { failed, failures, skipped, programs, not_begun, .. } = tests;
         let names: Vec<_> = failures.iter().map(|failure| failure.name.as_str()).collect();
         ensure!(*failed == 0, "{failed} tests failed:\n  {}", names.join("\n  "));
-        ensure!(*programs > 0, "no test ran");
+        ensure!(*programs > 0 || !not_begun.is_empty(), "no test ran");
         ensure!(
             skipped.is_empty() || !self.denies_skips,
             "{} tests were skipped, which --deny-skips forbids:\n  {}",
@@ -125,7 +150,11 @@ impl<'a> Stages<'a> {
                 println!("{}", indented(rest));
             }
         }
-        let outcome = if passed { Outcome::Passed } else { Outcome::Failed };
+        let outcome = match &tests {
+            _ if !passed => Outcome::Failed,
+            Some(tests) if !tests.not_begun.is_empty() => Outcome::Stopped,
+            _ => Outcome::Passed,
+        };
         self.rows().push(Row { name: name.to_owned(), took: started.elapsed(), tests, outcome });
         passed
     }
@@ -135,7 +164,7 @@ impl<'a> Stages<'a> {
     }
 
     fn passed(&self) -> bool {
-        self.rows().iter().all(|row| row.outcome == Outcome::Passed)
+        self.rows().iter().all(|row| row.outcome.has_passed())
     }
 
     /// The table of stages, the skipped and failed tests with their causes, and the totals.
@@ -153,9 +182,19 @@ impl<'a> Stages<'a> {
             }
         }
 
-        let verdict = match rows.iter().filter(|row| row.outcome != Outcome::Passed).count() {
-            0 => "all ok".to_owned(),
-            failed => format!("{failed} FAILED"),
+        for Row { name, tests, .. } in rows.iter() {
+            if let Some(tests) = tests.as_ref().filter(|tests| !tests.not_begun.is_empty()) {
+                let _ = writeln!(text, "not begun in {name}: {}", tests.not_begun.join(", "));
+            }
+        }
+
+        let stopped = rows.iter().filter(|row| row.outcome == Outcome::Stopped).count();
+        let failed = rows.iter().filter(|row| !row.outcome.has_passed()).count() - stopped;
+        let verdict = match (failed, stopped) {
+            (0, 0) => "all ok".to_owned(),
+            (_, 0) => format!("{failed} FAILED"),
+            (0, _) => format!("{stopped} unfinished"),
+            _ => format!("{failed} FAILED, {stopped} unfinished"),
         };
         let time = format_duration(self.progress.elapsed());
         format!("{text}\n{} stages in {time}, {verdict}\n{command}: {all}", rows.len())
@@ -166,10 +205,13 @@ fn table(rows: &[Row]) -> String {
     let width = rows.iter().map(|row| row.name.len()).max().unwrap_or(0).max(5);
     let mut text = format!("{:<width$}  {:>7}  {:>6}  result\n", "stage", "time", "tests");
     for Row { name, took, tests, outcome } in rows {
-        let count = tests.as_ref().map_or("-".to_owned(), |t| (t.passed + t.failed).to_string());
+        let count = tests.as_ref().map(|tests| tests.passed + tests.passed_earlier + tests.failed);
+        let count = count.map_or("-".to_owned(), |count| count.to_string());
         let result = match outcome {
             Outcome::Passed => "ok".to_owned(),
+            Outcome::PassedEarlier => "passed earlier".to_owned(),
             Outcome::Failed => "FAILED".to_owned(),
+            Outcome::Stopped => "unfinished: the time is up".to_owned(),
             Outcome::NotRun(why) => format!("not run: {why}"),
         };
         let skipped = match tests.as_ref().map_or(0, |tests| tests.skipped.len()) {
@@ -263,6 +305,25 @@ mod tests {
         let stages = Stages::new(&progress).denying_skips(true);
         assert!(!stages.tests("example tests", |_| Ok(one_skipped())));
         assert!(!stages.passed());
+    }
+
+    #[test]
+    fn earlier_passes_count_and_units_that_are_left_fail_the_run() {
+        let progress = progress();
+        let stages = Stages::new(&progress);
+        stages.passed_earlier("clients", 40);
+        assert!(stages.passed());
+
+        let not_begun = vec!["rollout".into(), "upgrade".into()];
+        stages.tests("example tests", |_| Ok(Tests { not_begun, ..Tests::default() }));
+        assert!(!stages.passed());
+
+        stages.stopped("soak");
+        let summary = stages.summary("test");
+        assert!(summary.contains("40  passed earlier\n"), "{summary}");
+        assert!(summary.contains("not begun in example tests: rollout, upgrade\n"), "{summary}");
+        let totals = ", 2 unfinished\ntest: 0 passed, 0 failed, 0 skipped, 40 passed earlier";
+        assert!(summary.ends_with(totals), "{summary}");
     }
 
     #[test]

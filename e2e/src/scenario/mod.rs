@@ -60,6 +60,9 @@ pub(crate) struct Options {
     /// Lists the scenarios and does nothing.
     #[arg(long)]
     list: bool,
+    /// Does not wait at the end until the namespaces of the scenarios are gone.
+    #[arg(long)]
+    no_wait: bool,
 }
 
 impl Options {
@@ -408,6 +411,7 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
         }
     }
     if !kubernetes.keep
+        && !options.no_wait
         && let Err(error) = await_all_removed(kubernetes).await
     {
         println!("FAILED  clean up\n{}", indented(&format!("{error:?}")));

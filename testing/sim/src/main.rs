@@ -68,6 +68,9 @@ struct Play {
     /// Run the seeds of this file first, and add those that fail
     #[arg(long)]
     recorded: Option<PathBuf>,
+    /// With --recorded: only add the seeds that fail
+    #[arg(long, requires = "recorded")]
+    skip_recorded: bool,
     /// Number of concurrent runs [default: one per core]
     #[arg(long)]
     threads: Option<usize>,
@@ -139,7 +142,8 @@ fn print_trace(outcome: &Outcome) {
 
 fn play(options: &Play) -> Result<ExitCode> {
     let size = options.size.plan_size();
-    let recorded = options.recorded.as_deref().map(flin_sim::seeds::read).transpose()?;
+    let replayed = options.recorded.as_deref().filter(|_| !options.skip_recorded);
+    let recorded = replayed.map(flin_sim::seeds::read).transpose()?;
     let from = options.from.unwrap_or_else(new_seed);
     let mut seeds = recorded.unwrap_or_default();
     let old = seeds.len();
@@ -212,7 +216,8 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// A seed that has not been run before, short enough to type.
+/// A seed that has not been run before, short enough to type. Runs of up to 1,000 seeds that begin
+/// in different seconds share none.
 fn new_seed() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(1, |since| since.as_secs() * 1_000 % 100_000_000_000)

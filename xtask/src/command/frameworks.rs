@@ -9,6 +9,7 @@ use crate::frameworks::{self, Framework, Setup};
 use crate::libtest::Tests;
 use crate::packages::{self, Purpose};
 use crate::progress::{Progress, Step};
+use crate::record::Units;
 use crate::server::ServerOptions;
 use crate::stages::Stages;
 use crate::suites::{Runner, Suite};
@@ -35,7 +36,9 @@ pub(crate) fn frameworks(workspace: &Workspace, options: &Options) -> Result<Exi
     progress.step("packages", |step| packages::ensure(step, Purpose::Frameworks))?;
     let stages = Stages::new(&progress);
     if options.suites {
-        stages.tests("framework suites", |step| suites_stage(workspace, step, options));
+        stages.tests("framework suites", |step| {
+            suites_stage(workspace, step, options, Units::default())
+        });
     } else {
         stages.tests("frameworks", |step| stage(workspace, step, options));
         let log = std::fs::read_to_string(workspace.log("frameworks")).unwrap_or_default();
@@ -56,11 +59,16 @@ pub(super) fn stage(workspace: &Workspace, step: &Step, options: &Options) -> Re
     Ok(tests)
 }
 
-/// Runs the suites.
-pub(super) fn suites_stage(workspace: &Workspace, step: &Step, options: &Options) -> Result<Tests> {
+/// Runs the suites, each as a unit.
+pub(super) fn suites_stage(
+    workspace: &Workspace,
+    step: &Step,
+    options: &Options,
+    units: Units,
+) -> Result<Tests> {
     let setup = options.server.unwrap_or(Setup::Flin);
     ensure!(setup != Setup::Failover, "the suites run against `redis` or `flin`");
     let suites = Suite::select(workspace, &options.only)?;
     options.servers.build(workspace, step, setup.kind())?;
-    Runner { workspace, step, server: setup.kind(), options: &options.servers }.run(&suites)
+    Runner { workspace, step, server: setup.kind(), options: &options.servers }.run(&suites, units)
 }

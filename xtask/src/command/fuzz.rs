@@ -12,9 +12,10 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 
 use crate::cargo::cargo_without_rocksdb;
-use crate::libtest::{Failure, Tests};
+use crate::libtest::Tests;
 use crate::parallel::on_each_core;
 use crate::progress::{Progress, Step};
+use crate::record::Units;
 use crate::shell::{run, tail_of_file};
 use crate::workspace::Workspace;
 
@@ -79,25 +80,26 @@ pub(crate) fn fuzz(workspace: &Workspace, options: &Options) -> Result<ExitCode>
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Runs all targets over their committed inputs and for `seconds` more. Each counts as a test.
-pub(crate) fn stage(workspace: &Workspace, step: &Step, seconds: u32) -> Result<Tests> {
+/// Runs all targets over their committed inputs and for `seconds` more. Each counts as a test, and
+/// is a unit.
+pub(crate) fn stage(
+    workspace: &Workspace,
+    step: &Step,
+    seconds: u32,
+    units: Units,
+) -> Result<Tests> {
     let chosen = targets(workspace)?;
     let folder = build(workspace, step, &chosen)?;
     let runs = on_each_core(&chosen, |target| {
-        run_target(workspace, &folder, target, seconds, &workspace.log(&format!("fuzz-{target}")))
+        units.run(target, || {
+            let log = workspace.log(&format!("fuzz-{target}"));
+            run_target(workspace, &folder, target, seconds, &log).map(|_| Tests::one_passed())
+        })
     });
-    let mut tests = Tests { programs: runs.len(), ..Tests::default() };
-    for (target, run) in runs {
-        match run {
-            Ok(_) => tests.passed += 1,
-            Err(error) => {
-                println!("{error}");
-                tests.failed += 1;
-                tests.failures.push(Failure::new(format!("fuzz::{target}"), error.to_string()));
-            }
-        }
-    }
-    Ok(tests)
+
+    let mut all = Tests::default();
+    runs.iter().for_each(|(_, tests)| all += tests);
+    Ok(all)
 }
 
 /// The names of all targets.

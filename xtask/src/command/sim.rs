@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
 
 use crate::cargo::{build, cargo};
 use crate::libtest::{self, Failure, Tests};
 use crate::packages::{self, Purpose};
 use crate::progress::{Progress, Step};
+use crate::record::Units;
 use crate::rocksdb;
 use crate::shell::{Run, run};
 use crate::workspace::Workspace;
@@ -19,6 +20,10 @@ const MUTANT: &str = "MUTANT ";
 
 /// Seeds that failed once.
 const RECORDED: &str = "testing/sim/seeds.txt";
+
+/// The seeds of one unit, which take a few minutes. `flin-sim` begins at a seed that follows the
+/// clock, with 1,000 seeds for each second, so no two batches share a seed.
+const BATCH_SEEDS: u64 = 250;
 
 /// Options of `sim`.
 #[derive(Debug, Args)]
@@ -72,11 +77,26 @@ pub(crate) fn sim(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     Ok(if program.shown().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Simulates every seed that ever failed and `seeds` new ones. Each counts as a test.
-pub(crate) fn stage(workspace: &Workspace, step: &Step, seeds: u64) -> Result<Tests> {
-    let ended = play(workspace, seeds).when_idle().logged(step.log());
-    let said = std::fs::read_to_string(step.log())
-        .with_context(|| format!("read {}", step.log().display()))?;
+/// Simulates every seed that ever failed and `seeds` new ones. Each counts as a test, and each batch
+/// is a unit.
+pub(crate) fn stage(workspace: &Workspace, step: &Step, seeds: u64, units: Units) -> Result<Tests> {
+    let mut all = Tests::default();
+    for batch in 0..seeds.div_ceil(BATCH_SEEDS) {
+        let program = play(workspace, BATCH_SEEDS.min(seeds - batch * BATCH_SEEDS));
+        let program = if batch == 0 { program } else { program.arg("--skip-recorded") };
+        all += &units.run(&format!("batch-{}", batch + 1), || run_batch(program, step));
+        if all.failed > 0 {
+            break;
+        }
+    }
+    Ok(all)
+}
+
+fn run_batch(program: Run, step: &Step) -> Result<Tests> {
+    let start = step.log_len();
+    let ended = program.when_idle().logged(step.log());
+    let said = step.log_from(start)?;
+
     let tests = count(&said);
     match ended {
         Err(error) if tests.failed == 0 => Err(error),

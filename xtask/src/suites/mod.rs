@@ -12,7 +12,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::libtest::{Failure, Tests};
 use crate::parallel::on_each_core;
-use crate::progress::{Step, error_chain};
+use crate::progress::Step;
+use crate::record::Units;
 use crate::server::{Kind, ServerOptions};
 use crate::shell::{self, tail_of_file};
 use crate::workspace::Workspace;
@@ -34,15 +35,12 @@ pub(crate) struct Runner<'a> {
 impl Runner<'_> {
     /// Runs one suite on each core: they mostly wait, but some of their tests fail on a busy machine. Expected failures are not
     /// counted, and a suite that cannot run counts as one failure.
-    pub(crate) fn run(self, suites: &[Suite]) -> Result<Tests> {
+    pub(crate) fn run(self, suites: &[Suite], units: Units) -> Result<Tests> {
         suites.iter().try_for_each(|suite| suite.install(self.workspace, self.step))?;
         let mut all = Tests::default();
-        for (suite, tests) in on_each_core(suites, |suite| self.check(suite)) {
-            all += &tests.unwrap_or_else(|error| {
-                println!("FAILED  {}: {}", suite.name, error_chain(&error));
-                let failures = vec![Failure::new(&suite.name, error_chain(&error))];
-                Tests { failed: 1, failures, ..Tests::default() }
-            });
+        for (_, tests) in on_each_core(suites, |suite| units.run(&suite.name, || self.check(suite)))
+        {
+            all += &tests;
         }
         Ok(all)
     }

@@ -3,11 +3,14 @@
 //! Every run selects the whole workspace and chooses tests by their names. With fewer packages cargo would unite features
 //! differently, and compile most crates once more.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 
 use crate::cargo::{cargo, cargo_without_rocksdb};
 use crate::libtest::{self, Tests};
 use crate::progress::Step;
+use crate::record::Units;
 use crate::shell::Run;
 use crate::workspace::Workspace;
 use crate::{conda, parallel, released};
@@ -34,10 +37,20 @@ pub(super) fn processes(workspace: &Workspace, step: &Step) -> Result<Tests> {
     libtest::run(of_workspace(workspace)?.arg("--tests"), &[PROCESSES, &threads], step)
 }
 
-/// The tests with `#[ignore = "long: ..."]`. Their output goes to the log at once, so that they are not taken to hang.
-pub(super) fn long(workspace: &Workspace, step: &Step) -> Result<Tests> {
+/// The tests with `#[ignore = "long: ..."]`, each as a unit. Their output goes to the log at once,
+/// so that they are not taken to hang.
+pub(super) fn long(workspace: &Workspace, step: &Step, units: Units) -> Result<Tests> {
     released::ensure_last(workspace, step)?;
-    libtest::run(of_workspace(workspace)?.arg("--tests"), &["--ignored", "--nocapture"], step)
+    let tests = of_workspace(workspace)?.arg("--tests");
+    let list = tests.clone().args(["--", "--ignored", "--list"]).output()?;
+    let names = BTreeSet::from_iter(list.lines().filter_map(|line| line.strip_suffix(": test")));
+
+    let mut all = Tests::default();
+    for name in names {
+        let harness = ["--ignored", "--nocapture", "--exact", name];
+        all += &units.run(name, || libtest::run(tests.clone(), &harness, step));
+    }
+    Ok(all)
 }
 
 /// The tests of this program, in the profile that it is built in.

@@ -6,6 +6,7 @@ use super::{cargo_tests, scenarios};
 use crate::command::{bench, clients, frameworks, fuzz, sim};
 use crate::libtest::Tests;
 use crate::progress::Step;
+use crate::record::Units;
 use crate::server::ServerOptions;
 use crate::workspace::Workspace;
 use crate::{chart, console, docs, generated, gotools, lint, monitoring, porcupine, tidy};
@@ -57,12 +58,13 @@ pub(super) enum Action {
     Tests(fn(&Workspace, &Step, &Scope) -> Result<Tests>),
 }
 
-/// How much the stages of a run test.
+/// How much a stage tests.
 #[derive(Debug)]
-pub(super) struct Scope {
+pub(super) struct Scope<'a> {
     pub(super) tier: Tier,
     /// The scenarios to run instead of those of the tier.
-    pub(super) scenarios: Vec<String>,
+    pub(super) scenarios: &'a [String],
+    pub(super) units: Units<'a>,
 }
 
 /// A stage, and the first tier that runs it.
@@ -72,6 +74,14 @@ pub(super) struct Stage {
     pub(super) tier: Tier,
     pub(super) phase: Phase,
     pub(super) action: Action,
+    /// Whether the long tier runs more of it, so that a shorter tier's run does not count there.
+    pub(super) grows: bool,
+}
+
+impl Stage {
+    const fn growing(self) -> Self {
+        Self { grows: true, ..self }
+    }
 }
 
 const fn check(
@@ -80,7 +90,7 @@ const fn check(
     phase: Phase,
     run: fn(&Workspace, &Step) -> Result<()>,
 ) -> Stage {
-    Stage { name, tier, phase, action: Action::Check(run) }
+    Stage { name, tier, phase, action: Action::Check(run), grows: false }
 }
 
 const fn tests(
@@ -89,7 +99,7 @@ const fn tests(
     phase: Phase,
     run: fn(&Workspace, &Step, &Scope) -> Result<Tests>,
 ) -> Stage {
-    Stage { name, tier, phase, action: Action::Tests(run) }
+    Stage { name, tier, phase, action: Action::Tests(run), grows: false }
 }
 
 /// All stages. Those of one phase run in this order. `docs/internals/development.md` has the times from which the tiers were chosen.
@@ -104,8 +114,9 @@ const STAGES: &[Stage] = {
         }),
         tests("unit-tests", Fast, Build, |workspace, step, _| cargo_tests::unit(workspace, step)),
         tests("simulation", Fast, Background, |workspace, step, scope| {
-            sim::stage(workspace, step, scope.tier.seeds())
-        }),
+            sim::stage(workspace, step, scope.tier.seeds(), scope.units)
+        })
+        .growing(),
         check("clippy", Default, Build, lint::clippy),
         tests("dependencies", Default, Build, |workspace, step, _| {
             lint::dependencies(workspace, step)
@@ -129,13 +140,19 @@ const STAGES: &[Stage] = {
             docs::commands::local(workspace, step, &ServerOptions::default())
         }),
         tests("scenarios", Default, Cluster, |workspace, step, scope| {
-            scenarios::run(workspace, step, scope.tier == Long, &scope.scenarios)
+            match (scope.tier, scope.scenarios) {
+                (Long, []) => scenarios::all(workspace, step, scope.units),
+                (tier, names) => scenarios::run(workspace, step, tier == Long, names),
+            }
+        })
+        .growing(),
+        tests("long-tests", Long, Build, |workspace, step, scope| {
+            cargo_tests::long(workspace, step, scope.units)
         }),
-        tests("long-tests", Long, Build, |workspace, step, _| cargo_tests::long(workspace, step)),
         tests("porcupine", Long, Build, |workspace, step, _| porcupine::compare(workspace, step)),
         tests("clients", Long, Build, |workspace, step, _| clients::stage(workspace, step)),
-        tests("framework-suites", Long, Build, |workspace, step, _| {
-            frameworks::suites_stage(workspace, step, &frameworks::Options::default())
+        tests("framework-suites", Long, Build, |workspace, step, scope| {
+            frameworks::suites_stage(workspace, step, &frameworks::Options::default(), scope.units)
         }),
         tests("console", Long, Build, |workspace, step, _| {
             console::test(workspace, step, &ServerOptions::default(), None)
@@ -145,19 +162,27 @@ const STAGES: &[Stage] = {
             monitoring::check(workspace, step, &ServerOptions::default())
         }),
         tests("mutants", Long, Background, |workspace, step, _| sim::mutants(workspace, step)),
-        tests("fuzz", Long, Build, |workspace, step, _| fuzz::stage(workspace, step, FUZZ_SECONDS)),
-        tests("soak", Long, Cluster, |workspace, step, _| scenarios::soak(workspace, step)),
+        tests("fuzz", Long, Build, |workspace, step, scope| {
+            fuzz::stage(workspace, step, FUZZ_SECONDS, scope.units)
+        }),
+        tests("soak", Long, Cluster, |workspace, step, scope| {
+            scenarios::soak(workspace, step, scope.units)
+        }),
         check("benchmarks", Long, Cluster, bench::stage),
         check("docs-kubernetes", Long, Cluster, docs::commands::kubernetes),
     ]
 };
 
+/// The names of all stages, which together are the long tier.
+pub(super) fn all_names() -> Vec<&'static str> {
+    STAGES.iter().map(|stage| stage.name).collect()
+}
+
 /// The stages with these names, or those of `tier` if there are no names.
 pub(super) fn choose(tier: Tier, names: &[String]) -> Result<Vec<&'static Stage>> {
     for name in names {
         STAGES.iter().find(|stage| stage.name == name).with_context(|| {
-            let known: Vec<_> = STAGES.iter().map(|stage| stage.name).collect();
-            format!("no stage is called `{name}`; there are: {}", known.join(", "))
+            format!("no stage is called `{name}`; there are: {}", all_names().join(", "))
         })?;
     }
     let is_chosen = |stage: &&Stage| match names {

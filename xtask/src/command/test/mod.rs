@@ -5,17 +5,23 @@ mod catalog;
 mod scenarios;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
 
 use self::catalog::{Action, Phase, Scope, Stage, Tier};
 use super::up;
+use crate::libtest::Tests;
 use crate::packages::{self, Purpose};
 use crate::progress::Progress;
+use crate::record::{Record, Units};
 use crate::stages::Stages;
 use crate::workspace::Workspace;
 use crate::{cargo, cluster, conda, gotools, released, rocksdb};
+
+/// The options that choose a run which skips nothing.
+const NOT_RESUMED: [&str; 3] = ["fast", "scenario", "package"];
 
 /// How much to test.
 #[derive(Debug, Args)]
@@ -23,9 +29,15 @@ pub(crate) struct Options {
     /// Only format, tidy, the tests that start no server, and a few simulated clusters
     #[arg(long, conflicts_with = "long")]
     fast: bool,
-    /// Every stage, with more seeds and all scenarios
+    /// Every stage, with more seeds and all scenarios. Skips what has passed on this commit
     #[arg(long)]
     long: bool,
+    /// With --long: forget what has passed of the chosen stages, and run them again
+    #[arg(long, requires = "long", conflicts_with_all = NOT_RESUMED)]
+    restart: bool,
+    /// With --long: begin nothing after this time, and fail if something is left
+    #[arg(long, value_name = "MINUTES", requires = "long", conflicts_with_all = NOT_RESUMED)]
+    stop_after: Option<u32>,
     /// Only these stages, separated by commas; docs/internals/development.md lists them
     #[arg(long, value_name = "STAGE", value_delimiter = ',')]
     only: Vec<String>,
@@ -54,17 +66,37 @@ pub(crate) fn test(workspace: &Workspace, options: Options) -> Result<ExitCode> 
         _ => Tier::Default,
     };
     let only = if options.scenario.is_empty() { options.only } else { vec!["scenarios".into()] };
-    let run = TestRun {
-        workspace,
-        progress: &progress,
-        chosen: catalog::choose(tier, &only)?,
-        scope: Scope { tier, scenarios: options.scenario },
-        results: Stages::new(&progress).denying_skips(options.deny_skips),
-    };
+    let chosen = catalog::choose(tier, &only)?;
+
+    let resumes = tier == Tier::Long && options.scenario.is_empty();
+    let stop_after = options.stop_after.map(|minutes| Duration::from_secs(60) * minutes);
+    let record =
+        if resumes { Record::resume(workspace, stop_after) } else { Record::open(workspace) };
+    if options.restart {
+        record.forget(&Vec::from_iter(chosen.iter().map(|stage| stage.name)))?;
+    }
 
     println!("cargo xtask test (logs are in {})", workspace.cache.join("log").display());
+    if resumes {
+        println!("{}", record.introduction());
+    }
+    let mut run = TestRun {
+        workspace,
+        progress: &progress,
+        chosen,
+        tier,
+        scenarios: options.scenario,
+        record: &record,
+        results: Stages::new(&progress).denying_skips(options.deny_skips),
+    };
+    run.skip_passed();
     run.run_all();
-    Ok(run.results.finish("test"))
+
+    let code = run.results.finish("test");
+    if resumes {
+        println!("{}", record.conclusion(&catalog::all_names()));
+    }
+    Ok(code)
 }
 
 fn test_package(
@@ -87,17 +119,25 @@ struct TestRun<'a> {
     workspace: &'a Workspace,
     progress: &'a Progress,
     chosen: Vec<&'static Stage>,
-    scope: Scope,
+    tier: Tier,
+    /// The scenarios to run instead of those of the tier.
+    scenarios: Vec<String>,
+    record: &'a Record,
     results: Stages<'a>,
 }
 
 impl TestRun<'_> {
+    /// Drops the stages that have passed earlier, so that nothing is installed or built for them.
+    fn skip_passed(&mut self) {
+        self.chosen.retain(|stage| {
+            let passed = self.record.passed_earlier(stage.name);
+            passed.inspect(|tests| self.results.passed_earlier(stage.name, *tests)).is_none()
+        });
+    }
+
     fn run_all(&self) {
         self.run_phase(Phase::Sources);
-        if !self.needs(Phase::Build) {
-            return;
-        }
-        if !(self.install() && self.compile()) {
+        if self.will_run(Phase::Build) && !(self.install() && self.compile()) {
             return self.results.not_run("everything else", "there is no build to test");
         }
 
@@ -108,19 +148,15 @@ impl TestRun<'_> {
 
         // The cluster comes last. It takes processor time even while it is idle, and the priority of the background stages does not
         // count against containers.
-        if !self.needs(Phase::Cluster) {
-            return;
+        if self.will_run(Phase::Cluster) && !self.results.group("up", || self.bring_up()) {
+            return self.results.not_run("tests in kind", "there is no cluster");
         }
-        if self.results.group("up", || up::bring_up_for_tests(self.workspace, self.progress)) {
-            self.run_phase(Phase::Cluster);
-        } else {
-            self.results.not_run("tests in kind", "there is no cluster");
-        }
+        self.run_phase(Phase::Cluster);
     }
 
-    /// Whether a stage of this phase or a later one was chosen.
-    fn needs(&self, phase: Phase) -> bool {
-        self.chosen.iter().any(|stage| stage.phase >= phase)
+    /// Whether a stage of this phase or a later one was chosen, and may still begin.
+    fn will_run(&self, phase: Phase) -> bool {
+        self.chosen.iter().any(|stage| stage.phase >= phase) && !self.record.is_time_up()
     }
 
     /// Whether all stages are of the fast tier, which needs no servers, other languages, browser or Docker.
@@ -130,15 +166,43 @@ impl TestRun<'_> {
 
     fn run_phase(&self, phase: Phase) {
         for stage in self.chosen.iter().filter(|stage| stage.phase == phase) {
-            match stage.action {
-                Action::Check(run) => {
-                    self.results.check(stage.name, |step| run(self.workspace, step))
-                }
-                Action::Tests(run) => {
-                    self.results.tests(stage.name, |step| run(self.workspace, step, &self.scope))
-                }
-            };
+            self.run_stage(stage);
         }
+    }
+
+    fn run_stage(&self, stage: &Stage) {
+        if self.record.is_time_up() {
+            return self.results.stopped(stage.name);
+        }
+
+        let is_as_in_long_tier =
+            !stage.grows || (self.tier == Tier::Long && self.scenarios.is_empty());
+        let units =
+            if is_as_in_long_tier { self.record.units(stage.name) } else { Units::default() };
+        let scope = Scope { tier: self.tier, scenarios: &self.scenarios, units };
+
+        match stage.action {
+            Action::Check(run) => self.results.check(stage.name, |step| {
+                let no_tests = Tests { programs: 1, ..Tests::default() };
+                units.finish(run(self.workspace, step).map(|()| no_tests)).map(drop)
+            }),
+            Action::Tests(run) => self.results.tests(stage.name, |step| {
+                let result = run(self.workspace, step, &scope);
+                units.finish(result)
+            }),
+        };
+    }
+
+    fn bring_up(&self) -> Result<()> {
+        up::bring_up_for_tests(self.workspace, self.progress)?;
+
+        // A run that was killed has left the namespace of its scenario, with running pods.
+        if self.tier == Tier::Long {
+            self.progress.step("remove old namespaces", |step| {
+                scenarios::remove_namespaces(self.workspace, step)
+            })?;
+        }
+        Ok(())
     }
 
     /// Installs what the stages need. Returns whether that worked.
@@ -146,8 +210,7 @@ impl TestRun<'_> {
         if self.is_fast() {
             return self.results.check("packages", |step| packages::ensure(step, Purpose::Build));
         }
-        let purpose =
-            if self.scope.scenarios.is_empty() { Purpose::Test } else { Purpose::Cluster };
+        let purpose = if self.scenarios.is_empty() { Purpose::Test } else { Purpose::Cluster };
         self.results.check("packages", |step| {
             packages::ensure(step, purpose)?;
             conda::ensure(self.workspace, step)
@@ -178,7 +241,24 @@ impl TestRun<'_> {
             })
         };
         // If Kubernetes fails here, it fails again when the cluster starts, and counts then.
-        let kubernetes = || self.needs(Phase::Cluster).then(kubernetes);
+        let kubernetes = || self.will_run(Phase::Cluster).then(kubernetes);
         self.results.group("compile", || up::both(kubernetes, flin)?.1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_run_that_resumes_can_stop_or_restart() {
+        let is_accepted = |line: &str| {
+            let command = Options::augment_args(clap::Command::new("test"));
+            command.try_get_matches_from(line.split(' ')).is_ok()
+        };
+        assert!(is_accepted("test --long --only soak --restart --stop-after 45"));
+        assert!(!is_accepted("test --restart"));
+        assert!(!is_accepted("test --fast --stop-after 45"));
+        assert!(!is_accepted("test --long --scenario scale --stop-after 45"));
     }
 }

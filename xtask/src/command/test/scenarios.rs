@@ -4,41 +4,78 @@ use anyhow::Result;
 
 use crate::libtest::{self, Tests};
 use crate::progress::Step;
+use crate::record::Units;
+use crate::shell::{self, Run};
 use crate::workspace::Workspace;
-use crate::{conda, released, shell};
+use crate::{cluster, conda, released};
 
 /// How often the soak repeats the scenario `durability`.
 const SOAK_ROUNDS: usize = 10;
 
-/// Runs the scenarios with these names; without names, those of the default tier or all.
+/// The label of the namespaces that scenarios and benchmarks create.
+const LABEL: &str = "flin.io/e2e=true";
+
+/// Runs the scenarios with these names, or those of the default tier if there are no names.
 pub(super) fn run(
     workspace: &Workspace,
     step: &Step,
     long: bool,
     names: &[String],
 ) -> Result<Tests> {
-    if (long && names.is_empty()) || names.iter().any(|name| name.contains("upgrade")) {
-        released::load_images(workspace, step)?;
-    }
-    let scenarios = shell::run(workspace.binary("flin-e2e"))
-        .dir(&workspace.root)
-        .args(["run", "--tier", if long { "long" } else { "default" }])
-        .args(names.iter().flat_map(|name| ["--scenario", name]))
-        .env("HELM", workspace.tool("helm"))
-        .env(released::VARIABLE, released::folder(workspace));
-    let scenarios = conda::with_servers(workspace, scenarios);
-    libtest::run_to_end(scenarios, step, libtest::read_scenarios)
+    run_with(runner(workspace, long), workspace, step, names)
 }
 
-/// Repeats the most important scenario, to find rare failures.
-pub(super) fn soak(workspace: &Workspace, step: &Step) -> Result<Tests> {
+/// Runs all scenarios, each as a unit.
+pub(super) fn all(workspace: &Workspace, step: &Step, units: Units) -> Result<Tests> {
+    let list = runner(workspace, true).arg("--list").output()?;
+
     let mut all = Tests::default();
-    for _ in 0..SOAK_ROUNDS {
-        std::fs::remove_file(step.log()).ok();
-        all += &run(workspace, step, false, &["durability".to_owned()])?;
+    for name in list.lines().filter_map(|line| line.split_whitespace().next()) {
+        // Kubernetes removes the namespace of one scenario while the next one runs.
+        let runner = runner(workspace, true).arg("--no-wait");
+        all += &units.run(name, || run_with(runner, workspace, step, &[name.to_owned()]));
+    }
+
+    // A namespace that stays is a failure of the stage.
+    if all.failed == 0 {
+        remove_namespaces(workspace, step)?;
+    }
+    Ok(all)
+}
+
+/// Repeats the most important scenario, to find rare failures. Each round is a unit.
+pub(super) fn soak(workspace: &Workspace, step: &Step, units: Units) -> Result<Tests> {
+    let mut all = Tests::default();
+    for round in 1..=SOAK_ROUNDS {
+        let scenario = || run(workspace, step, false, &["durability".to_owned()]);
+        all += &units.run(&format!("round-{round}"), scenario);
         if all.failed > 0 {
             break;
         }
     }
     Ok(all)
+}
+
+/// Removes the namespaces of tests, and waits until they are gone.
+pub(super) fn remove_namespaces(workspace: &Workspace, step: &Step) -> Result<()> {
+    cluster::kubectl(workspace)
+        .args(["delete", "namespace", "--selector", LABEL, "--ignore-not-found", "--timeout=600s"])
+        .logged(step.log())
+}
+
+fn runner(workspace: &Workspace, long: bool) -> Run {
+    let runner = shell::run(workspace.binary("flin-e2e"))
+        .dir(&workspace.root)
+        .args(["run", "--tier", if long { "long" } else { "default" }])
+        .env("HELM", workspace.tool("helm"))
+        .env(released::VARIABLE, released::folder(workspace));
+    conda::with_servers(workspace, runner)
+}
+
+fn run_with(runner: Run, workspace: &Workspace, step: &Step, names: &[String]) -> Result<Tests> {
+    if names.iter().any(|name| name.contains("upgrade")) {
+        released::load_images(workspace, step)?;
+    }
+    let scenarios = runner.args(names.iter().flat_map(|name| ["--scenario", name]));
+    libtest::run_to_end(scenarios, step, libtest::read_scenarios)
 }

@@ -1,0 +1,418 @@
+//! Records which tests have passed on a commit, so that the long tier can continue where it stopped.
+//!
+//! A *unit* is a stage, such as `clients`, or a part of one, such as `scenarios/rollout`. The file
+//! `passed/<commit>.json` in the cache has the units that have passed. It is replaced by a rename
+//! after each unit, so a kill loses only the units that are running.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, Result, bail};
+
+use crate::libtest::{Failure, Tests};
+use crate::progress::error_chain;
+use crate::shell::run;
+use crate::workspace::Workspace;
+
+/// The number of tests of each unit that has passed.
+type Passed = BTreeMap<String, usize>;
+
+/// The record of the commit that a run tests.
+#[derive(Debug)]
+pub(crate) struct Record {
+    workspace: Workspace,
+    /// The sources when the run began, or why they are not those of a commit.
+    sources: Result<Sources>,
+    /// Stays set if a change is undone, because the build may have seen the change.
+    has_changed: AtomicBool,
+    passed: Mutex<Passed>,
+    /// Whether units that have passed are skipped.
+    resumes: bool,
+    started: Instant,
+    /// No unit begins later than this after the start.
+    stop_after: Option<Duration>,
+}
+
+/// The units of one stage. The default runs every unit and records none.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Units<'a> {
+    record: Option<&'a Record>,
+    stage: &'a str,
+}
+
+/// A clean working tree.
+#[derive(Debug, PartialEq, Eq)]
+struct Sources {
+    commit: String,
+    /// When each file was written. This shows a change that was made and undone during one unit.
+    modified: Vec<Option<SystemTime>>,
+}
+
+impl Record {
+    /// Opens the record for a run that adds to it, and skips nothing.
+    pub(crate) fn open(workspace: &Workspace) -> Self {
+        let sources = Sources::read(&workspace.root);
+        let text = sources.as_ref().ok().and_then(|it| fs::read(path(workspace, it)).ok());
+        let passed = text.and_then(|text| serde_json::from_slice(&text).ok());
+
+        Self {
+            workspace: workspace.clone(),
+            sources,
+            has_changed: AtomicBool::new(false),
+            passed: Mutex::new(passed.unwrap_or_default()),
+            resumes: false,
+            started: Instant::now(),
+            stop_after: None,
+        }
+    }
+
+    /// Opens it for a run that skips what has passed, and begins no unit later than `stop_after`.
+    pub(crate) fn resume(workspace: &Workspace, stop_after: Option<Duration>) -> Self {
+        Self { resumes: true, stop_after, ..Self::open(workspace) }
+    }
+
+    pub(crate) fn units<'a>(&'a self, stage: &'a str) -> Units<'a> {
+        Units { record: Some(self), stage }
+    }
+
+    /// The number of tests of a unit that this run skips, because it has passed.
+    pub(crate) fn passed_earlier(&self, unit: &str) -> Option<usize> {
+        self.passed().get(unit).copied().filter(|_| self.resumes)
+    }
+
+    pub(crate) fn is_time_up(&self) -> bool {
+        self.stop_after.is_some_and(|time| self.started.elapsed() >= time)
+    }
+
+    /// Forgets that these stages and their units have passed.
+    pub(crate) fn forget(&self, stages: &[&str]) -> Result<()> {
+        let mut passed = self.passed();
+        passed.retain(|unit, _| !stages.contains(&stage_of(unit)));
+        self.save(&passed)
+    }
+
+    /// What a run that resumes says first.
+    pub(crate) fn introduction(&self) -> String {
+        match &self.sources {
+            Ok(sources) => format!("What has passed on commit {} is skipped.", sources.short()),
+            Err(why) => format!("Nothing is recorded or skipped: {why}."),
+        }
+    }
+
+    /// What it says last: whether all `stages` of the tier have passed, or which are left.
+    pub(crate) fn conclusion(&self, stages: &[&str]) -> String {
+        let commit = match &self.sources {
+            Ok(sources) => sources.short(),
+            Err(why) => return format!("This run does not count for the long tier: {why}."),
+        };
+
+        let passed = self.passed();
+        let left = Vec::from_iter(stages.iter().copied().filter(|it| !passed.contains_key(*it)));
+        if left.is_empty() {
+            return format!("The whole long tier has passed on commit {commit}.");
+        }
+
+        let remark = match self.has_changed.load(Ordering::Relaxed) {
+            true => " Nothing was recorded after the working tree changed.",
+            false => "",
+        };
+        format!("Left of the long tier on commit {commit}: {}.{remark}", left.join(", "))
+    }
+
+    /// Records how a unit has ended. A unit that has passed before and fails now is left again.
+    fn update(&self, unit: &str, result: &Result<Tests>) {
+        if !self.tests_the_commit() {
+            return;
+        }
+
+        let mut passed = self.passed();
+        match result {
+            Ok(tests) if tests.have_all_passed() => {
+                passed.insert(unit.to_owned(), tests.passed + tests.passed_earlier)
+            }
+            _ => passed.remove(unit),
+        };
+
+        // The result of the tests stands without the record.
+        if let Err(error) = self.save(&passed) {
+            println!("          {unit} is not recorded: {error:#}");
+        }
+    }
+
+    /// Whether the working tree has been that of the commit since the run began.
+    fn tests_the_commit(&self) -> bool {
+        let Ok(sources) = &self.sources else { return false };
+
+        let is_same = Sources::read(&self.workspace.root).is_ok_and(|now| now == *sources);
+        let had_changed = self.has_changed.fetch_or(!is_same, Ordering::Relaxed);
+        if !is_same && !had_changed && self.resumes {
+            println!("          The working tree has changed, so nothing more is recorded.");
+        }
+        is_same && !had_changed
+    }
+
+    fn save(&self, passed: &Passed) -> Result<()> {
+        let Ok(sources) = &self.sources else { return Ok(()) };
+        let path = path(&self.workspace, sources);
+        replace_file(&path, &serde_json::to_vec_pretty(passed)?)
+            .with_context(|| format!("write {}", path.display()))
+    }
+
+    fn passed(&self) -> MutexGuard<'_, Passed> {
+        self.passed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Units<'_> {
+    /// Runs one unit, unless it has passed earlier or the time is up. An error counts as a failed
+    /// test, so that the next unit can run.
+    pub(crate) fn run(self, name: &str, act: impl FnOnce() -> Result<Tests>) -> Tests {
+        let unit = format!("{}/{name}", self.stage);
+        if let Some(record) = self.record {
+            if let Some(passed_earlier) = record.passed_earlier(&unit) {
+                return Tests { passed_earlier, programs: 1, ..Tests::default() };
+            }
+            if record.is_time_up() {
+                return Tests { not_begun: vec![name.to_owned()], ..Tests::default() };
+            }
+        }
+
+        let result = act();
+        if let Some(record) = self.record {
+            record.update(&unit, &result);
+        }
+
+        result.unwrap_or_else(|error| {
+            let cause = error_chain(&error);
+            println!("FAILED  {name}: {cause}");
+            Tests { failed: 1, failures: vec![Failure::new(name, cause)], ..Tests::default() }
+        })
+    }
+
+    /// Records how the stage as a whole has ended, and returns that.
+    pub(crate) fn finish(self, result: Result<Tests>) -> Result<Tests> {
+        if let Some(record) = self.record {
+            record.update(self.stage, &result);
+        }
+        result
+    }
+}
+
+impl Sources {
+    /// Fails unless the working tree is clean.
+    fn read(root: &Path) -> Result<Self> {
+        // Without the lock on the index, a `git commit` at the same time does not fail.
+        let git = || run("git").dir(root).arg("--no-optional-locks");
+        let commit = git().args(["rev-parse", "HEAD"]).output().context("git names no commit")?;
+
+        let changes = git().args(["status", "--porcelain", "--untracked-files=normal"]).output()?;
+        if let Some(change) = changes.lines().next() {
+            bail!("the working tree is not clean ({change})");
+        }
+
+        let files = git().args(["ls-files", "-z"]).output()?;
+        let modified = |file| fs::symlink_metadata(root.join(file)).ok()?.modified().ok();
+        Ok(Self { commit, modified: files.split_terminator('\0').map(modified).collect() })
+    }
+
+    fn short(&self) -> &str {
+        self.commit.get(..8).unwrap_or(&self.commit)
+    }
+}
+
+fn path(workspace: &Workspace, sources: &Sources) -> PathBuf {
+    workspace.cache.join("passed").join(format!("{}.json", sources.commit))
+}
+
+fn stage_of(unit: &str) -> &str {
+    unit.split_once('/').map_or(unit, |(stage, _)| stage)
+}
+
+/// Leaves the old or the new content in the file, whenever this process ends.
+fn replace_file(path: &Path, content: &[u8]) -> std::io::Result<()> {
+    fs::create_dir_all(path.parent().unwrap_or(path))?;
+    let unfinished = path.with_extension("unfinished");
+    let mut file = File::create(&unfinished)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(&unfinished, path)
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::anyhow;
+
+    use super::*;
+
+    /// A repository with one commit, and a cache.
+    struct Checkout(Workspace);
+
+    impl Checkout {
+        fn new(name: &str) -> Self {
+            let folder = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
+            let (root, cache) = (folder.join("root"), folder.join("cache"));
+            fs::create_dir_all(&root).unwrap();
+            let checkout = Self(Workspace { root, cache, version: String::new() });
+
+            checkout.git(&["init"]);
+            checkout.write("source", "first");
+            File::open(checkout.0.root.join("source"))
+                .and_then(|file| file.set_modified(SystemTime::UNIX_EPOCH))
+                .unwrap();
+            checkout.commit();
+            checkout
+        }
+
+        fn git(&self, arguments: &[&str]) {
+            let git = run("git").dir(&self.0.root).env("GIT_CONFIG_GLOBAL", "/dev/null");
+            // A hook that runs the tests has variables that name the real repository.
+            let git = git.without_env("GIT_DIR").without_env("GIT_INDEX_FILE");
+            let author = ["-c", "user.name=Test", "-c", "user.email=test@example.com"];
+            git.args(author).args(arguments).quiet().unwrap();
+        }
+
+        fn write(&self, file: &str, text: &str) {
+            fs::write(self.0.root.join(file), text).unwrap();
+        }
+
+        fn commit(&self) {
+            self.git(&["add", "."]);
+            self.git(&["commit", "--allow-empty", "--message", "change"]);
+        }
+
+        fn resume(&self) -> Record {
+            Record::resume(&self.0, None)
+        }
+    }
+
+    impl Drop for Checkout {
+        fn drop(&mut self) {
+            fs::remove_dir_all(self.0.root.parent().unwrap()).ok();
+        }
+    }
+
+    fn pass() -> Result<Tests> {
+        Ok(Tests { passed: 3, programs: 1, ..Tests::default() })
+    }
+
+    /// Whether a unit of the stage `soak` runs. It passes if it does.
+    fn runs(record: &Record, unit: &str) -> bool {
+        record.units("soak").run(unit, pass).passed > 0
+    }
+
+    #[test]
+    fn next_run_skips_what_has_passed_although_the_first_never_ended() {
+        let checkout = Checkout::new("skips");
+        let first = checkout.resume();
+        assert!(runs(&first, "1"));
+
+        let next = checkout.resume();
+        let skipped = next.units("soak").run("1", || unreachable!());
+        assert_eq!((skipped.passed, skipped.passed_earlier), (0, 3));
+        assert!(runs(&next, "2"));
+        assert_eq!(next.passed_earlier("soak"), None);
+    }
+
+    #[test]
+    fn unit_that_has_not_passed_completely_is_not_recorded() {
+        let checkout = Checkout::new("fails");
+        let results = [
+            Err(anyhow!("it has crashed")),
+            Ok(Tests::default()),
+            Ok(Tests { failed: 1, ..pass().unwrap() }),
+            Ok(Tests { skipped: vec!["no rclone".into()], ..pass().unwrap() }),
+            Ok(Tests { not_begun: vec!["2".into()], ..pass().unwrap() }),
+        ];
+        for result in results {
+            let result = checkout.resume().units("soak").finish(result);
+            assert!(!checkout.resume().units("soak").run("1", || result).have_all_passed());
+            assert_eq!(*checkout.resume().passed(), Passed::new());
+        }
+    }
+
+    #[test]
+    fn shorter_tier_skips_nothing_and_its_last_result_counts() {
+        let checkout = Checkout::new("shorter");
+        assert!(runs(&Record::open(&checkout.0), "1"));
+        assert!(runs(&Record::open(&checkout.0), "1"));
+        assert!(!runs(&checkout.resume(), "1"));
+
+        Record::open(&checkout.0).units("soak").run("1", || Err(anyhow!("a rare failure")));
+        assert!(runs(&checkout.resume(), "1"));
+    }
+
+    #[test]
+    fn dirty_tree_skips_and_records_nothing() {
+        let checkout = Checkout::new("dirty");
+        assert!(runs(&checkout.resume(), "1"));
+
+        checkout.write("new", "");
+        let dirty = checkout.resume();
+        let said = "Nothing is recorded or skipped: the working tree is not clean (?? new).";
+        assert_eq!(dirty.introduction(), said);
+        assert!(runs(&dirty, "1"));
+
+        fs::remove_file(checkout.0.root.join("new")).unwrap();
+        assert!(runs(&dirty, "2"));
+        assert!(runs(&checkout.resume(), "2"));
+    }
+
+    #[test]
+    fn commit_during_a_run_ends_the_recording_and_has_a_record_of_its_own() {
+        let checkout = Checkout::new("commit");
+        let record = checkout.resume();
+        assert!(runs(&record, "1"));
+        checkout.commit();
+        assert!(runs(&record, "2"));
+        assert_eq!(*checkout.resume().passed(), Passed::new());
+
+        checkout.git(&["reset", "--soft", "HEAD~"]);
+        assert!(runs(&record, "3"));
+        assert_eq!(Vec::from_iter(checkout.resume().passed().keys()), ["soak/1"]);
+        assert!(record.conclusion(&["soak"]).ends_with("after the working tree changed."));
+    }
+
+    #[test]
+    fn change_that_is_undone_during_a_unit_ends_the_recording() {
+        let checkout = Checkout::new("undone");
+        checkout.resume().units("soak").run("1", || {
+            checkout.write("source", "second");
+            checkout.write("source", "first");
+            pass()
+        });
+
+        assert!(runs(&checkout.resume(), "1"));
+        assert!(!runs(&checkout.resume(), "1"));
+    }
+
+    #[test]
+    fn no_unit_begins_when_the_time_is_up() {
+        let checkout = Checkout::new("time");
+        assert!(runs(&checkout.resume(), "1"));
+
+        let record = Record::resume(&checkout.0, Some(Duration::ZERO));
+        assert_eq!(record.units("soak").run("1", || unreachable!()).passed_earlier, 3);
+        assert_eq!(record.units("soak").run("2", || unreachable!()).not_begun, ["2"]);
+    }
+
+    #[test]
+    fn tier_has_passed_with_its_last_stage_until_one_is_forgotten() {
+        let checkout = Checkout::new("tier");
+        let stages = ["soak", "soak-more"];
+        assert!(runs(&checkout.resume(), "1"));
+        checkout.resume().units("soak-more").finish(pass()).unwrap();
+        assert!(checkout.resume().conclusion(&stages).ends_with(": soak."));
+
+        checkout.resume().units("soak").finish(pass()).unwrap();
+        let conclusion = checkout.resume().conclusion(&stages);
+        assert!(conclusion.starts_with("The whole long tier has passed on commit "));
+
+        checkout.resume().forget(&["soak"]).unwrap();
+        assert_eq!(Vec::from_iter(checkout.resume().passed().keys()), ["soak-more"]);
+    }
+}
