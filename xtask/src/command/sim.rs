@@ -108,14 +108,28 @@ fn run_batch(program: Run, step: &Step) -> Result<Tests> {
     }
 }
 
-/// Checks that the simulation or a scripted scenario finds every deliberate bug. They are built in a target folder of their own,
-/// so that none is ever linked into a release.
+/// Checks that the simulation or a scripted scenario finds every deliberate bug.
 pub(crate) fn mutants(workspace: &Workspace, step: &Step) -> Result<Tests> {
-    let tests = cargo(workspace)?
+    libtest::run(mutation_tests(workspace)?.when_idle(), &["--nocapture"], step)
+}
+
+/// Compiles what [`mutants`] runs.
+pub(crate) fn compile_mutants(workspace: &Workspace, step: &Step) -> Result<()> {
+    mutation_tests(workspace)?.arg("--no-run").logged(step.log())
+}
+
+/// `cargo test` with the hooks of the bugs.
+///
+/// It selects the whole workspace and compiles in the folder of all builds, to share their
+/// third-party crates. What has the hooks gets other hashes there. But cargo also builds the
+/// program `flin-sim`, and puts it into the target folder without a hash. So that is another
+/// folder, and no program with hooks takes the place of a normal one.
+fn mutation_tests(workspace: &Workspace) -> Result<Run> {
+    Ok(cargo(workspace)?
         .env("CARGO_TARGET_DIR", workspace.cache.join("mutants-target"))
-        .args(["test", "--release", "--package", "flin-sim", "--package", "flin-groups"])
-        .args(["--features", "mutants", "--test", "it"]);
-    libtest::run(tests.when_idle(), &["--nocapture", "mutants::"], step)
+        .env("CARGO_BUILD_BUILD_DIR", workspace.target())
+        .args(["test", "--release", "--workspace", "--exclude", "xtask"])
+        .args(["--features", "mutants", "--test", "mutants"]))
 }
 
 fn program(workspace: &Workspace) -> Run {

@@ -1,8 +1,5 @@
 //! Tests of the simulation itself.
 
-#[cfg(feature = "mutants")]
-mod mutants;
-
 use flin_check::linear::Operation;
 use flin_sim::fault::{Fault, Role};
 use flin_sim::invariants::Counts;

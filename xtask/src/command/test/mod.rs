@@ -11,7 +11,7 @@ use anyhow::Result;
 use clap::Args;
 
 use self::catalog::{Action, Phase, Scope, Stage, Tier};
-use super::up;
+use super::{sim, up};
 use crate::libtest::Tests;
 use crate::packages::{self, Purpose};
 use crate::progress::Progress;
@@ -234,6 +234,11 @@ impl TestRun<'_> {
                 progress.step("compile the last release", |step| {
                     released::ensure_last(workspace, step)
                 })?;
+            }
+            if self.chosen.iter().any(|stage| stage.name == "mutants") {
+                // In the background this build would hold cargo's lock while other stages wait.
+                // If it fails here, it fails again in its stage, and counts then.
+                progress.step("compile mutants", |step| sim::compile_mutants(workspace, step)).ok();
             }
             progress.step("compile programs", |step| match self.is_fast() {
                 true => cargo::build(workspace, step, &["flin-sim"]),

@@ -1,6 +1,6 @@
 //! Mutation tests: the simulation has to detect each deliberate bug within the seeds that a normal test runs.
 //!
-//! `cargo xtask sim --mutants` builds and runs these. A build with bugs shares no artifacts with the release build.
+//! `cargo xtask sim --mutants` builds and runs these.
 
 use std::panic;
 
