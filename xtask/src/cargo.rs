@@ -1,10 +1,11 @@
-//! Runs cargo with the same folders, profile and RocksDB, so that nothing is compiled twice. Only a release has its own profile.
+//! Runs cargo with the same folders, profile and RocksDB, so that nothing is compiled twice. Only releases and benchmarks have another profile.
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 
 use crate::architecture::Architecture;
+use crate::images::{NODE, OPERATOR};
 use crate::progress::Step;
 use crate::rocksdb;
 use crate::shell::{Run, run};
@@ -53,8 +54,46 @@ pub(crate) fn build(workspace: &Workspace, step: &Step, programs: &[&str]) -> Re
     build_targets(workspace, step, programs.iter().flat_map(|program| ["--bin", program]))
 }
 
+/// How programs are compiled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Profile {
+    /// Cargo's profile `release`, which tests and tools share.
+    Tested,
+    /// The profile [`OPTIMIZED`], which a release ships and benchmarks measure.
+    Shipped,
+}
+
+impl Profile {
+    /// Builds these programs for this machine.
+    pub(crate) fn build(self, workspace: &Workspace, step: &Step, programs: &[&str]) -> Result<()> {
+        match self {
+            Self::Tested => build(workspace, step, programs),
+            Self::Shipped => {
+                build_optimized(workspace, step, programs, Architecture::HOST).map(drop)
+            }
+        }
+    }
+
+    /// Where they are then.
+    pub(crate) fn folder(self, workspace: &Workspace) -> PathBuf {
+        workspace.target().join(if self == Self::Tested { "release" } else { OPTIMIZED })
+    }
+}
+
 /// The profile of the programs in a release.
-const OPTIMIZED: &str = "optimized";
+pub(crate) const OPTIMIZED: &str = "optimized";
+
+/// The arguments of cargo that build these programs as a release does.
+///
+/// All packages of a release are selected, so that the features of their dependencies are the same
+/// whichever programs are built. No test has this profile, so nothing is gained by [`SELECTION`].
+pub(crate) fn optimized_selection<'a>(programs: &[&'a str]) -> Vec<&'a str> {
+    let shipped = NODE.programs().chain(OPERATOR.programs());
+    let mut arguments = vec!["build", "--profile", OPTIMIZED];
+    arguments.extend(shipped.flat_map(|program| ["--package", package_of(program)]));
+    arguments.extend(programs.iter().flat_map(|program| ["--bin", *program]));
+    arguments
+}
 
 /// Builds programs for a release, for any architecture, and returns their folder.
 pub(crate) fn build_optimized(
@@ -63,17 +102,22 @@ pub(crate) fn build_optimized(
     programs: &[&str],
     architecture: Architecture,
 ) -> Result<PathBuf> {
-    // No test is built with this profile, so nothing is gained by [`SELECTION`].
     let build = cargo(workspace)?
         .env("ROCKSDB_LIB_DIR", rocksdb::folder(workspace, architecture)?)
-        .args(["build", "--profile", OPTIMIZED])
-        .args(
-            programs
-                .iter()
-                .flat_map(|program| ["--package", package_of(program), "--bin", program]),
-        );
-    architecture.select(build).logged(step.log())?;
+        .args(optimized_selection(programs));
+    architecture.select(build).low_priority().logged(step.log())?;
     Ok(workspace.target().join(architecture.cross_target().unwrap_or_default()).join(OPTIMIZED))
+}
+
+/// Builds an example of the embedded library with the profile of a release.
+pub(crate) fn build_optimized_example(
+    workspace: &Workspace,
+    step: &Step,
+    name: &str,
+) -> Result<()> {
+    cargo(workspace)?
+        .args(["build", "--profile", OPTIMIZED, "--package", "flin", "--example", name])
+        .logged(step.log())
 }
 
 /// The package that has a program.

@@ -68,16 +68,10 @@ impl Program {
     }
 }
 
-/// Makes the image of a program of this workspace and gives it to Docker, unless Docker has just that.
+/// Makes the image of a program in `folder` and gives it to Docker, unless Docker has just that.
 ///
 /// Returns the key of what the image is made from.
-pub(crate) fn ensure(workspace: &Workspace, step: &Step, program: Program) -> Result<String> {
-    let folder = workspace.target().join("release");
-    ensure_from(workspace, step, program, &folder, &program.image(workspace))
-}
-
-/// As [`ensure`], of the programs in `folder`, such as those of another version.
-pub(crate) fn ensure_from(
+pub(crate) fn ensure(
     workspace: &Workspace,
     step: &Step,
     program: Program,

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
 use crate::architecture::Architecture;
-use crate::cargo::{SELECTION, cargo_without_rocksdb};
+use crate::cargo::{OPTIMIZED, SELECTION, cargo_without_rocksdb, optimized_selection};
 use crate::cluster;
 use crate::images::{self, NODE, OPERATOR};
 use crate::progress::Step;
@@ -83,6 +83,20 @@ pub(crate) fn ensure_last(workspace: &Workspace, step: &Step) -> Result<()> {
     ensure_programs(workspace, step, list(workspace)?.pop().as_slice(), &PROGRAMS)
 }
 
+/// Builds the node of the last release as that was shipped, if it is not there yet. Returns its
+/// folder.
+pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
+    let last = list(workspace)?.pop().context("there is no release")?;
+    let folder = last.folder(workspace).join(OPTIMIZED);
+    if !folder.join(NODE.name).is_file() {
+        let checkout = Checkout::extract(workspace, step, &last)?;
+        checkout.cargo.clone().args(optimized_selection(&[NODE.name])).logged(step.log())?;
+        checkout.keep(OPTIMIZED, &[NODE.name], &folder)?;
+        checkout.remove()?;
+    }
+    Ok(folder)
+}
+
 /// Brings the node and the operator of each release into the cluster, and extracts its chart, for scenarios that upgrade.
 pub(crate) fn load_images(workspace: &Workspace, step: &Step) -> Result<()> {
     let releases = list(workspace)?;
@@ -95,7 +109,7 @@ pub(crate) fn load_images(workspace: &Workspace, step: &Step) -> Result<()> {
         extract_source(workspace, step, release, &folder.join("source"))?;
         for program in [NODE, OPERATOR] {
             let image = program.image_of(&release.version);
-            let key = images::ensure_from(workspace, step, program, &folder, &image)?;
+            let key = images::ensure(workspace, step, program, &folder, &image)?;
             loaded.push((image, key));
         }
     }
@@ -165,12 +179,15 @@ impl Checkout {
     pub(crate) fn build(&self, step: &Step, programs: &[&str]) -> Result<()> {
         let bins = programs.iter().flat_map(|program| ["--bin", program]);
         self.cargo.clone().args(SELECTION).args(bins).logged(step.log())?;
+        self.keep("release", programs, &self.programs)
+    }
 
-        let folder = &self.programs;
+    /// Copies programs that were built with `profile` to `folder`.
+    fn keep(&self, profile: &str, programs: &[&str], folder: &Path) -> Result<()> {
         std::fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
         for program in programs {
             let unfinished = folder.join("unfinished");
-            let built = self.work.join("target/release").join(program);
+            let built = self.work.join("target").join(profile).join(program);
             std::fs::copy(&built, &unfinished)
                 .with_context(|| format!("copy {}", built.display()))?;
             std::fs::rename(&unfinished, folder.join(program))?;

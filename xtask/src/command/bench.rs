@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 
-use crate::cargo;
+use crate::cargo::{self, Profile};
 use crate::cluster;
 use crate::conda;
 use crate::gotools;
-use crate::images;
+use crate::images::{self, E2E, NODE};
 use crate::nodeimage;
 use crate::packages::{self, Purpose};
 use crate::peers;
@@ -81,7 +81,7 @@ pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
     refuse_unknown(&options.peers, options.local)?;
     let progress = Progress::start(workspace);
     let bench = if options.kind {
-        super::up::bring_up_for_tests(workspace, &progress)?;
+        super::up::bring_up_for_tests(workspace, &progress, Profile::Shipped)?;
         in_kind(workspace, &progress, &options)?
     } else {
         on_loopback(workspace, &progress, &options)?
@@ -91,7 +91,7 @@ pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
 }
 
 /// Runs the benchmarks in a kind cluster that is up, as a test: they fail if a write is lost. The figures go to the cache, and
-/// the published ones stay as they are.
+/// the published ones stay as they are. So the nodes of the tests will do.
 pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<()> {
     let folder = workspace.cache.join("benchmarks");
     fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
@@ -121,7 +121,7 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     };
     progress.step("packages", |step| packages::ensure(step, purpose))?;
     progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
-    progress.step("compile programs", |step| cargo::build_all(workspace, step))?;
+    progress.step("compile programs", |step| compile(workspace, step, options))?;
     if options.scaling {
         return scaling(workspace, progress, options);
     }
@@ -152,6 +152,21 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     Ok(bench.arg("--redis").arg(redis))
 }
 
+/// Builds what is measured as a release builds it, and the program that measures as for tests.
+fn compile(workspace: &Workspace, step: &Step, options: &Options) -> Result<()> {
+    if options.embedded {
+        cargo::build_optimized_example(workspace, step, "throughput")?;
+    } else {
+        Profile::Shipped.build(workspace, step, &Vec::from_iter(NODE.programs()))?;
+    }
+    Profile::Tested.build(workspace, step, &[E2E.name])?;
+
+    let copy = options.runner(workspace);
+    fs::copy(workspace.binary(E2E.name), &copy)
+        .with_context(|| format!("write {}", copy.display()))?;
+    Ok(())
+}
+
 /// Builds the last release if it is wanted, and returns the command that measures scaling.
 fn scaling(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<Run> {
     let mut bench = options
@@ -160,9 +175,9 @@ fn scaling(workspace: &Workspace, progress: &Progress, options: &Options) -> Res
         .args(["--step-seconds", &options.seconds.unwrap_or(600).to_string(), "--data"])
         .arg(workspace.cache.join("bench"));
     if options.released {
-        progress.step("last release", |step| released::ensure_last(workspace, step))?;
-        let last = released::list(workspace)?.pop().context("there is no release")?;
-        bench = bench.arg("--released").arg(released::folder(workspace).join(last.version));
+        let last = progress
+            .step("last release", |step| released::ensure_last_optimized(workspace, step))?;
+        bench = bench.arg("--released").arg(last);
     }
     Ok(bench)
 }
@@ -269,6 +284,12 @@ impl Options {
         self.has_peer("rabbitmq") || self.has_peer("kafka")
     }
 
+    /// Where the program that measures is. On loopback it starts the programs in its own folder.
+    fn runner(&self, workspace: &Workspace) -> PathBuf {
+        let profile = if self.kind { Profile::Tested } else { Profile::Shipped };
+        profile.folder(workspace).join(E2E.name)
+    }
+
     /// The program that measures in rounds of `seconds`, unless the options say otherwise.
     fn program(&self, workspace: &Workspace, command: &str, seconds: u32, name: &str) -> Run {
         self.command(workspace, command, name)
@@ -280,10 +301,8 @@ impl Options {
     fn command(&self, workspace: &Workspace, command: &str, name: &str) -> Run {
         let published = || PathBuf::from(format!("docs/reference/benchmarks/{name}.json"));
         let out = self.out.clone().unwrap_or_else(published);
-        let program = run(workspace.binary("flin-e2e"))
-            .dir(&workspace.root)
-            .args([command, "--out"])
-            .arg(out);
+        let program =
+            run(self.runner(workspace)).dir(&workspace.root).args([command, "--out"]).arg(out);
         match &self.only {
             Some(only) => program.args(["--only", only]),
             None => program,

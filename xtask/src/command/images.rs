@@ -3,13 +3,14 @@
 use anyhow::Result;
 
 use super::up;
+use crate::cargo::Profile;
 use crate::progress::Progress;
 use crate::workspace::Workspace;
 
 pub(crate) fn images(workspace: &Workspace) -> Result<()> {
     let progress = Progress::start(workspace);
     up::prepare(workspace, &progress)?;
-    up::compile(workspace, &progress)?;
-    up::make_images(workspace, &progress, &up::PRODUCT)?;
+    up::compile(workspace, &progress, Profile::Tested)?;
+    up::make_images(workspace, &progress, &up::PRODUCT, Profile::Tested)?;
     Ok(())
 }

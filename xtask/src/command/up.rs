@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 
-use crate::cargo;
+use crate::cargo::{self, Profile};
 use crate::chart;
 use crate::cluster;
 use crate::docker;
@@ -50,18 +50,18 @@ pub(crate) fn up(workspace: &Workspace, options: Options) -> Result<()> {
         prepare(workspace, &progress)?;
         return cluster::ensure(workspace, &progress);
     }
-    bring_up(workspace, &progress)?;
+    bring_up(workspace, &progress, Profile::Tested)?;
     println!("{:>8}  up\n", format_duration(progress.elapsed()));
     print_what_next(workspace)
 }
 
 /// Makes sure of an up-to-date cluster that serves.
-pub(crate) fn bring_up(workspace: &Workspace, progress: &Progress) -> Result<()> {
+pub(crate) fn bring_up(workspace: &Workspace, progress: &Progress, profile: Profile) -> Result<()> {
     prepare(workspace, progress)?;
     let (cluster, compiled) =
-        both(|| cluster::ensure(workspace, progress), || compile(workspace, progress))?;
+        both(|| cluster::ensure(workspace, progress), || compile(workspace, progress, profile))?;
     cluster.and(compiled)?;
-    deploy(workspace, progress)
+    deploy(workspace, progress, profile)
 }
 
 /// Does both at the same time if there is enough memory, else one after the other.
@@ -83,10 +83,14 @@ pub(super) fn both<A: Send, B>(
 }
 
 /// As [`bring_up`], with what end-to-end tests and benchmarks run inside the cluster.
-pub(crate) fn bring_up_for_tests(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    bring_up(workspace, progress)?;
+pub(crate) fn bring_up_for_tests(
+    workspace: &Workspace,
+    progress: &Progress,
+    profile: Profile,
+) -> Result<()> {
+    bring_up(workspace, progress, profile)?;
     progress.step("compile end-to-end tests", |step| cargo::build_all(workspace, step))?;
-    let images = make_images(workspace, progress, &[E2E])?;
+    let images = make_images(workspace, progress, &[E2E], Profile::Tested)?;
     progress.step("load test image", |step| cluster::load_images(workspace, step, &images))
 }
 
@@ -96,10 +100,10 @@ pub(super) fn prepare(workspace: &Workspace, progress: &Progress) -> Result<()> 
 }
 
 /// Compiles what runs in the cluster.
-pub(super) fn compile(workspace: &Workspace, progress: &Progress) -> Result<()> {
+pub(super) fn compile(workspace: &Workspace, progress: &Progress, profile: Profile) -> Result<()> {
     let programs: Vec<&str> = PRODUCT.iter().flat_map(Program::programs).collect();
     progress.step("compile RocksDB", |step| rocksdb::ensure(workspace, step))?;
-    progress.step("compile Flin", |step| cargo::build(workspace, step, &programs))
+    progress.step("compile Flin", |step| profile.build(workspace, step, &programs))
 }
 
 /// Makes the images of these programs. Returns their names and the keys of what they are made from.
@@ -107,10 +111,12 @@ pub(super) fn make_images(
     workspace: &Workspace,
     progress: &Progress,
     programs: &[Program],
+    profile: Profile,
 ) -> Result<Vec<(String, String)>> {
+    let folder = profile.folder(workspace);
     let image = |program: &Program| {
         let key = progress.step(&format!("image {}", program.name), |step| {
-            images::ensure(workspace, step, *program)
+            images::ensure(workspace, step, *program, &folder, &program.image(workspace))
         })?;
         Ok((program.image(workspace), key))
     };
@@ -126,8 +132,8 @@ fn available_memory_bytes() -> Result<u64> {
 }
 
 /// Brings images, operator and the example into the cluster, and restarts what runs an older image.
-fn deploy(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    let images = make_images(workspace, progress, &PRODUCT)?;
+fn deploy(workspace: &Workspace, progress: &Progress, profile: Profile) -> Result<()> {
+    let images = make_images(workspace, progress, &PRODUCT, profile)?;
     progress.step("load images", |step| cluster::load_images(workspace, step, &images))?;
     let (node, operator) = (NODE.image(workspace), OPERATOR.image(workspace));
     progress.step("operator", |step| {
@@ -145,11 +151,11 @@ fn deploy(workspace: &Workspace, progress: &Progress) -> Result<()> {
         progress.step("available again", |step| flincluster::wait_available(workspace, step))?;
         loaded_images::is_current_now(workspace, &node)?;
     }
-    progress.step("write and read a key", |step| write_and_read(workspace, step))
+    progress.step("write and read a key", |step| write_and_read(workspace, step, profile))
 }
 
 /// Writes a key as a Redis client, and reads it with `flin`, which speaks gRPC.
-fn write_and_read(workspace: &Workspace, step: &Step) -> Result<()> {
+fn write_and_read(workspace: &Workspace, step: &Step, profile: Profile) -> Result<()> {
     let (key, value) = ("cargo-xtask-up", "works");
     let password = flincluster::client_password(workspace)?;
     let ca = ca_file(workspace);
@@ -166,7 +172,7 @@ fn write_and_read(workspace: &Workspace, step: &Step) -> Result<()> {
         client.args(["--tls", "--cacert"]).arg(&ca).args(words).output()
     };
     let flin = |words: &[&str]| {
-        let client = run(workspace.binary("flin")).env("FLIN_PASSWORD", &password);
+        let client = run(profile.folder(workspace).join("flin")).env("FLIN_PASSWORD", &password);
         client.args(["--address", &grpc, "--ca-file"]).arg(&ca).args(words).output()
     };
     let attempt = || {

@@ -12,6 +12,7 @@ use clap::Args;
 
 use self::catalog::{Action, Phase, Scope, Stage, Tier};
 use super::{sim, up};
+use crate::cargo::Profile;
 use crate::libtest::Tests;
 use crate::packages::{self, Purpose};
 use crate::progress::Progress;
@@ -194,7 +195,7 @@ impl TestRun<'_> {
     }
 
     fn bring_up(&self) -> Result<()> {
-        up::bring_up_for_tests(self.workspace, self.progress)?;
+        up::bring_up_for_tests(self.workspace, self.progress, Profile::Tested)?;
 
         // A run that was killed has left the namespace of its scenario, with running pods.
         if self.tier == Tier::Long {
