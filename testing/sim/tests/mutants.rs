@@ -32,8 +32,11 @@ fn plan(bug: Bug, seed: u64) -> Plan {
         | Bug::DeleteAwaitedPartitions => {
             Plan { regroups: true, mixes_versions: false, partitions: 4, ..plan }
         }
+        // It needs one group with several partitions, and a second group. Left alone, three nodes
+        // have one group, and four have one for each partition.
         Bug::HideLinkedSections => Plan {
-            regroups: false,
+            regroups: true,
+            handover_fault_percent: 0,
             mixes_versions: false,
             partitions: 4,
             initial_members: 3,
