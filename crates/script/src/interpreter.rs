@@ -1,86 +1,98 @@
 //! One Lua state, and the scripts and libraries that are compiled in it.
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flin_resp::Value as Reply;
-use mlua::{Function, Lua, LuaOptions, Nil, RegistryKey, StdLib, Table, Value};
 
+use crate::errors::{Error, Result};
 use crate::host::Host;
-use crate::limits::{self, Stopped};
-use crate::program::{self, Digest, Library, Script};
-use crate::stdlib::{Sandbox, calls, registration};
-use crate::{convert, errors, shebang};
+use crate::limits::{Meter, Stopped};
+use crate::lua::{Lua, State, Value};
+use crate::program::{Digest, Function, Library, Script};
+use crate::stdlib::calls::{self, Request};
+use crate::stdlib::{self, Part, catch, registration};
+use crate::{convert, shebang};
 
-/// An interpreter that has grown beyond this is not reused. That bounds both its garbage and what it has compiled.
+#[cfg(test)]
+mod tests;
+
+/// An interpreter that has grown beyond this is not reused. That bounds both its garbage and what
+/// it has compiled.
 const REUSED_BYTES_MAX: usize = 16 << 20;
 const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
 
 pub(crate) struct Interpreter {
-    sandbox: Sandbox,
-    /// The function of each script.
-    scripts: HashMap<Digest, RegistryKey>,
-    /// For each library a table of its callbacks, by their names in lower case.
-    libraries: HashMap<Digest, RegistryKey>,
-    lua: Lua,
+    state: State,
+    /// Where [`Part::Compiled`] has the function of each script.
+    scripts: HashMap<Digest, usize>,
+    /// Where it has the table of each library's callbacks, by their names in lower case.
+    libraries: HashMap<Digest, usize>,
+    request: Request,
 }
 
 impl Interpreter {
-    pub(crate) fn new() -> mlua::Result<Self> {
-        let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::new())?;
-        let sandbox = Sandbox::new(&lua)?;
-        limits::install(&lua)?;
-        Ok(Interpreter { sandbox, scripts: HashMap::new(), libraries: HashMap::new(), lua })
+    pub(crate) fn new() -> Result<Self> {
+        Ok(Interpreter {
+            state: State::new(stdlib::push_parts)?,
+            scripts: HashMap::new(),
+            libraries: HashMap::new(),
+            request: Request::default(),
+        })
     }
 
     pub(crate) fn is_reusable(&self) -> bool {
-        self.lua.used_memory() <= REUSED_BYTES_MAX && !limits::has_overflowed(&self.lua)
+        let limits = self.state.limits();
+        limits.lua_bytes.get() <= REUSED_BYTES_MAX && !limits.has_overflowed.get()
     }
 
-    /// Compiles `script` unless that has been done. The error is the text of a reply.
-    pub(crate) fn check(&mut self, script: &Script) -> Result<(), String> {
-        if !self.scripts.contains_key(&script.digest) {
-            let function =
-                self.sandbox.compile(&self.lua, "@user_script", shebang::code(&script.source));
-            let key = function
-                .and_then(|function| self.lua.create_registry_value(function))
-                .map_err(|error| {
-                    format!(
-                        "ERR Error compiling script (new function): {}",
-                        errors::describe(&error)
-                    )
-                })?;
-            self.scripts.insert(script.digest, key);
+    /// Compiles `script` unless that has been done, and returns its index. The error is the text of
+    /// a reply.
+    pub(crate) fn compile(&mut self, script: &Script) -> Result<usize, String> {
+        if let Some(index) = self.scripts.get(&script.digest) {
+            return Ok(*index);
         }
-        Ok(())
+
+        let index = self.free_index();
+        let compiled = self.state.enter(|lua| {
+            lua.push(Part::Compiled.of(lua))?;
+            compile(lua, "@user_script", &script.source)?;
+            lua.set_item(index)
+        });
+        compiled.map_err(|error| format!("ERR Error compiling script (new function): {error}"))?;
+
+        self.scripts.insert(script.digest, index);
+        Ok(index)
     }
 
-    /// Runs the code of a library, and returns the functions that it registers. The error is the text of a reply.
-    pub(crate) fn load(
-        &mut self,
-        digest: Digest,
-        source: &[u8],
-    ) -> Result<Vec<program::Function>, String> {
-        let lua = &self.lua;
-        let code = self.sandbox.compile(lua, "@user_function", shebang::code(source)).map_err(
-            |error| format!("ERR Error compiling function: {}", errors::describe(&error)),
-        )?;
-        let deadline = Instant::now() + LOAD_TIME_MAX;
-        let register = || registration::collect(lua, || self.sandbox.load(lua, code));
-        let failed = |text: &str| format!("ERR Error registering functions: {text}");
-        match limits::watch(lua, Box::new(move || Instant::now() > deadline), register) {
-            Ok(Ok((functions, _))) if functions.is_empty() => {
-                Err("ERR No functions registered".into())
+    /// Runs the code of a library, and returns the functions that it registers. The error is the
+    /// text of a reply.
+    pub(crate) fn load(&mut self, digest: Digest, source: &[u8]) -> Result<Vec<Function>, String> {
+        let index = self.libraries.get(&digest).copied().unwrap_or(self.free_index());
+        let functions = self.state.enter(|lua| {
+            lua.push(Part::Load.of(lua))
+                .and_then(|()| compile(lua, "@user_function", source))
+                .map_err(|error| format!("ERR Error compiling function: {error}"))?;
+
+            let deadline = Instant::now() + LOAD_TIME_MAX;
+            let is_late = Box::new(move || Instant::now() > deadline);
+            let register = || registration::collect(lua, Part::Compiled.table(lua), index, load);
+            let failed = |text: &str| format!("ERR Error registering functions: {text}");
+            match lua.limits().watch(is_late, register) {
+                Ok(Ok(functions)) if functions.is_empty() => {
+                    Err("ERR No functions registered".into())
+                }
+                Ok(Ok(functions)) => Ok(functions),
+                Ok(Err(error)) => Err(failed(&error.to_string())),
+                Err(Stopped::ByHost) => Err(failed("ERR FUNCTION LOAD timeout")),
+                Err(Stopped::OutOfMemory) => Err(failed("ERR not enough memory")),
             }
-            Ok(Ok((functions, callbacks))) => {
-                self.libraries.insert(digest, callbacks);
-                Ok(functions)
-            }
-            Ok(Err(error)) => Err(failed(&errors::describe(&error))),
-            Err(Stopped::ByHost) => Err(failed("ERR FUNCTION LOAD timeout")),
-            Err(Stopped::OutOfMemory) => Err(failed("ERR not enough memory")),
-        }
+        })?;
+
+        self.libraries.insert(digest, index);
+        Ok(functions)
     }
 
     pub(crate) fn run_script(
@@ -90,13 +102,14 @@ impl Interpreter {
         arguments: &[Bytes],
         host: &mut dyn Host,
     ) -> Result<Reply, Stopped> {
-        if let Err(text) = self.check(script) {
-            return Ok(Reply::error(text));
-        }
-        self.run(host, || {
-            let function = self.lua.registry_value(&self.scripts[&script.digest])?;
-            self.sandbox.reset(&self.lua, self.strings(keys)?, self.strings(arguments)?)?;
-            self.sandbox.run(&self.lua, script.digest.as_str(), function, ())
+        let index = match self.compile(script) {
+            Ok(index) => index,
+            Err(text) => return Ok(Reply::error(text)),
+        };
+        self.run(host, |lua| {
+            lua.push(Part::RunScript.of(lua))?;
+            lua.push(Part::Compiled.table(lua).get(index)?.value())?;
+            run(lua, &script.digest, keys, arguments)
         })
     }
 
@@ -113,34 +126,65 @@ impl Interpreter {
         {
             return Ok(Reply::error(text));
         }
-        self.run(host, || {
-            let callbacks: Table = self.lua.registry_value(&self.libraries[&library.digest])?;
-            let function: Function = callbacks.raw_get(name.to_ascii_lowercase())?;
-            self.sandbox.reset(&self.lua, Nil, Nil)?;
-            self.sandbox.run(
-                &self.lua,
-                name,
-                function,
-                (self.strings(keys)?, self.strings(arguments)?),
-            )
+        let index = self.libraries[&library.digest];
+        self.run(host, |lua| {
+            lua.push(Part::RunFunction.of(lua))?;
+            if let Value::Table(callbacks) = Part::Compiled.table(lua).get(index)?.value() {
+                lua.push(callbacks.get(name.to_ascii_lowercase().as_str())?.value())?;
+            }
+            run(lua, &name, keys, arguments)
         })
     }
 
+    /// Calls `body` within the limits, and connected to `host`.
     fn run(
-        &self,
+        &mut self,
         host: &mut dyn Host,
-        body: impl FnOnce() -> mlua::Result<Value>,
+        body: impl FnOnce(&Lua) -> Result<Reply>,
     ) -> Result<Reply, Stopped> {
-        let lua = &self.lua;
-        let reply = limits::watch(lua, host.stop_check(), || {
-            calls::with_host(host, || convert::to_reply(lua, &body()?, calls::protocol()?))
+        let should_stop = host.stop_check();
+        let reply = self.state.enter(|lua| {
+            let connected = || calls::with_host(host, &mut self.request, || body(lua));
+            lua.limits().watch(should_stop, connected)
         })?;
-        Ok(reply.unwrap_or_else(|error| Reply::error(format!("ERR {}", errors::describe(&error)))))
+        Ok(reply.unwrap_or_else(|error| Reply::error(format!("ERR {error}"))))
     }
 
-    fn strings(&self, strings: &[Bytes]) -> mlua::Result<Value> {
-        let build = || self.lua.create_sequence_from(strings.iter().map(mlua::LuaString::wrap));
-        let bytes = strings.iter().map(|string| 1 + string.len()).sum();
-        limits::build_strings(&self.lua, bytes, build).map(Value::Table)
+    fn free_index(&self) -> usize {
+        self.scripts.len() + self.libraries.len() + 1
     }
+}
+
+/// Pushes the function of a user's `source`.
+fn compile(lua: &Lua, name: &str, source: &[u8]) -> Result<()> {
+    lua.compile(name, shebang::code(source), Some(Part::Environment.table(lua)))
+}
+
+/// Calls the code of a library, which is pushed after its runner.
+fn load(lua: &Lua) -> Result<()> {
+    lua.call(1, 2)?;
+    let outcome = lua.hold();
+    let [succeeded, error] = outcome.values();
+    if succeeded.is_true() { Ok(()) } else { Err(Error::Reply(catch::uncaught(lua, error)?)) }
+}
+
+/// Calls the script or function `name`, which is pushed after its runner, and returns its reply.
+fn run(lua: &Lua, name: &dyn Display, keys: &[Bytes], arguments: &[Bytes]) -> Result<Reply> {
+    for strings in [keys, arguments] {
+        convert::push_array(lua, strings.len(), strings, |string| lua.push(&**string))?;
+    }
+    lua.call(3, 3)?;
+
+    let outcome = lua.hold();
+    let [succeeded, result, position] = outcome.values();
+    if succeeded.is_true() {
+        return convert::to_reply(lua, result, calls::protocol()?);
+    }
+
+    let mut text = catch::uncaught(lua, result)?;
+    if let Value::String(position) = position {
+        text += &format!(" script: {name}, on @{}.", String::from_utf8_lossy(position));
+    }
+    Meter::new(lua.limits()).allocate(text.len())?;
+    Ok(Reply::error(text))
 }

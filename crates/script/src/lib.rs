@@ -8,6 +8,8 @@ mod errors;
 mod host;
 mod interpreter;
 mod limits;
+#[expect(unsafe_code, reason = "a safe binding protects each operation, which is too slow")]
+mod lua;
 mod program;
 mod run;
 mod shebang;

@@ -1,22 +1,21 @@
 //! Stops a script that takes too much time or memory.
 //!
-//! Lua can only be interrupted with an error, and scripts can catch errors. So the reason is also kept outside of Lua, and every
-//! function that catches errors calls [`check`].
+//! Lua can only be interrupted with an error, and scripts can catch errors. So the reason is also
+//! kept outside of Lua, and every function that catches errors calls [`Limits::check`].
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
-use mlua::{Error, HookTriggers, Lua, Result, VmState};
-
+use crate::errors::{Error, Result};
 use crate::host::StopCheck;
 
 /// The most memory of one interpreter, garbage included.
 pub const MEMORY_BYTES_MAX: usize = 128 << 20;
 
 /// Few, because one instruction can copy megabytes.
-const INSTRUCTIONS_PER_CHECK: u32 = 200;
+pub(crate) const INSTRUCTIONS_PER_CHECK: i32 = 200;
 const STEPS_PER_CHECK: usize = 4_096;
-/// More than the memory that Lua needs for one byte of a list of strings.
-const EXPANSION_MAX: usize = 128;
+/// Most strings that scripts build fit into this, so their buffer never grows.
+const BUFFER_BYTES: usize = 256;
 
 /// Why a script did not run to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,139 +28,128 @@ pub enum Stopped {
     OutOfMemory,
 }
 
-struct Watchdog {
-    should_stop: StopCheck,
-    stopped: Option<Stopped>,
-}
-
-pub(crate) fn install(lua: &Lua) -> Result<()> {
-    lua.set_memory_limit(MEMORY_BYTES_MAX)?;
-    lua.set_app_data(Reserved::default());
-    lua.set_app_data(Overflowed::default());
-    let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
-    // Coroutines inherit only the global hook.
-    lua.set_global_hook(triggers, |lua, _| check(lua).map(|()| VmState::Continue))
-}
-
-/// Calls `run`, whose result counts only if it was not stopped.
-pub(crate) fn watch<T>(
-    lua: &Lua,
-    should_stop: StopCheck,
-    run: impl FnOnce() -> Result<T>,
-) -> std::result::Result<Result<T>, Stopped> {
-    lua.set_app_data(Watchdog { should_stop, stopped: None });
-    let result = run();
-    match (lua.remove_app_data::<Watchdog>().and_then(|watchdog| watchdog.stopped), result) {
-        (Some(reason), _) => Err(reason),
-        (None, Err(Error::MemoryError(_))) => Err(Stopped::OutOfMemory),
-        (None, result) => Ok(result),
-    }
-}
-
-/// Calls `build`, which makes strings of `input_bytes`, before or after a script runs.
-///
-/// With a limit on memory, mlua creates each string and sets each slot in a protected call, which takes longer than the work.
-/// So there is none meanwhile if the strings cannot reach it. Never call this while a script runs: an allocation may call a
-/// finalizer, which raises an error if the script has filled the stack.
-pub(crate) fn build_strings<T>(
-    lua: &Lua,
-    input_bytes: usize,
-    build: impl FnOnce() -> Result<T>,
-) -> Result<T> {
-    if input_bytes >= MEMORY_BYTES_MAX.saturating_sub(lua.used_memory()) / EXPANSION_MAX {
-        return build();
-    }
-    let limit = lua.set_memory_limit(0)?;
-    let values = build();
-    lua.set_memory_limit(limit)?;
-    values
-}
-
-/// Fails if the script has to stop.
-pub(crate) fn check(lua: &Lua) -> Result<()> {
-    let Some(mut watchdog) = lua.app_data_mut::<Watchdog>() else { return Ok(()) };
-    if watchdog.stopped.is_none() && (watchdog.should_stop)() {
-        watchdog.stopped = Some(Stopped::ByHost);
-    }
-    watchdog.stopped.map_or(Ok(()), |reason| Err(Error::external(reason)))
-}
-
-/// Stops the script, and returns the error to raise.
-pub(crate) fn stop(lua: &Lua, reason: Stopped) -> Error {
-    if let Some(mut watchdog) = lua.app_data_mut::<Watchdog>() {
-        watchdog.stopped.get_or_insert(reason);
-    }
-    Error::external(reason)
-}
-
-/// Whether the stack of an interpreter has overflowed. That ends the script, and the interpreter is not used again.
-///
-/// Any allocation may call a finalizer, and on a full stack that raises an error where mlua expects none. Lua then jumps over the
-/// frames of Rust, whose locks are never released.
+/// What one interpreter uses, and whether its script may go on.
 #[derive(Default)]
-struct Overflowed(Cell<bool>);
+pub(crate) struct Limits {
+    should_stop: RefCell<Option<StopCheck>>,
+    stopped: Cell<Option<Stopped>>,
+    /// The bytes that Lua has allocated.
+    pub(crate) lua_bytes: Cell<usize>,
+    /// The bytes that all [`Meter`]s have reserved. Callbacks of `gsub` nest them.
+    reserved_bytes: Cell<usize>,
+    /// How many calls of `gsub` are on the stack.
+    pub(crate) gsub_depth: Cell<usize>,
+    /// Whether a stack has overflowed. That ends the script, and the interpreter is not used again.
+    pub(crate) has_overflowed: Cell<bool>,
+    /// How many allocations succeed before one finds the memory full.
+    #[cfg(test)]
+    pub(crate) allocations_left: Cell<Option<usize>>,
+}
 
-/// Notes whether `text`, that of an error, tells of a stack overflow.
-pub(crate) fn note_error(lua: &Lua, text: &[u8]) {
-    if (text.ends_with(b"stack overflow") || text == b"error in error handling")
-        && let Some(overflowed) = lua.app_data_ref::<Overflowed>()
-    {
-        overflowed.0.set(true);
+impl Limits {
+    /// Calls `run`, whose result counts only if it was not stopped.
+    pub(crate) fn watch<T>(
+        &self,
+        should_stop: StopCheck,
+        run: impl FnOnce() -> T,
+    ) -> Result<T, Stopped> {
+        self.should_stop.replace(Some(should_stop));
+        let result = run();
+        self.should_stop.take();
+        self.stopped.get().map_or(Ok(result), Err)
+    }
+
+    /// Forgets why the last script was stopped.
+    pub(crate) fn reset(&self) {
+        self.stopped.set(None);
+    }
+
+    /// Asks the host, and fails if the script has to stop.
+    pub(crate) fn check(&self) -> Result<()> {
+        self.ensure_running()?;
+        match &*self.should_stop.borrow() {
+            Some(should_stop) if should_stop() => Err(self.stop(Stopped::ByHost)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails if the script has been stopped.
+    pub(crate) fn ensure_running(&self) -> Result<()> {
+        if self.stopped.get().is_some() { Err(Error::Stopped) } else { Ok(()) }
+    }
+
+    /// Stops the script, and returns the error to raise. The first reason counts.
+    pub(crate) fn stop(&self, reason: Stopped) -> Error {
+        self.stopped.set(self.stopped.get().or(Some(reason)));
+        Error::Stopped
+    }
+
+    /// Stops the script unless Lua has room for `bytes` more.
+    pub(crate) fn ensure_room(&self, bytes: usize) -> Result<()> {
+        if bytes.saturating_add(self.lua_bytes.get()) > MEMORY_BYTES_MAX {
+            return Err(self.stop(Stopped::OutOfMemory));
+        }
+        Ok(())
+    }
+
+    /// Like [`Limits::ensure_room`], for an allocation of Lua itself.
+    pub(crate) fn admit(&self, bytes: usize) -> Result<()> {
+        #[cfg(test)]
+        if let Some(left) = self.allocations_left.get() {
+            self.allocations_left.set(left.checked_sub(1));
+            if left == 0 {
+                return self.ensure_room(usize::MAX);
+            }
+        }
+        self.ensure_room(bytes)
     }
 }
 
-pub(crate) fn has_overflowed(lua: &Lua) -> bool {
-    lua.app_data_ref::<Overflowed>().is_some_and(|overflowed| overflowed.0.get())
-}
-
-/// The bytes that all [`Meter`]s of an interpreter have reserved. Callbacks of `gsub` nest them.
-#[derive(Default)]
-struct Reserved(usize);
-
-/// Counts the time and memory that Rust uses for a script, which Lua's hook and allocator do not see.
+/// Counts the time and memory that Rust uses for a script, which Lua's hook and allocator do not
+/// see.
 pub(crate) struct Meter<'a> {
-    lua: &'a Lua,
+    limits: &'a Limits,
     steps: usize,
     used_bytes: usize,
     reserved_bytes: usize,
 }
 
 impl<'a> Meter<'a> {
-    pub(crate) fn new(lua: &'a Lua) -> Self {
-        Meter { lua, steps: 0, used_bytes: 0, reserved_bytes: 0 }
+    pub(crate) fn new(limits: &'a Limits) -> Self {
+        Meter { limits, steps: 0, used_bytes: 0, reserved_bytes: 0 }
     }
 
     /// Counts `steps` of work that take constant time each.
+    #[inline]
     pub(crate) fn work(&mut self, steps: usize) -> Result<()> {
         self.steps = self.steps.saturating_add(steps);
-        if self.steps < STEPS_PER_CHECK {
-            return Ok(());
-        }
-        self.steps = 0;
-        if let Some(mut total) = self.lua.app_data_mut::<Reserved>() {
-            let bytes = total.0.saturating_add(self.used_bytes - self.reserved_bytes);
-            if bytes.saturating_add(self.lua.used_memory()) > MEMORY_BYTES_MAX {
-                return Err(stop(self.lua, Stopped::OutOfMemory));
-            }
-            (total.0, self.reserved_bytes) = (bytes, self.used_bytes);
-        }
-        check(self.lua)
+        if self.steps < STEPS_PER_CHECK { Ok(()) } else { self.check() }
     }
 
     /// Counts `bytes` that are about to be allocated and filled.
+    #[inline]
     pub(crate) fn allocate(&mut self, bytes: usize) -> Result<()> {
         self.used_bytes = self.used_bytes.saturating_add(bytes);
         self.work(bytes)
+    }
+
+    #[cold]
+    fn check(&mut self) -> Result<()> {
+        self.steps = 0;
+        let total = &self.limits.reserved_bytes;
+        let bytes = total.get().saturating_add(self.used_bytes - self.reserved_bytes);
+        self.limits.ensure_room(bytes)?;
+
+        total.set(bytes);
+        self.reserved_bytes = self.used_bytes;
+        self.limits.check()
     }
 }
 
 impl Drop for Meter<'_> {
     fn drop(&mut self) {
-        if self.reserved_bytes > 0
-            && let Some(mut total) = self.lua.app_data_mut::<Reserved>()
-        {
-            total.0 -= self.reserved_bytes;
-        }
+        let total = &self.limits.reserved_bytes;
+        total.set(total.get() - self.reserved_bytes);
     }
 }
 
@@ -172,21 +160,18 @@ pub(crate) struct Buffer<'a> {
 }
 
 impl<'a> Buffer<'a> {
-    pub(crate) fn new(lua: &'a Lua) -> Self {
-        Buffer { meter: Meter::new(lua), bytes: Vec::new() }
+    pub(crate) fn new(limits: &'a Limits) -> Self {
+        Buffer { meter: Meter::new(limits), bytes: Vec::with_capacity(BUFFER_BYTES) }
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.bytes.len()
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
     }
 
+    #[inline]
     pub(crate) fn put(&mut self, bytes: &[u8]) -> Result<()> {
         self.meter.allocate(bytes.len())?;
         self.bytes.extend_from_slice(bytes);
         Ok(())
-    }
-
-    pub(crate) fn finish(self) -> Result<mlua::LuaString> {
-        self.meter.lua.create_string(self.bytes)
     }
 }

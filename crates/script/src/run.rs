@@ -24,7 +24,7 @@ pub fn compile_script(source: &[u8]) -> Result<Script, Value> {
     let flags = shebang::script_flags(source).map_err(Value::error)?;
     let script =
         Script { source: Bytes::copy_from_slice(source), digest: Digest::of(source), flags };
-    with_interpreter(|interpreter| interpreter.check(&script)).map_err(Value::error)?;
+    with_interpreter(|interpreter| interpreter.compile(&script)).map_err(Value::error)?;
     Ok(script)
 }
 

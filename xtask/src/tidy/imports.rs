@@ -93,7 +93,7 @@ const TEST_TOOLS: [&str; 7] = ["baseline", "check", "e2e", "fakes", "fuzz", "pow
 const HIDDEN: &[(&str, &[&str])] = &[
     ("rocksdb", &["engine", "baseline"]),
     ("raft", &["replica"]),
-    ("mlua", &["script"]),
+    ("mlua-sys", &["script"]),
     ("kube", &["crds", "operator", "e2e"]),
     ("kube-runtime", &["operator", "e2e"]),
     ("k8s-openapi", &["crds", "operator", "e2e"]),

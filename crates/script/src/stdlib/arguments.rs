@@ -1,94 +1,51 @@
-//! Functions written in Rust that check their arguments as Lua's own do, with the same errors.
+//! Checks of arguments as in Lua's own functions, with the same errors. Positions begin at 1.
 
-use mlua::{Error, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
+use std::borrow::Cow;
 
-use crate::{convert, errors};
+use crate::errors::{Error, Result, message};
+use crate::lua::{Lua, Value, truncate};
 
 /// The most values that a function returns. Lua's stack has room for 8,000.
 const RESULTS_MAX: usize = 7_900;
 
-/// Adds the function `name` to `library`.
-pub(super) fn define<R: IntoLuaMulti>(
-    lua: &Lua,
-    library: &Table,
-    name: &'static str,
-    body: impl Fn(&Lua, &Arguments<'_>) -> Result<R> + 'static,
-) -> Result<()> {
-    let function = lua.create_function(move |lua, values| {
-        body(lua, &Arguments { lua, function: name, values })
-            .map_err(|error| errors::with_position(lua, error))
-    })?;
-    library.raw_set(name, function)
-}
-
-/// The arguments of one call. Positions begin at 1.
-pub(super) struct Arguments<'a> {
-    lua: &'a Lua,
-    function: &'static str,
-    values: MultiValue,
-}
-
-impl Arguments<'_> {
-    pub(super) fn len(&self) -> usize {
-        self.values.len()
+impl Lua {
+    pub(super) fn arguments(&self) -> impl Iterator<Item = Value<'_>> {
+        (1..=self.argument_count()).map(|position| self.argument(position))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Value> {
-        self.values.iter()
+    pub(super) fn check_string(&self, position: usize) -> Result<Cow<'_, [u8]>> {
+        let text = self.coerce_string(self.argument(position))?;
+        text.ok_or_else(|| self.expected(position, "string"))
     }
 
-    pub(super) fn get(&self, position: usize) -> &Value {
-        self.values.get(position - 1).unwrap_or(&Value::Nil)
+    pub(super) fn check_number(&self, position: usize) -> Result<f64> {
+        let number = self.coerce_number(self.argument(position))?;
+        number.ok_or_else(|| self.expected(position, "number"))
     }
 
-    pub(super) fn is_true(&self, position: usize) -> bool {
-        !matches!(self.get(position), Value::Nil | Value::Boolean(false))
-    }
-
-    pub(super) fn string(&self, position: usize) -> Result<LuaString> {
-        self.lua
-            .coerce_string(self.get(position).clone())?
-            .ok_or_else(|| self.expected(position, "string"))
-    }
-
-    pub(super) fn number(&self, position: usize) -> Result<f64> {
-        self.lua
-            .coerce_number(self.get(position).clone())?
-            .ok_or_else(|| self.expected(position, "number"))
-    }
-
-    pub(super) fn integer(&self, position: usize) -> Result<i64> {
-        self.number(position).map(convert::truncate)
+    pub(super) fn check_integer(&self, position: usize) -> Result<i64> {
+        self.check_number(position).map(truncate)
     }
 
     pub(super) fn integer_or(&self, position: usize, default: i64) -> Result<i64> {
-        if self.get(position).is_nil() { Ok(default) } else { self.integer(position) }
+        if self.argument(position).is_nil() { Ok(default) } else { self.check_integer(position) }
     }
 
-    pub(super) fn bad(&self, position: usize, reason: &str) -> Error {
-        errors::message(format!("bad argument #{position} to '{}' ({reason})", self.function))
+    pub(super) fn bad_argument(&self, position: usize, reason: &str) -> Error {
+        message(format!("bad argument #{position} to '{}' ({reason})", self.function_name()))
+    }
+
+    /// Checks the last result of a function whose input decides how many there are.
+    pub(super) fn check_result_count(&self) -> Result<()> {
+        if self.pushed_count() > RESULTS_MAX {
+            return Err(message("stack overflow (too many results)"));
+        }
+        Ok(())
     }
 
     fn expected(&self, position: usize, kind: &str) -> Error {
-        let found = self.values.get(position - 1).map_or("no value", type_name);
-        self.bad(position, &format!("{kind} expected, got {found}"))
+        let is_missing = position > self.argument_count();
+        let found = if is_missing { "no value" } else { self.argument(position).type_name() };
+        self.bad_argument(position, &format!("{kind} expected, got {found}"))
     }
-}
-
-/// What Lua's `type` returns.
-pub(super) fn type_name(value: &Value) -> &'static str {
-    match value {
-        Value::Integer(_) => "number",
-        Value::LightUserData(_) => "userdata",
-        other => other.type_name(),
-    }
-}
-
-/// Appends to the results of a function whose input decides how many there are.
-pub(super) fn push_result(results: &mut MultiValue, value: Value) -> Result<()> {
-    if results.len() == RESULTS_MAX {
-        return Err(errors::message("stack overflow (too many results)"));
-    }
-    results.push_back(value);
-    Ok(())
 }

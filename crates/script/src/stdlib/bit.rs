@@ -1,52 +1,47 @@
 //! The library `bit`: operations on signed integers of 32 bits.
 
-use mlua::{Lua, Result, Table};
+use crate::errors::Result;
+use crate::lua::{Lua, Native};
 
-use super::arguments::{Arguments, define};
+pub(super) const FUNCTIONS: &[Native] = &[
+    Native("tobit", |lua| unary(lua, |bits| bits)),
+    Native("bnot", |lua| unary(lua, |bits| !bits)),
+    Native("bswap", |lua| unary(lua, i32::swap_bytes)),
+    Native("band", |lua| fold(lua, |one, other| one & other)),
+    Native("bor", |lua| fold(lua, |one, other| one | other)),
+    Native("bxor", |lua| fold(lua, |one, other| one ^ other)),
+    Native("lshift", |lua| shift(lua, |bits, by| bits << by)),
+    Native("rshift", |lua| shift(lua, |bits, by| (bits.cast_unsigned() >> by).cast_signed())),
+    Native("arshift", |lua| shift(lua, |bits, by| bits >> by)),
+    Native("rol", |lua| shift(lua, i32::rotate_left)),
+    Native("ror", |lua| shift(lua, i32::rotate_right)),
+    Native("tohex", tohex),
+];
 
-pub(super) fn library(lua: &Lua) -> Result<Table> {
-    let bit = lua.create_table()?;
-    let unary = |name, operation: fn(i32) -> i32| {
-        define(lua, &bit, name, move |_, arguments| bits(arguments, 1).map(operation))
-    };
-    unary("tobit", |bits| bits)?;
-    unary("bnot", |bits| !bits)?;
-    unary("bswap", i32::swap_bytes)?;
+fn unary(lua: &Lua, operation: fn(i32) -> i32) -> Result<()> {
+    lua.push(f64::from(operation(bits(lua, 1)?)))
+}
 
-    let fold = |name, operation: fn(i32, i32) -> i32| {
-        define(lua, &bit, name, move |_, arguments| {
-            (2..=arguments.len()).try_fold(bits(arguments, 1)?, |result, position| {
-                Ok(operation(result, bits(arguments, position)?))
-            })
-        })
-    };
-    fold("band", |one, other| one & other)?;
-    fold("bor", |one, other| one | other)?;
-    fold("bxor", |one, other| one ^ other)?;
+fn fold(lua: &Lua, operation: fn(i32, i32) -> i32) -> Result<()> {
+    let mut result = bits(lua, 1)?;
+    for position in 2..=lua.argument_count() {
+        result = operation(result, bits(lua, position)?);
+    }
+    lua.push(f64::from(result))
+}
 
-    let shift = |name, operation: fn(i32, u32) -> i32| {
-        define(lua, &bit, name, move |_, arguments| {
-            Ok(operation(bits(arguments, 1)?, bits(arguments, 2)?.cast_unsigned() % 32))
-        })
-    };
-    shift("lshift", |bits, by| bits << by)?;
-    shift("rshift", |bits, by| (bits.cast_unsigned() >> by).cast_signed())?;
-    shift("arshift", |bits, by| bits >> by)?;
-    shift("rol", i32::rotate_left)?;
-    shift("ror", i32::rotate_right)?;
-
-    define(lua, &bit, "tohex", tohex)?;
-    Ok(bit)
+fn shift(lua: &Lua, operation: fn(i32, u32) -> i32) -> Result<()> {
+    lua.push(f64::from(operation(bits(lua, 1)?, bits(lua, 2)?.cast_unsigned() % 32)))
 }
 
 /// A negative number of digits asks for upper case.
-fn tohex(_: &Lua, arguments: &Arguments<'_>) -> Result<String> {
-    let number = bits(arguments, 1)?;
-    let digits = if arguments.len() < 2 { 8 } else { bits(arguments, 2)? };
-    let mut text = if digits < 0 { format!("{number:08X}") } else { format!("{number:08x}") };
-    Ok(text.split_off(8 - digits.unsigned_abs().min(8) as usize))
+fn tohex(lua: &Lua) -> Result<()> {
+    let number = bits(lua, 1)?;
+    let digits = if lua.argument_count() < 2 { 8 } else { bits(lua, 2)? };
+    let text = if digits < 0 { format!("{number:08X}") } else { format!("{number:08x}") };
+    lua.push(&text[8 - digits.unsigned_abs().min(8) as usize..])
 }
 
-fn bits(arguments: &Arguments<'_>, position: usize) -> Result<i32> {
-    Ok(arguments.number(position)?.round_ties_even().rem_euclid((1u64 << 32) as f64) as u32 as i32)
+fn bits(lua: &Lua, position: usize) -> Result<i32> {
+    Ok(lua.check_number(position)?.round_ties_even().rem_euclid((1u64 << 32) as f64) as u32 as i32)
 }

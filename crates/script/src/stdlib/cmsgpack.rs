@@ -1,41 +1,38 @@
 //! The library `cmsgpack`: MessagePack without its binary and extension types, as in Redis.
 
-use mlua::{Lua, LuaString, MultiValue, Nil, Result, Table, Value};
-
-use super::arguments::{Arguments, define, push_result};
-use crate::errors::message;
+use crate::errors::{Result, message};
 use crate::limits::{Buffer, Meter};
+use crate::lua::{self, Lua, Native, Table, Value};
 
 /// Deeper tables are packed as nil, which also ends cycles.
 const PACK_DEPTH_MAX: usize = 16;
 const UNPACK_DEPTH_MAX: usize = 200;
 
-pub(super) fn library(lua: &Lua) -> Result<Table> {
-    let library =
-        lua.create_table_from([("_NAME", "cmsgpack"), ("_VERSION", "lua-cmsgpack 0.4.0")])?;
-    define(lua, &library, "pack", pack)?;
-    define(lua, &library, "unpack", |lua, arguments| unpack(lua, arguments, 0, 0))?;
-    define(lua, &library, "unpack_one", |lua, arguments| {
-        unpack(lua, arguments, 1, arguments.integer_or(2, 0)?)
-    })?;
-    define(lua, &library, "unpack_limit", |lua, arguments| {
-        unpack(lua, arguments, arguments.integer(2)?, arguments.integer_or(3, 0)?)
-    })?;
-    Ok(library)
+pub(super) const FUNCTIONS: &[Native] = &[
+    Native("pack", pack),
+    Native("unpack", |lua| unpack(lua, 0, 0)),
+    Native("unpack_one", |lua| unpack(lua, 1, lua.integer_or(2, 0)?)),
+    Native("unpack_limit", |lua| unpack(lua, lua.check_integer(2)?, lua.integer_or(3, 0)?)),
+];
+
+pub(super) fn set_constants(lua: &Lua) -> Result<()> {
+    lua.set_field("_NAME", "cmsgpack")?;
+    lua.set_field("_VERSION", "lua-cmsgpack 0.4.0")
 }
 
-fn pack(lua: &Lua, arguments: &Arguments<'_>) -> Result<LuaString> {
-    if arguments.len() == 0 {
-        return Err(arguments.bad(0, "MessagePack pack needs input."));
+fn pack(lua: &Lua) -> Result<()> {
+    if lua.argument_count() == 0 {
+        return Err(lua.bad_argument(0, "MessagePack pack needs input."));
     }
-    let mut encoder = Encoder(Buffer::new(lua));
-    arguments.iter().try_for_each(|value| encoder.value(value, 0))?;
-    encoder.0.finish()
+    let mut encoder = Encoder(Buffer::new(lua.limits()));
+    lua.arguments().try_for_each(|value| encoder.value(value, 0))?;
+    lua.push(encoder.0.bytes())
 }
 
-/// Returns the next offset (-1 at the end) and up to `limit` values. Without limit and offset it returns just all values.
-fn unpack(lua: &Lua, arguments: &Arguments<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
-    let input = arguments.string(1)?.as_bytes();
+/// Returns the next offset (-1 at the end) and up to `limit` values. Without limit and offset it
+/// returns just all values.
+fn unpack(lua: &Lua, limit: i64, offset: i64) -> Result<()> {
+    let input = lua.check_string(1)?;
     let (Ok(most), Ok(start)) = (usize::try_from(limit), usize::try_from(offset)) else {
         return Err(message(format!(
             "Invalid request to unpack with offset of {offset} and limit of {limit}."
@@ -44,35 +41,45 @@ fn unpack(lua: &Lua, arguments: &Arguments<'_>, limit: i64, offset: i64) -> Resu
     let rest = input.get(start..).ok_or_else(|| {
         message(format!("Start offset {start} greater than input length {}.", input.len()))
     })?;
-    let (mut decoder, mut results) =
-        (Decoder { lua, rest, meter: Meter::new(lua) }, MultiValue::new());
+
+    let mut decoder = Decoder { lua, rest, meter: Meter::new(lua.limits()) };
     let all = most == 0 && start == 0;
-    while !decoder.rest.is_empty() && (all || results.len() < most) {
-        push_result(&mut results, decoder.value(0)?)?;
+    while !decoder.rest.is_empty() && (all || lua.pushed_count() < most) {
+        decoder.push_value(0)?;
+        lua.check_result_count()?;
     }
+
     if !all {
         let next =
             if decoder.rest.is_empty() { -1 } else { (input.len() - decoder.rest.len()) as i64 };
-        results.push_front(Value::Integer(next));
+        lua.push(next)?;
+        lua.move_to_front();
     }
-    Ok(results)
+    Ok(())
 }
 
 struct Encoder<'a>(Buffer<'a>);
 
 impl Encoder<'_> {
-    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
+    fn value(&mut self, value: Value, depth: usize) -> Result<()> {
         match value {
-            Value::Boolean(truth) => self.0.put(&[0xc2 + u8::from(*truth)]),
-            Value::Integer(integer) => self.integer(*integer),
+            Value::Boolean(truth) => self.0.put(&[0xc2 + u8::from(truth)]),
+            // This matches minus zero too.
             Value::Number(0.0) => self.integer(0),
-            Value::Number(number) if f64::from(*number as f32) == *number => {
-                self.marked(0xca, (*number as f32).to_bits().into(), 4)
-            }
-            Value::Number(number) => self.marked(0xcb, number.to_bits(), 8),
-            Value::String(text) => self.string(&text.as_bytes()),
+            Value::Number(number) => self.number(number),
+            Value::String(text) => self.string(text),
             Value::Table(table) if depth < PACK_DEPTH_MAX => self.table(table, depth + 1),
             _ => self.0.put(&[0xc0]),
+        }
+    }
+
+    fn number(&mut self, number: f64) -> Result<()> {
+        match lua::integer(number) {
+            Some(integer) => self.integer(integer),
+            None if f64::from(number as f32) == number => {
+                self.marked(0xca, (number as f32).to_bits().into(), 4)
+            }
+            None => self.marked(0xcb, number.to_bits(), 8),
         }
     }
 
@@ -103,24 +110,29 @@ impl Encoder<'_> {
     }
 
     /// A table with exactly the keys 1 to n is an array, any other a map.
-    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+    fn table(&mut self, table: Table, depth: usize) -> Result<()> {
         let (mut count, mut last) = (0, 0);
-        table.for_each(|key: Value, _: Value| {
+        let mut pairs = table.pairs()?;
+        while let Some([key, _]) = pairs.advance() {
             count += 1;
-            last = last.max(if let Value::Integer(index @ 1..) = key {
-                index.cast_unsigned()
-            } else {
-                u64::MAX
-            });
-            self.0.meter.work(1)
-        })?;
-        if count == last {
-            self.header(0x90, 0xdc, count)?;
-            return table.sequence_values().try_for_each(|item| self.value(&item?, depth));
+            last = last.max(key.as_index().map_or(u64::MAX, i64::cast_unsigned));
+            self.0.meter.work(1)?;
         }
-        self.header(0x80, 0xde, count)?;
-        table
-            .for_each(|key, value| self.value(&key, depth).and_then(|()| self.value(&value, depth)))
+
+        let is_array = count == last;
+        if is_array {
+            self.header(0x90, 0xdc, count)?;
+            for index in 1..=count as usize {
+                self.value(table.get(index)?.value(), depth)?;
+            }
+        } else {
+            self.header(0x80, 0xde, count)?;
+            while let Some([key, value]) = pairs.advance() {
+                self.value(key, depth)?;
+                self.value(value, depth)?;
+            }
+        }
+        Ok(())
     }
 
     fn header(&mut self, short_marker: u8, marker: u8, count: u64) -> Result<()> {
@@ -145,7 +157,7 @@ struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    fn value(&mut self, depth: usize) -> Result<Value> {
+    fn push_value(&mut self, depth: usize) -> Result<()> {
         if depth > UNPACK_DEPTH_MAX {
             return Err(message("stack overflow (too many nested data structures)"));
         }
@@ -153,13 +165,11 @@ impl<'a> Decoder<'a> {
         let marker = self.take(1)?[0];
         let bits = self.operand(marker)?;
         let number = match marker {
-            0x80..=0x8f | 0xde | 0xdf => return self.map(bits, depth + 1),
-            0x90..=0x9f | 0xdc | 0xdd => return self.array(bits, depth + 1),
-            0xa0..=0xbf | 0xd9..=0xdb => {
-                return self.lua.create_string(self.take(bits as usize)?).map(Value::String);
-            }
-            0xc0 => return Ok(Nil),
-            0xc2 | 0xc3 => return Ok(Value::Boolean(marker == 0xc3)),
+            0x80..=0x8f | 0xde | 0xdf => return self.push_map(bits, depth + 1),
+            0x90..=0x9f | 0xdc | 0xdd => return self.push_array(bits, depth + 1),
+            0xa0..=0xbf | 0xd9..=0xdb => return self.lua.push(self.take(bits as usize)?),
+            0xc0 => return self.lua.push(Value::Nil),
+            0xc2 | 0xc3 => return self.lua.push(marker == 0xc3),
             0xca => f32::from_bits(bits as u32).into(),
             0xcb => f64::from_bits(bits),
             0x00..=0x7f | 0xcc..=0xcf => bits as f64,
@@ -169,7 +179,7 @@ impl<'a> Decoder<'a> {
             0xd3 => bits.cast_signed() as f64,
             _ => return Err(message("Bad data format in input.")),
         };
-        Ok(Value::Number(number))
+        self.lua.push(Value::Number(number))
     }
 
     /// The number or length that is a part of `marker`, or follows it.
@@ -186,20 +196,24 @@ impl<'a> Decoder<'a> {
         Ok(self.take(len)?.iter().fold(0, |bits, byte| (bits << 8) | u64::from(*byte)))
     }
 
-    fn array(&mut self, count: u64, depth: usize) -> Result<Value> {
-        let table = self.lua.create_table()?;
-        for index in 1..=count {
-            table.raw_set(index, self.value(depth)?)?;
+    /// Tables grow as in Redis, because their size decides `#` and the order of `pairs`.
+    fn push_array(&mut self, count: u64, depth: usize) -> Result<()> {
+        self.lua.push_table(0, 0)?;
+        for index in 1..=count as usize {
+            self.push_value(depth)?;
+            self.lua.set_item(index)?;
         }
-        Ok(Value::Table(table))
+        Ok(())
     }
 
-    fn map(&mut self, count: u64, depth: usize) -> Result<Value> {
-        let table = self.lua.create_table()?;
+    fn push_map(&mut self, count: u64, depth: usize) -> Result<()> {
+        self.lua.push_table(0, 0)?;
         for _ in 0..count {
-            table.raw_set(self.value(depth)?, self.value(depth)?)?;
+            self.push_value(depth)?;
+            self.push_value(depth)?;
+            self.lua.set_pair()?;
         }
-        Ok(Value::Table(table))
+        Ok(())
     }
 
     fn take(&mut self, len: usize) -> Result<&'a [u8]> {

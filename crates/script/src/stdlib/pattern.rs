@@ -4,10 +4,8 @@
 
 use std::ops::Range;
 
-use mlua::{Lua, Result};
-
-use crate::errors::message;
-use crate::limits::Meter;
+use crate::errors::{Result, message};
+use crate::limits::{Limits, Meter};
 
 const CAPTURES_MAX: usize = 32;
 const DEPTH_MAX: usize = 200;
@@ -29,8 +27,8 @@ pub(super) struct Matcher<'a> {
 }
 
 impl<'a> Matcher<'a> {
-    pub(super) fn new(lua: &'a Lua, subject: &'a [u8]) -> Self {
-        Matcher { subject, captures: Vec::new(), meter: Meter::new(lua) }
+    pub(super) fn new(limits: &'a Limits, subject: &'a [u8]) -> Self {
+        Matcher { subject, captures: Vec::new(), meter: Meter::new(limits) }
     }
 
     /// The first match that begins at `from` or, unless it is `anchored`, later.

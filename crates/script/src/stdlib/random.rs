@@ -4,49 +4,46 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use mlua::{Lua, Result, Table};
+use crate::errors::{self, Result};
+use crate::lua::{Lua, Native, Value};
 
-use super::arguments::{Arguments, define};
-use crate::errors;
+/// The key of the state among the settings of a run. It is missing until a script uses it.
+const STATE: &str = "random";
 
-/// `None` until a script uses it.
-struct State(Option<u64>);
+pub(super) const FUNCTIONS: &[Native] = &[
+    Native("random", random),
+    Native("randomseed", |lua| {
+        set_state(lua, (u64::from(lua.check_integer(1)? as u32) << 16) | 0x330e)
+    }),
+];
 
-pub(super) fn install(lua: &Lua, math: &Table) -> Result<()> {
-    lua.set_app_data(State(None));
-    define(lua, math, "random", random)?;
-    define(lua, math, "randomseed", |lua, arguments| {
-        state(lua).0 = Some((u64::from(arguments.integer(1)? as u32) << 16) | 0x330e);
-        Ok(())
-    })
-}
-
-pub(super) fn reset(lua: &Lua) {
-    state(lua).0 = None;
-}
-
-fn random(lua: &Lua, arguments: &Arguments<'_>) -> Result<f64> {
-    let (least, most) = match arguments.len() {
-        0 => return Ok(fraction(lua)),
-        1 => (1.0, arguments.number(1)?.trunc()),
-        2 => (arguments.number(1)?.trunc(), arguments.number(2)?.trunc()),
+fn random(lua: &Lua) -> Result<()> {
+    let (least, most) = match lua.argument_count() {
+        0 => return lua.push(fraction(lua)?),
+        1 => (1.0, lua.check_number(1)?.trunc()),
+        2 => (lua.check_number(1)?.trunc(), lua.check_number(2)?.trunc()),
         _ => return Err(errors::message("wrong number of arguments")),
     };
     if least > most {
-        return Err(arguments.bad(arguments.len(), "interval is empty"));
+        return Err(lua.bad_argument(lua.argument_count(), "interval is empty"));
     }
-    Ok((fraction(lua) * (most - least + 1.0)).floor() + least)
+    lua.push((fraction(lua)? * (most - least + 1.0)).floor() + least)
 }
 
 /// The next number, from 0 to less than 1.
-fn fraction(lua: &Lua) -> f64 {
+fn fraction(lua: &Lua) -> Result<f64> {
     const RANGE: u64 = (1 << 31) - 1;
-    let mut state = state(lua);
-    let bits = state.0.get_or_insert_with(|| RandomState::new().hash_one(()));
-    *bits = bits.wrapping_mul(0x5_deec_e66d).wrapping_add(11) % (1 << 48);
-    ((*bits >> 17) % RANGE) as f64 / RANGE as f64
+    let bits = match lua.upvalue().get(STATE)?.value() {
+        Value::Number(bits) => bits as u64,
+        _ => RandomState::new().hash_one(()),
+    };
+
+    let bits = bits.wrapping_mul(0x5_deec_e66d).wrapping_add(11) % (1 << 48);
+    set_state(lua, bits)?;
+    Ok(((bits >> 17) % RANGE) as f64 / RANGE as f64)
 }
 
-fn state(lua: &Lua) -> mlua::AppDataRefMut<'_, State> {
-    lua.app_data_mut().expect("the state is installed with the functions")
+/// A number of Lua holds the 48 `bits` exactly.
+fn set_state(lua: &Lua, bits: u64) -> Result<()> {
+    lua.upvalue().set(STATE, bits as f64)
 }

@@ -1,114 +1,145 @@
 //! `redis.register_function`, which libraries call while they are loaded.
 
-use bytes::Bytes;
-use mlua::{Error, Lua, LuaString, RegistryKey, Result, Table, Value};
+use std::borrow::Cow;
 
-use super::arguments::Arguments;
-use crate::errors;
-use crate::limits::{self, Stopped};
+use bytes::Bytes;
+use scoped_tls_hkt::scoped_thread_local;
+
+use crate::errors::{self, Error, Result};
+use crate::limits::Stopped;
+use crate::lua::{Lua, Native, Table, Value};
 use crate::program::Function;
 use crate::shebang::{self, Flags};
 
 /// The most memory for the names and descriptions of one library.
 const METADATA_BYTES_MAX: usize = 1 << 20;
 
+/// The key of the callbacks in the table of what is compiled, until their library is complete.
+const LOADING: &str = "loading";
+
+/// Their upvalue is the table of what is compiled.
+pub(super) const FUNCTIONS: &[Native] = &[Native("register_function", register_function)];
+
+#[derive(Default)]
 struct Registered {
     functions: Vec<Function>,
-    callbacks: Table,
     bytes: usize,
 }
 
-/// Returns the functions that `load` registers, and a table of their callbacks by their names in lower case.
+scoped_thread_local!(static mut REGISTERED: Registered);
+
+/// Returns the functions that `load` registers. If there are any, `compiled` gets a table of their
+/// callbacks at `index`, by their names in lower case.
 pub(crate) fn collect(
     lua: &Lua,
-    load: impl FnOnce() -> Result<()>,
-) -> Result<(Vec<Function>, RegistryKey)> {
-    lua.set_app_data(Registered {
-        functions: Vec::new(),
-        callbacks: lua.create_table()?,
-        bytes: 0,
-    });
-    let loaded = load();
-    let registered: Registered = lua.remove_app_data().expect("it was set above");
-    loaded?;
-    Ok((registered.functions, lua.create_registry_value(registered.callbacks)?))
+    compiled: Table,
+    index: usize,
+    load: fn(&Lua) -> Result<()>,
+) -> Result<Vec<Function>> {
+    lua.push_table(0, 0)?;
+    compiled.set(LOADING, lua.hold().value())?;
+
+    let mut registered = Registered::default();
+    REGISTERED.set(&mut registered, || load(lua))?;
+
+    if !registered.functions.is_empty() {
+        compiled.set(index, compiled.get(LOADING)?.value())?;
+    }
+    Ok(registered.functions)
 }
 
-pub(super) fn register_function(lua: &Lua, arguments: &Arguments<'_>) -> Result<()> {
-    let mut registered = lua.app_data_mut::<Registered>().ok_or_else(|| {
-        refused("redis.register_function can only be called on FUNCTION LOAD command")
-    })?;
-    let (function, callback) = match (arguments.len(), arguments.get(1)) {
-        (1, Value::Table(fields)) => named(lua, fields)?,
-        (1, _) => {
-            return Err(refused(
-                "calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).",
-            ));
-        }
+fn register_function(lua: &Lua) -> Result<()> {
+    if !REGISTERED.is_set() {
+        return Err(refused("redis.register_function can only be called on FUNCTION LOAD command"));
+    }
+    match (lua.argument_count(), lua.argument(1)) {
+        (1, Value::Table(fields)) => register_named(lua, fields),
+        (1, _) => Err(refused(
+            "calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).",
+        )),
         (2, name) => {
-            let name = string(lua, name, "first argument")?.to_string_lossy();
-            (
-                Function { name, description: None, flags: Flags::default() },
-                callback(arguments.get(2), "second argument")?,
-            )
+            let name = String::from_utf8_lossy(&string(lua, name, "first argument")?).into_owned();
+            expect_function(lua.argument(2), "second argument")?;
+            let function = Function { name, description: None, flags: Flags::default() };
+            register(lua, function, lua.argument(2))
         }
-        _ => return Err(refused("wrong number of arguments to redis.register_function")),
-    };
-    shebang::check_name(&function.name).map_err(errors::reply)?;
-    let key = function.name.to_ascii_lowercase();
-    if registered.callbacks.contains_key(key.as_str())? {
-        return Err(refused("Function already exists in the library"));
+        _ => Err(refused("wrong number of arguments to redis.register_function")),
     }
-    registered.bytes +=
-        size_of::<Function>() + key.len() + function.description.as_ref().map_or(0, Bytes::len);
-    if registered.bytes > METADATA_BYTES_MAX {
-        return Err(limits::stop(lua, Stopped::OutOfMemory));
-    }
-    registered.functions.push(function);
-    registered.callbacks.raw_set(key, callback)
 }
 
-fn named(lua: &Lua, fields: &Table) -> Result<(Function, mlua::Function)> {
-    let (mut name, mut body, mut description, mut declared) = (None, None, None, Flags::default());
-    for field in fields.pairs() {
-        let (key, value) = field?;
-        match string(lua, &key, "named argument key given")?
-            .as_bytes()
-            .to_ascii_lowercase()
-            .as_slice()
-        {
-            b"function_name" => name = Some(string(lua, &value, "function_name argument given")?),
-            b"description" => {
-                description = Some(string(lua, &value, "description argument given")?)
+fn register_named(lua: &Lua, fields: Table) -> Result<()> {
+    let (mut name, mut callback_key, mut description) = (None, None, None);
+    let mut declared = Flags::default();
+    let mut pairs = fields.pairs()?;
+    while let Some([key, value]) = pairs.advance() {
+        let key = string(lua, key, "named argument key given")?;
+        match key.to_ascii_lowercase().as_slice() {
+            b"function_name" => {
+                let text = string(lua, value, "function_name argument given")?;
+                name = Some(String::from_utf8_lossy(&text).into_owned());
             }
-            b"callback" => body = Some(callback(&value, "callback argument given")?),
-            b"flags" => declared = flags(&value)?,
+            b"description" => {
+                let text = string(lua, value, "description argument given")?;
+                description = Some(Bytes::copy_from_slice(&text));
+            }
+            b"callback" => {
+                expect_function(value, "callback argument given")?;
+                callback_key = Some(key.into_owned());
+            }
+            b"flags" => declared = flags(value)?,
             _ => return Err(refused("unknown argument given to redis.register_function")),
         }
     }
+    drop(pairs);
+
     let missing = |what| refused(&format!("redis.register_function must get a {what} argument"));
-    let name = name.ok_or_else(|| missing("function name"))?.to_string_lossy();
-    let description = description.map(|text| Bytes::copy_from_slice(&text.as_bytes()));
-    Ok((Function { name, description, flags: declared }, body.ok_or_else(|| missing("callback"))?))
+    let name = name.ok_or_else(|| missing("function name"))?;
+    let callback = fields.get(callback_key.ok_or_else(|| missing("callback"))?.as_slice())?;
+    register(lua, Function { name, description, flags: declared }, callback.value())
 }
 
-fn flags(value: &Value) -> Result<Flags> {
-    let names = value
-        .as_table()
-        .ok_or_else(|| must_be("flags argument", "table representing function flags"))?;
-    names.sequence_values::<String>().try_fold(Flags::default(), |flags, name| {
-        name.ok()
-            .and_then(|name| flags.with(&name.to_ascii_lowercase()))
-            .ok_or_else(|| refused("unknown flag given"))
+fn register(lua: &Lua, function: Function, callback: Value) -> Result<()> {
+    shebang::check_name(&function.name).map_err(errors::reply)?;
+    let key = function.name.to_ascii_lowercase();
+    let loading = lua.upvalue().get(LOADING)?;
+    let Value::Table(callbacks) = loading.value() else { unreachable!("`collect` has set it") };
+    if !callbacks.get(key.as_str())?.value().is_nil() {
+        return Err(refused("Function already exists in the library"));
+    }
+
+    REGISTERED.with(|registered| {
+        registered.bytes +=
+            size_of::<Function>() + key.len() + function.description.as_ref().map_or(0, Bytes::len);
+        if registered.bytes > METADATA_BYTES_MAX {
+            return Err(lua.limits().stop(Stopped::OutOfMemory));
+        }
+        registered.functions.push(function);
+        callbacks.set(key.as_str(), callback)
     })
 }
 
-fn string(lua: &Lua, value: &Value, argument: &str) -> Result<LuaString> {
-    lua.coerce_string(value.clone())?.ok_or_else(|| must_be(argument, "string"))
+fn flags(value: Value) -> Result<Flags> {
+    let Value::Table(names) = value else {
+        return Err(must_be("flags argument", "table representing function flags"));
+    };
+    let mut flags = Flags::default();
+    for index in 1_usize.. {
+        let known = match names.get(index)?.value() {
+            Value::Nil => break,
+            Value::String(name) => flags.with(&String::from_utf8_lossy(name).to_ascii_lowercase()),
+            _ => None,
+        };
+        flags = known.ok_or_else(|| refused("unknown flag given"))?;
+    }
+    Ok(flags)
 }
 
-fn callback(value: &Value, argument: &str) -> Result<mlua::Function> {
-    value.as_function().cloned().ok_or_else(|| must_be(argument, "function"))
+fn string<'a>(lua: &Lua, value: Value<'a>, argument: &str) -> Result<Cow<'a, [u8]>> {
+    lua.coerce_string(value)?.ok_or_else(|| must_be(argument, "string"))
+}
+
+fn expect_function(value: Value, argument: &str) -> Result<()> {
+    if let Value::Function(_) = value { Ok(()) } else { Err(must_be(argument, "function")) }
 }
 
 fn must_be(argument: &str, kind: &str) -> Error {

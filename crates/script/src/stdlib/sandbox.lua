@@ -1,8 +1,9 @@
 -- Builds the environment of scripts from Lua's globals and the functions in `native`.
 --
 -- Scripts share an interpreter, so they get every shared table as an empty proxy that refuses writes.
+-- `settings` has what a script changes in `cjson` and `math`, until the next one begins.
 
-local native, environment = ...
+local native, environment, settings = ...
 local caught, check = native.caught, native.check
 local error, next, pairs, pcall, select, type, unpack = error, next, pairs, pcall, select, type, unpack
 local insert, sort, resume = table.insert, table.sort, coroutine.resume
@@ -145,8 +146,13 @@ end
 
 -- The environment
 
+for _, library in ipairs { "math", "string" } do
+  for name, replacement in pairs(native[library]) do _G[library][name] = replacement end
+end
+string.gfind = string.gmatch
+
 for _, name in ipairs { "bit", "cjson", "cmsgpack", "coroutine", "math", "redis", "string", "struct", "table" } do
-  globals[name] = read_only(native[name] or _G[name])
+  globals[name] = read_only(_G[name] or native[name])
 end
 globals.os = read_only { clock = native.clock }
 globals.server = globals.redis -- Its name in Valkey.
@@ -161,19 +167,31 @@ end
 local loading_redis = read_only(strict(loading_api))
 local loading_globals = strict { redis = loading_redis, server = loading_redis }
 
--- Returns a function that calls `body` with the globals `visible`. That returns whether `body` succeeded,
--- its result or error, and the position of the error.
-local function runner(visible)
-  return function(body, keys, arguments)
-    lookup.__index = visible
-    local position
-    local succeeded, result = xpcall(keys and function() return body(keys, arguments) end or body, function(problem)
-      position = native.position()
-      -- An error in this handler would call it again. The caller finds out if the script has to stop.
-      return (select(2, pcall(caught, problem)))
-    end)
-    return succeeded, result, position
-  end
+-- The runners, which return whether `body` succeeded, its result or error, and the position of the error.
+
+local position
+
+local function locate(problem)
+  position = native.position()
+  local kind = type(problem)
+  if kind == "function" or kind == "thread" then problem = tostring(problem) end
+  -- An error in this handler would call it again. The caller finds out if the script has to stop.
+  return (select(2, pcall(caught, problem)))
 end
 
-return globals, runner(globals), runner(loading_globals)
+local function run(body, visible, keys, arguments)
+  for key in next, settings do settings[key] = nil end
+  lookup.__index, globals.KEYS, globals.ARGV, position = visible, keys, arguments, nil
+  local succeeded, result = xpcall(body, locate)
+  return succeeded, result, position
+end
+
+local function run_script(body, keys, arguments) return run(body, globals, keys, arguments) end
+
+local function run_function(body, keys, arguments)
+  return run(function() return body(keys, arguments) end, globals)
+end
+
+local function load_library(body) return run(body, loading_globals) end
+
+return run_script, run_function, load_library

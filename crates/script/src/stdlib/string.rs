@@ -1,112 +1,118 @@
 //! The functions of the library `string` that can take long, in versions that can be stopped.
 
-use std::cell::Cell;
+use std::borrow::Cow;
 use std::ops::Range;
 
-use mlua::{
-    Function, IntoLua, IntoLuaMulti, Lua, LuaString, MultiValue, Nil, Result, Table, Value,
-};
-
-use super::arguments::{Arguments, define, type_name};
 use super::pattern::{Capture, Matcher};
-use crate::errors::{self, message};
+use crate::errors::{Error, Result, message};
 use crate::limits::{Buffer, Meter};
+use crate::lua::{Lua, Native, Value};
 
 /// How deep callbacks may nest `gsub`, which needs more stack than Lua expects of a function.
 const GSUB_DEPTH_MAX: usize = 32;
 
-/// Binds two arguments to a function. `Function::bind` would compile such code at each call.
-const BIND: &str = "local f, a, b = ... return function() return f(a, b) end";
+pub(super) const FUNCTIONS: &[Native] = &[
+    Native("find", find),
+    Native("match", first_match),
+    Native("gmatch", gmatch),
+    Native("gsub", gsub),
+    Native("rep", rep),
+];
 
-pub(super) fn install(lua: &Lua, string: &Table) -> Result<()> {
-    define(lua, string, "find", find)?;
-    define(lua, string, "match", first_match)?;
-    let bind = lua.load(BIND).set_name(errors::SANDBOX).into_function()?;
-    define(lua, string, "gmatch", move |lua, arguments| gmatch(lua, arguments, &bind))?;
-    string.raw_set("gfind", string.raw_get::<Function>("gmatch")?)?;
-    let depth = Cell::new(0);
-    define(lua, string, "gsub", move |lua, arguments| {
-        let outer = depth.replace(depth.get() + 1);
-        let result = if outer < GSUB_DEPTH_MAX {
-            gsub(lua, arguments)
-        } else {
-            Err(message("C stack overflow"))
-        };
-        depth.set(outer);
-        result
-    })?;
-    define(lua, string, "rep", rep)
+/// The iterator of `gmatch`. Its errors have no position.
+const NEXT_MATCH: &Native = &Native("gmatch", |lua| match next_match(lua) {
+    Err(Error::Message(text)) => Err(Error::Text(text)),
+    result => result,
+});
+
+fn rep(lua: &Lua) -> Result<()> {
+    let text = lua.check_string(1)?;
+    let count = usize::try_from(lua.check_integer(2)?).unwrap_or(0);
+    Meter::new(lua.limits()).allocate(text.len().saturating_mul(count))?;
+    lua.push(text.repeat(count).as_slice())
 }
 
-fn rep(lua: &Lua, arguments: &Arguments<'_>) -> Result<LuaString> {
-    let text = arguments.string(1)?.as_bytes();
-    let count = usize::try_from(arguments.integer(2)?).unwrap_or(0);
-    Meter::new(lua).allocate(text.len().saturating_mul(count))?;
-    lua.create_string(text.repeat(count))
-}
+fn find(lua: &Lua) -> Result<()> {
+    let (subject, pattern) = (lua.check_string(1)?, lua.check_string(2)?);
+    let from = start(lua, subject.len())?;
+    let is_plain =
+        lua.argument(4).is_true() || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte));
 
-fn find(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue> {
-    let (subject, pattern) = (arguments.string(1)?.as_bytes(), arguments.string(2)?.as_bytes());
-    let from = start(arguments, subject.len())?;
-    let mut matcher = Matcher::new(lua, &subject);
-    let found = if arguments.is_true(4) || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte))
-    {
+    let mut matcher = Matcher::new(lua.limits(), &subject);
+    let found = if is_plain {
         memchr::memmem::find(&subject[from..], &pattern)
             .map(|offset| from + offset..from + offset + pattern.len())
     } else {
         let (pattern, anchored) = without_anchor(&pattern);
         matcher.find(pattern, from, anchored)?
     };
-    match found {
-        Some(found) if matcher.captures.is_empty() => {
-            (found.start + 1, found.end).into_lua_multi(lua)
-        }
-        Some(found) => {
-            (found.start + 1, found.end, captures(lua, &matcher, &found)?).into_lua_multi(lua)
-        }
-        None => Nil.into_lua_multi(lua),
+    let Some(found) = found else { return lua.push(Value::Nil) };
+
+    lua.push(found.start + 1)?;
+    lua.push(found.end)?;
+    if matcher.captures.is_empty() { Ok(()) } else { push_captures(lua, &matcher, &found) }
+}
+
+fn first_match(lua: &Lua) -> Result<()> {
+    let (subject, pattern) = (lua.check_string(1)?, lua.check_string(2)?);
+    let (pattern, anchored) = without_anchor(&pattern);
+    let mut matcher = Matcher::new(lua.limits(), &subject);
+    match matcher.find(pattern, start(lua, subject.len())?, anchored)? {
+        Some(found) => push_captures(lua, &matcher, &found),
+        None => lua.push(Value::Nil),
     }
 }
 
-fn first_match(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue> {
-    let (subject, pattern) = (arguments.string(1)?.as_bytes(), arguments.string(2)?.as_bytes());
-    let (pattern, anchored) = without_anchor(&pattern);
-    let mut matcher = Matcher::new(lua, &subject);
-    match matcher.find(pattern, start(arguments, subject.len())?, anchored)? {
-        Some(found) => captures(lua, &matcher, &found),
-        None => Nil.into_lua_multi(lua),
+fn gmatch(lua: &Lua) -> Result<()> {
+    lua.push_table(0, 3)?;
+    lua.set_field("subject", &*lua.check_string(1)?)?;
+    lua.set_field("pattern", &*lua.check_string(2)?)?;
+    lua.set_field("from", 0.0)?;
+    lua.push_function(NEXT_MATCH, lua.hold().value())
+}
+
+fn next_match(lua: &Lua) -> Result<()> {
+    let search = lua.upvalue();
+    let subject = search.get("subject")?;
+    let pattern = search.get("pattern")?;
+    let from = search.get("from")?;
+    let (Value::String(subject), Value::String(pattern), Value::Number(from)) =
+        (subject.value(), pattern.value(), from.value())
+    else {
+        unreachable!("`gmatch` has set these fields");
+    };
+
+    let mut matcher = Matcher::new(lua.limits(), subject);
+    let Some(found) = matcher.find(pattern, from as usize, false)? else { return Ok(()) };
+    search.set("from", after(&found))?;
+    push_captures(lua, &matcher, &found)
+}
+
+fn gsub(lua: &Lua) -> Result<()> {
+    let depth = &lua.limits().gsub_depth;
+    if depth.get() == GSUB_DEPTH_MAX {
+        return Err(message("C stack overflow"));
     }
+    depth.set(depth.get() + 1);
+    let result = substitute(lua);
+    depth.set(depth.get() - 1);
+    result
 }
 
-fn gmatch(lua: &Lua, arguments: &Arguments<'_>, bind: &Function) -> Result<Function> {
-    let mut from = 0;
-    let mut next = move |lua: &Lua, subject: &[u8], pattern: &[u8]| {
-        let mut matcher = Matcher::new(lua, subject);
-        let Some(found) = matcher.find(pattern, from, false)? else { return Ok(MultiValue::new()) };
-        from = after(&found);
-        captures(lua, &matcher, &found)
-    };
-    let iterator =
-        lua.create_function_mut(move |lua, (subject, pattern): (LuaString, LuaString)| {
-            next(lua, &subject.as_bytes(), &pattern.as_bytes())
-                .map_err(|error| errors::with_position(lua, error))
-        })?;
-    // Lua keeps the strings, because Rust can hold only a few thousand references.
-    bind.call((iterator, arguments.string(1)?, arguments.string(2)?))
-}
-
-fn gsub(lua: &Lua, arguments: &Arguments<'_>) -> Result<(LuaString, i64)> {
-    let (subject, pattern) = (arguments.string(1)?.as_bytes(), arguments.string(2)?.as_bytes());
+fn substitute(lua: &Lua) -> Result<()> {
+    let (subject, pattern) = (lua.check_string(1)?, lua.check_string(2)?);
     let (pattern, anchored) = without_anchor(&pattern);
-    let replacement = match arguments.get(3) {
-        Value::Table(table) => Replacement::Table(table),
-        Value::Function(function) => Replacement::Function(function),
-        _ => Replacement::Template(
-            arguments.string(3).map_err(|_| arguments.bad(3, "string/function/table expected"))?,
-        ),
+    let replacement = match lua.argument(3) {
+        table @ Value::Table(_) => Replacement::Table(table),
+        function @ Value::Function(_) => Replacement::Function(function),
+        other => match lua.coerce_string(other)? {
+            Some(template) => Replacement::Template(template),
+            None => return Err(lua.bad_argument(3, "string/function/table expected")),
+        },
     };
-    let most = arguments.integer_or(4, i64::MAX)?.min(if anchored { 1 } else { i64::MAX });
-    let (mut matcher, mut out) = (Matcher::new(lua, &subject), Buffer::new(lua));
+    let most = lua.integer_or(4, i64::MAX)?.min(if anchored { 1 } else { i64::MAX });
+
+    let (mut matcher, mut out) = (Matcher::new(lua.limits(), &subject), Buffer::new(lua.limits()));
     let (mut count, mut copied, mut from) = (0, 0, 0);
     while count < most
         && let Some(found) = matcher.find(pattern, from, anchored)?
@@ -116,14 +122,16 @@ fn gsub(lua: &Lua, arguments: &Arguments<'_>) -> Result<(LuaString, i64)> {
         (count, copied, from) = (count + 1, found.end, after(&found));
     }
     out.put(&subject[copied..])?;
-    Ok((out.finish()?, count))
+
+    lua.push(out.bytes())?;
+    lua.push(count)
 }
 
 /// The third argument of `gsub`.
 enum Replacement<'a> {
-    Template(LuaString),
-    Table(&'a Table),
-    Function(&'a Function),
+    Template(Cow<'a, [u8]>),
+    Table(Value<'a>),
+    Function(Value<'a>),
 }
 
 impl Replacement<'_> {
@@ -134,14 +142,22 @@ impl Replacement<'_> {
         found: &Range<usize>,
         out: &mut Buffer<'_>,
     ) -> Result<()> {
-        let value = match self {
-            Replacement::Template(template) => {
-                return expand(lua, &template.as_bytes(), matcher, found, out);
+        match self {
+            Replacement::Template(template) => return expand(lua, template, matcher, found, out),
+            Replacement::Table(table) => {
+                lua.push_index_function()?;
+                lua.push(*table)?;
+                lua.push(capture(matcher, found, 0)?)?;
             }
-            Replacement::Table(table) => table.get(capture(lua, matcher, found, 0)?)?,
-            Replacement::Function(function) => function.call(captures(lua, matcher, found)?)?,
-        };
-        match value {
+            Replacement::Function(function) => {
+                lua.push(*function)?;
+                push_captures(lua, matcher, found)?;
+            }
+        }
+        lua.call(lua.pushed_count() - 1, 1)?;
+
+        let result = lua.hold();
+        match result.value() {
             Value::Nil | Value::Boolean(false) => out.put(&matcher.subject[found.clone()]),
             value => put_value(lua, value, out),
         }
@@ -161,7 +177,7 @@ fn expand(
         match (byte == b'%').then(|| bytes.next().unwrap_or(0)) {
             Some(b'0') => out.put(&matcher.subject[found.clone()])?,
             Some(digit @ b'1'..=b'9') => {
-                put_value(lua, capture(lua, matcher, found, usize::from(digit - b'1'))?, out)?
+                put_value(lua, capture(matcher, found, usize::from(digit - b'1'))?, out)?
             }
             escaped => out.put(&[escaped.unwrap_or(byte)])?,
         }
@@ -170,32 +186,34 @@ fn expand(
 }
 
 fn put_value(lua: &Lua, value: Value, out: &mut Buffer<'_>) -> Result<()> {
-    let kind = type_name(&value);
-    let text = lua
-        .coerce_string(value)?
-        .ok_or_else(|| message(format!("invalid replacement value (a {kind})")))?;
-    out.put(&text.as_bytes())
+    match lua.coerce_string(value)? {
+        Some(text) => out.put(&text),
+        None => Err(message(format!("invalid replacement value (a {})", value.type_name()))),
+    }
 }
 
-fn captures(lua: &Lua, matcher: &Matcher<'_>, found: &Range<usize>) -> Result<MultiValue> {
-    (0..matcher.captures.len().max(1)).map(|index| capture(lua, matcher, found, index)).collect()
+fn push_captures(lua: &Lua, matcher: &Matcher<'_>, found: &Range<usize>) -> Result<()> {
+    for index in 0..matcher.captures.len().max(1) {
+        lua.push(capture(matcher, found, index)?)?;
+    }
+    Ok(())
 }
 
 /// A pattern without parentheses captures its whole match.
-fn capture(lua: &Lua, matcher: &Matcher<'_>, found: &Range<usize>, index: usize) -> Result<Value> {
+fn capture<'a>(matcher: &Matcher<'a>, found: &Range<usize>, index: usize) -> Result<Value<'a>> {
     let range = match matcher.captures.get(index) {
         Some(Capture::Text(range)) => range,
-        Some(Capture::Position(offset)) => return (offset + 1).into_lua(lua),
+        Some(Capture::Position(offset)) => return Ok((offset + 1).into()),
         Some(Capture::Open(_)) => return Err(message("unfinished capture")),
         None if index == 0 => found,
         None => return Err(message("invalid capture index")),
     };
-    lua.create_string(&matcher.subject[range.clone()]).map(Value::String)
+    Ok(Value::String(&matcher.subject[range.clone()]))
 }
 
 /// The offset for the third argument, which counts from 1, or from the end if it is negative.
-fn start(arguments: &Arguments<'_>, len: usize) -> Result<usize> {
-    let (position, len) = (arguments.integer_or(3, 1)?, len as i64);
+fn start(lua: &Lua, len: usize) -> Result<usize> {
+    let (position, len) = (lua.integer_or(3, 1)?, len as i64);
     Ok((if position < 0 { len + position } else { position - 1 }).clamp(0, len) as usize)
 }
 

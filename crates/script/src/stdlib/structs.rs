@@ -1,64 +1,61 @@
 //! The library `struct`: values to and from the binary layouts of C, on a little-endian machine of 64 bits.
 
-use mlua::{IntoLua, Lua, LuaString, MultiValue, Result, Table, Value};
-
-use super::arguments::{Arguments, define, push_result};
-use crate::convert;
-use crate::errors::message;
+use crate::errors::{Result, message};
 use crate::limits::Buffer;
+use crate::lua::{self, Lua, Native};
 
 const INTEGER_BYTES_MAX: usize = 32;
 
-pub(super) fn library(lua: &Lua) -> Result<Table> {
-    let library = lua.create_table()?;
-    define(lua, &library, "pack", pack)?;
-    define(lua, &library, "unpack", unpack)?;
-    define(lua, &library, "size", size)?;
-    Ok(library)
-}
+pub(super) const FUNCTIONS: &[Native] =
+    &[Native("pack", pack), Native("unpack", unpack), Native("size", size)];
 
-fn pack(lua: &Lua, arguments: &Arguments<'_>) -> Result<LuaString> {
-    let text = arguments.string(1)?.as_bytes();
-    let (mut format, mut out, mut position) = (Format::new(&text, arguments), Buffer::new(lua), 1);
+fn pack(lua: &Lua) -> Result<()> {
+    let text = lua.check_string(1)?;
+    let (mut format, mut out, mut position) =
+        (Format::new(&text, lua), Buffer::new(lua.limits()), 1);
     while let Some(field) = format.next_field()? {
-        out.put(&[0; INTEGER_BYTES_MAX][..format.padding(field, out.len())])?;
+        out.put(&[0; INTEGER_BYTES_MAX][..format.padding(field, out.bytes().len())])?;
         position += usize::from(field != Field::Padding);
         match field {
             Field::Padding => out.put(&[0])?,
             Field::Number(kind, len) => {
-                out.put(&format.ordered(&kind.encode(arguments.number(position)?)[..len]))?
+                out.put(&format.ordered(&kind.encode(lua.check_number(position)?)[..len]))?
             }
-            Field::Chars(0) => out.put(&arguments.string(position)?.as_bytes())?,
+            Field::Chars(0) => out.put(&lua.check_string(position)?)?,
             Field::Chars(len) => {
-                let text = arguments.string(position)?.as_bytes();
+                let text = lua.check_string(position)?;
                 out.put(
-                    text.get(..len).ok_or_else(|| arguments.bad(position, "string too short"))?,
+                    text.get(..len)
+                        .ok_or_else(|| lua.bad_argument(position, "string too short"))?,
                 )?;
             }
             Field::Terminated => {
-                out.put(&arguments.string(position)?.as_bytes())?;
+                out.put(&lua.check_string(position)?)?;
                 out.put(&[0])?;
             }
         }
     }
-    out.finish()
+    lua.push(out.bytes())
 }
 
-fn unpack(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue> {
-    let (text, data) = (arguments.string(1)?.as_bytes(), arguments.string(2)?.as_bytes());
-    let mut at = usize::try_from(arguments.integer_or(3, 1)?.saturating_sub(1))
-        .map_err(|_| arguments.bad(3, "offset must be 1 or greater"))?;
-    let (mut format, mut results) = (Format::new(&text, arguments), MultiValue::new());
-    let too_short = || arguments.bad(2, "data string too short");
+fn unpack(lua: &Lua) -> Result<()> {
+    let (text, data) = (lua.check_string(1)?, lua.check_string(2)?);
+    let mut at = usize::try_from(lua.integer_or(3, 1)?.saturating_sub(1))
+        .map_err(|_| lua.bad_argument(3, "offset must be 1 or greater"))?;
+    let mut format = Format::new(&text, lua);
+    let too_short = || lua.bad_argument(2, "data string too short");
     while let Some(field) = format.next_field()? {
         at += format.padding(field, at);
         let rest = data.get(at..).ok_or_else(too_short)?;
         let len = match field {
             Field::Padding => 1,
             Field::Chars(0) => {
-                let len = lua.coerce_number(results.pop_back().unwrap_or(Value::Nil))?;
+                let len = match lua.pushed_count() {
+                    0 => None,
+                    _ => lua.coerce_number(lua.hold().value())?,
+                };
                 let len = len.ok_or_else(|| message("format 'c0' needs a previous size"))?;
-                usize::try_from(convert::truncate(len)).map_err(|_| too_short())?
+                usize::try_from(lua::truncate(len)).map_err(|_| too_short())?
             }
             Field::Number(_, len) | Field::Chars(len) => len,
             Field::Terminated => {
@@ -67,30 +64,29 @@ fn unpack(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue> {
         };
         let bytes = rest.get(..len).ok_or_else(too_short)?;
         at += len + usize::from(field == Field::Terminated);
-        let value = match field {
-            Field::Padding => continue,
-            Field::Number(kind, _) => Value::Number(kind.decode(&format.ordered(bytes))),
-            Field::Chars(_) | Field::Terminated => Value::String(lua.create_string(bytes)?),
-        };
-        push_result(&mut results, value)?;
+        match field {
+            Field::Padding => {}
+            Field::Number(kind, _) => lua.push(kind.decode(&format.ordered(bytes)))?,
+            Field::Chars(_) | Field::Terminated => lua.push(bytes)?,
+        }
+        lua.check_result_count()?;
     }
-    results.push_back((at + 1).into_lua(lua)?);
-    Ok(results)
+    lua.push(at + 1)
 }
 
-fn size(_: &Lua, arguments: &Arguments<'_>) -> Result<usize> {
-    let text = arguments.string(1)?.as_bytes();
-    let (mut format, mut size) = (Format::new(&text, arguments), 0);
+fn size(lua: &Lua) -> Result<()> {
+    let text = lua.check_string(1)?;
+    let (mut format, mut size) = (Format::new(&text, lua), 0);
     while let Some(field) = format.next_field()? {
         size += format.padding(field, size);
         size += match field {
-            Field::Terminated => return Err(arguments.bad(1, "option 's' has no fixed size")),
-            Field::Chars(0) => return Err(arguments.bad(1, "option 'c0' has no fixed size")),
+            Field::Terminated => return Err(lua.bad_argument(1, "option 's' has no fixed size")),
+            Field::Chars(0) => return Err(lua.bad_argument(1, "option 'c0' has no fixed size")),
             Field::Number(_, len) | Field::Chars(len) => len,
             Field::Padding => 1,
         };
     }
-    Ok(size)
+    lua.push(size)
 }
 
 /// A part of a layout, with its number of bytes.
@@ -139,14 +135,14 @@ impl NumberKind {
 /// Reads a format such as `>!4i2c0`.
 struct Format<'a> {
     rest: &'a [u8],
-    arguments: &'a Arguments<'a>,
+    lua: &'a Lua,
     big_endian: bool,
     alignment: usize,
 }
 
 impl<'a> Format<'a> {
-    fn new(text: &'a [u8], arguments: &'a Arguments<'a>) -> Self {
-        Format { rest: text, arguments, big_endian: false, alignment: 1 }
+    fn new(text: &'a [u8], lua: &'a Lua) -> Self {
+        Format { rest: text, lua, big_endian: false, alignment: 1 }
     }
 
     fn next_field(&mut self) -> Result<Option<Field>> {
@@ -186,8 +182,8 @@ impl<'a> Format<'a> {
             b's' => Field::Terminated,
             _ => {
                 return Err(self
-                    .arguments
-                    .bad(1, &format!("invalid format option '{}'", char::from(option))));
+                    .lua
+                    .bad_argument(1, &format!("invalid format option '{}'", char::from(option))));
             }
         })
     }

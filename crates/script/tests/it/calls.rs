@@ -1,7 +1,11 @@
 //! What goes to the host, and what comes back.
 
+use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use bytes::Bytes;
 use flin_resp::Value;
-use flin_script::{Aborted, Stopped};
+use flin_script::{Aborted, Host, StopCheck, Stopped};
 
 use crate::host::{FakeHost, assert_fails, run};
 
@@ -67,4 +71,65 @@ fn a_library_runs_on_any_thread_with_the_host_of_each_call() {
             .unwrap();
         assert_eq!(host.requests, [[key]]);
     }
+}
+
+#[test]
+fn arguments_that_the_host_keeps_are_not_overwritten() {
+    let mut host = FakeHost::default();
+    host.run("for i = 0, 299 do redis.call(i, ('x'):rep(i)) end").unwrap();
+    for (i, request) in host.requests.iter().enumerate() {
+        assert_eq!(*request, [i.to_string(), "x".repeat(i)]);
+    }
+}
+
+#[test]
+fn a_panic_of_the_host_cannot_be_caught_and_reaches_the_caller() {
+    struct PanickingHost;
+
+    impl Host for PanickingHost {
+        fn call(&mut self, _: &[Bytes]) -> Result<Value, Aborted> {
+            panic!("in a command")
+        }
+
+        fn has_command(&self, _: &[u8]) -> bool {
+            true
+        }
+
+        fn allows(&self, _: &[Bytes]) -> bool {
+            true
+        }
+
+        fn stop_check(&self) -> StopCheck {
+            let checks = Cell::new(0);
+            Box::new(move || {
+                assert!(checks.replace(checks.get() + 1) < 99, "in a check");
+                false
+            })
+        }
+    }
+
+    for (source, text) in [
+        (
+            "pcall(string.gsub, 'a', 'a', coroutine.wrap(function() redis.call('a') end))",
+            "a command",
+        ),
+        ("while true do pcall(function() while true do end end) end", "a check"),
+    ] {
+        let script = flin_script::compile_script(source.as_bytes()).unwrap();
+        let run_it = || flin_script::run_script(&script, &[], &[], &mut PanickingHost);
+        let payload = catch_unwind(AssertUnwindSafe(run_it)).unwrap_err();
+        assert_eq!(*payload.downcast::<&str>().unwrap(), format!("in {text}"));
+        assert_eq!(run("return redis.call('a')"), Ok(Value::OK));
+    }
+}
+
+#[test]
+fn keys_that_lua_refuses_are_errors() {
+    assert_fails(r"cmsgpack.unpack('\129\192\1')", "table index is nil");
+    assert_fails(r"cmsgpack.unpack('\129' .. cmsgpack.pack(0/0, 1))", "table index is NaN");
+}
+
+#[test]
+fn an_error_passes_through_gsub_unchanged() {
+    assert_fails("string.gsub('a', 'a', function() error({err = 'MY own'}) end)", "MY own");
 }

@@ -52,6 +52,17 @@ fn scripts_that_need_too_much_memory_are_stopped() {
 }
 
 #[test]
+fn garbage_of_large_values_is_collected_in_time() {
+    for garbage in ["('x'):rep(2^20 + i)", "redis.sha1hex(#(s .. i))"] {
+        let script = format!(
+            "local s, live = ('x'):rep(2^20), {{}} for i = 1, 50000 do live[i] = {{}} end
+             for i = 1, 300 do local _ = {garbage} end return 1"
+        );
+        assert_eq!(run(&script), Ok(Value::Integer(1)), "{garbage}");
+    }
+}
+
+#[test]
 fn stack_overflow_cannot_be_caught() {
     for script in [
         "local function f() while true do pcall(f) end end f()",
@@ -64,7 +75,7 @@ fn stack_overflow_cannot_be_caught() {
     }
 }
 
-/// Caught errors have finalizers. One of them is due while `cjson.decode` holds its lock and the stack is full.
+/// A finalizer would raise an error while `cjson.decode` allocates and the stack is full.
 #[test]
 fn finalizer_on_a_full_stack_leaves_no_lock_behind() {
     for (depth, tables) in (194..200).flat_map(|depth| (0..20).map(move |tables| (depth, tables))) {

@@ -1,26 +1,30 @@
 //! `cjson.decode`.
 
-use mlua::{Error, Lua, Result, Table, Value};
+use std::borrow::Cow;
 
-use super::{DEPTH_MAX, Settings};
-use crate::errors::message;
+use super::{DEPTH_MAX, Setting};
+use crate::errors::{Error, Result, message};
 use crate::limits::Meter;
+use crate::lua::{Lua, Value};
 
-pub(super) fn decode(lua: &Lua, text: &[u8], settings: &Settings) -> Result<Value> {
+/// Pushes the value of `text`.
+pub(super) fn decode(lua: &Lua, text: &[u8]) -> Result<()> {
     if matches!(text, [0, _, ..] | [_, 0, ..]) {
         return Err(message("JSON parser does not support UTF-16 or UTF-32"));
     }
-    let mut lexer = Lexer { text, at: 0, start: 0, lenient: settings.decode_invalid_numbers };
-    let depth_max = settings.decode_depth.min(DEPTH_MAX);
-    let mut parser = Parser { lua, token: lexer.token(), lexer, depth_max, meter: Meter::new(lua) };
-    let value = parser.value(1)?;
-    if parser.token == Token::End { Ok(value) } else { Err(parser.expected("the end")) }
+    let lenient = Setting::DecodeInvalidNumbers.is_on(lua)?;
+    let depth_max = Setting::DecodeDepth.get(lua)?.min(DEPTH_MAX);
+
+    let (mut lexer, meter) = (Lexer { text, at: 0, start: 0, lenient }, Meter::new(lua.limits()));
+    let mut parser = Parser { lua, token: lexer.token(), lexer, depth_max, meter };
+    parser.push_value(1)?;
+    if parser.token == Token::End { Ok(()) } else { Err(parser.expected("the end")) }
 }
 
 #[derive(PartialEq)]
-enum Token {
+enum Token<'a> {
     Punctuation(u8),
-    String(Vec<u8>),
+    String(Cow<'a, [u8]>),
     Number(f64),
     Boolean(bool),
     Null,
@@ -28,7 +32,7 @@ enum Token {
     Invalid(&'static str),
 }
 
-impl Token {
+impl Token<'_> {
     /// Its name in the errors of Redis.
     fn name(&self) -> &'static str {
         match self {
@@ -52,31 +56,39 @@ struct Parser<'a> {
     lua: &'a Lua,
     lexer: Lexer<'a>,
     /// The first token that is not parsed yet.
-    token: Token,
+    token: Token<'a>,
     depth_max: i64,
     meter: Meter<'a>,
 }
 
 impl Parser<'_> {
-    fn value(&mut self, depth: i64) -> Result<Value> {
+    fn push_value(&mut self, depth: i64) -> Result<()> {
         let (end, expected) = match self.token {
             Token::Punctuation(b'[') => (b']', "comma or array end"),
             Token::Punctuation(b'{') => (b'}', "comma or object end"),
-            _ => return self.scalar(),
+            _ => return self.push_scalar(),
         };
-        let (table, mut count) = (self.open(depth)?, 0);
+        self.push_table(depth)?;
+
+        let mut count = 0;
         while !self.skip(end) {
             if count > 0 && !self.skip(b',') {
                 return Err(self.expected(expected));
             }
             count += 1;
-            let key = if end == b']' { Value::Integer(count) } else { self.key()? };
-            table.raw_set(key, self.value(depth + 1)?)?;
+            if end == b']' {
+                self.push_value(depth + 1)?;
+                self.lua.set_item(count)?;
+            } else {
+                self.push_key()?;
+                self.push_value(depth + 1)?;
+                self.lua.set_pair()?;
+            }
         }
-        Ok(Value::Table(table))
+        Ok(())
     }
 
-    fn open(&mut self, depth: i64) -> Result<Table> {
+    fn push_table(&mut self, depth: i64) -> Result<()> {
         if depth > self.depth_max {
             let at = self.lexer.at;
             return Err(message(format!(
@@ -85,26 +97,26 @@ impl Parser<'_> {
         }
         self.meter.work(1)?;
         self.token = self.lexer.token();
-        self.lua.create_table()
+        self.lua.push_table(0, 0)
     }
 
-    fn key(&mut self) -> Result<Value> {
+    fn push_key(&mut self) -> Result<()> {
         let Token::String(_) = self.token else { return Err(self.expected("object key string")) };
-        let key = self.scalar()?;
-        if self.skip(b':') { Ok(key) } else { Err(self.expected("colon")) }
+        self.push_scalar()?;
+        if self.skip(b':') { Ok(()) } else { Err(self.expected("colon")) }
     }
 
-    fn scalar(&mut self) -> Result<Value> {
+    fn push_scalar(&mut self) -> Result<()> {
         self.meter.work(self.lexer.at - self.lexer.start)?;
-        let value = match &self.token {
-            Token::String(bytes) => Value::String(self.lua.create_string(bytes)?),
+        self.lua.push(match &self.token {
+            Token::String(bytes) => Value::String(bytes),
             Token::Number(number) => Value::Number(*number),
             Token::Boolean(truth) => Value::Boolean(*truth),
-            Token::Null => Value::NULL,
+            Token::Null => Value::Null,
             _ => return Err(self.expected("value")),
-        };
+        })?;
         self.token = self.lexer.token();
-        Ok(value)
+        Ok(())
     }
 
     fn skip(&mut self, punctuation: u8) -> bool {
@@ -135,8 +147,8 @@ struct Lexer<'a> {
     lenient: bool,
 }
 
-impl Lexer<'_> {
-    fn token(&mut self) -> Token {
+impl<'a> Lexer<'a> {
+    fn token(&mut self) -> Token<'a> {
         self.at += span(&self.text[self.at..], |byte| b" \t\r\n".contains(byte));
         self.start = self.at;
         let rest = &self.text[self.at..];
@@ -161,14 +173,19 @@ impl Lexer<'_> {
         token
     }
 
-    fn string(&mut self) -> std::result::Result<Vec<u8>, &'static str> {
-        let mut bytes = Vec::new();
+    /// Only a string with escapes is copied.
+    fn string(&mut self) -> Result<Cow<'a, [u8]>, &'static str> {
+        let mut bytes = Cow::Borrowed(&[][..]);
         self.at += 1;
         loop {
             let rest = &self.text[self.at..];
             let (plain, rest) =
                 rest.split_at(memchr::memchr3(b'"', b'\\', 0, rest).unwrap_or(rest.len()));
-            bytes.extend_from_slice(plain);
+            if bytes.is_empty() {
+                bytes = Cow::Borrowed(plain);
+            } else {
+                bytes.to_mut().extend_from_slice(plain);
+            }
             self.at += plain.len();
             let (character, len) = match rest {
                 [b'"', ..] => break,
@@ -178,7 +195,7 @@ impl Lexer<'_> {
                 }
                 _ => return Err("unexpected end of string"),
             };
-            bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+            bytes.to_mut().extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
             self.at += len;
         }
         self.at += 1;

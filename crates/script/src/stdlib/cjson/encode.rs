@@ -1,26 +1,31 @@
 //! `cjson.encode`.
 
-use mlua::{Error, Lua, LuaString, Result, Table, Value};
-
-use super::{DEPTH_MAX, Settings};
-use crate::convert;
-use crate::errors::message;
+use super::{DEPTH_MAX, Setting};
+use crate::errors::{Error, Result, message};
 use crate::limits::Buffer;
-use crate::stdlib::arguments::type_name;
+use crate::lua::{self, Lua, Table, Value};
 
-pub(super) fn encode(lua: &Lua, value: &Value, settings: &Settings) -> Result<LuaString> {
-    let mut encoder = Encoder { out: Buffer::new(lua), settings };
+/// Pushes the text of `value`.
+pub(super) fn encode(lua: &Lua, value: Value) -> Result<()> {
+    let mut encoder = Encoder {
+        lua,
+        out: Buffer::new(lua.limits()),
+        depth_max: Setting::EncodeDepth.get(lua)?.min(DEPTH_MAX),
+        precision: Setting::Precision.get(lua)?,
+    };
     encoder.value(value, 1)?;
-    encoder.out.finish()
+    lua.push(encoder.out.bytes())
 }
 
 struct Encoder<'a> {
+    lua: &'a Lua,
     out: Buffer<'a>,
-    settings: &'a Settings,
+    depth_max: i64,
+    precision: i64,
 }
 
 impl Encoder<'_> {
-    fn value(&mut self, value: &Value, depth: i64) -> Result<()> {
+    fn value(&mut self, value: Value, depth: i64) -> Result<()> {
         let Value::Table(table) = value else { return self.scalar(value) };
         match self.array_len(table, depth)? {
             0 => self.object(table, depth + 1),
@@ -29,73 +34,83 @@ impl Encoder<'_> {
     }
 
     /// The length of `table` as an array; 0 if it is an object.
-    fn array_len(&mut self, table: &Table, depth: i64) -> Result<i64> {
-        let Settings { sparse_convert, sparse_ratio, sparse_safe, encode_depth, .. } =
-            *self.settings;
-        if depth > encode_depth.min(DEPTH_MAX) {
+    fn array_len(&mut self, table: Table, depth: i64) -> Result<i64> {
+        if depth > self.depth_max {
             return Err(message(format!("Cannot serialise, excessive nesting ({depth})")));
         }
+
         let (mut items, mut len) = (0, 0);
-        for pair in table.pairs::<Value, Value>() {
+        let mut pairs = table.pairs()?;
+        while let Some([key, _]) = pairs.advance() {
             self.out.meter.work(1)?;
-            let (Value::Integer(index @ 1..), _) = pair? else { return Ok(0) };
+            let Some(index) = key.as_index() else { return Ok(0) };
             (items, len) = (items + 1, len.max(index));
         }
-        match sparse_ratio > 0 && len > items * sparse_ratio && len > sparse_safe {
-            true if sparse_convert => Ok(0),
+        if len == items {
+            return Ok(len);
+        }
+
+        let ratio = Setting::SparseRatio.get(self.lua)?;
+        match ratio > 0 && len > items * ratio && len > Setting::SparseSafe.get(self.lua)? {
+            true if Setting::SparseConvert.is_on(self.lua)? => Ok(0),
             true => Err(refused("table", "excessively sparse array")),
             false => Ok(len),
         }
     }
 
-    fn array(&mut self, table: &Table, len: i64, depth: i64) -> Result<()> {
+    fn array(&mut self, table: Table, len: i64, depth: i64) -> Result<()> {
         for index in 1..=len {
             self.out.put(if index == 1 { b"[" } else { b"," })?;
-            self.value(&table.raw_get(index)?, depth)?;
+            self.value(table.get(index)?.value(), depth)?;
         }
         self.out.put(b"]")
     }
 
-    fn object(&mut self, table: &Table, depth: i64) -> Result<()> {
+    fn object(&mut self, table: Table, depth: i64) -> Result<()> {
         self.out.put(b"{")?;
-        for (index, pair) in table.pairs().enumerate() {
-            let (key, value) = pair?;
-            self.key(&key, index == 0)?;
-            self.value(&value, depth)?;
+        let (mut pairs, mut first) = (table.pairs()?, true);
+        while let Some([key, value]) = pairs.advance() {
+            self.key(key, first)?;
+            self.value(value, depth)?;
+            first = false;
         }
         self.out.put(b"}")
     }
 
-    fn key(&mut self, key: &Value, first: bool) -> Result<()> {
+    fn key(&mut self, key: Value, first: bool) -> Result<()> {
         self.out.put(if first { b"\"" } else { b",\"" })?;
-        match (key, convert::number(key)) {
-            (Value::String(text), _) => self.escaped(&text.as_bytes())?,
-            (_, Some(number)) => self.number(number)?,
-            _ => return Err(refused(type_name(key), "table key must be a number or string")),
+        match key {
+            Value::String(text) => self.escaped(text)?,
+            Value::Number(number) => self.number(number)?,
+            _ => return Err(refused(key.type_name(), "table key must be a number or string")),
         }
         self.out.put(b"\":")
     }
 
-    fn scalar(&mut self, value: &Value) -> Result<()> {
-        match (value, convert::number(value)) {
-            (_, Some(number)) => self.number(number),
-            (Value::String(text), _) => {
+    fn scalar(&mut self, value: Value) -> Result<()> {
+        match value {
+            Value::Number(number) => self.number(number),
+            Value::String(text) => {
                 self.out.put(b"\"")?;
-                self.escaped(&text.as_bytes())?;
+                self.escaped(text)?;
                 self.out.put(b"\"")
             }
-            (Value::Boolean(truth), _) => self.out.put(if *truth { b"true" } else { b"false" }),
-            (Value::Nil | Value::LightUserData(_), _) => self.out.put(b"null"),
-            _ => Err(refused(type_name(value), "type not supported")),
+            Value::Boolean(truth) => self.out.put(if truth { b"true" } else { b"false" }),
+            Value::Nil | Value::Null => self.out.put(b"null"),
+            _ => Err(refused(value.type_name(), "type not supported")),
         }
     }
 
     fn number(&mut self, number: f64) -> Result<()> {
-        if number.is_finite() {
-            self.out.put(significant(number, self.settings.precision).as_bytes())
-        } else if self.settings.invalid_numbers_as_null {
+        if let Some(integer) = lua::integer(number)
+            && integer.unsigned_abs() < 10u64.pow(self.precision as u32)
+        {
+            self.out.put(itoa::Buffer::new().format(integer).as_bytes())
+        } else if number.is_finite() {
+            self.out.put(significant(number, self.precision).as_bytes())
+        } else if Setting::InvalidNumbersAsNull.is_on(self.lua)? {
             self.out.put(b"null")
-        } else if self.settings.encode_invalid_numbers {
+        } else if Setting::EncodeInvalidNumbers.is_on(self.lua)? {
             self.out.put(number.to_string().to_lowercase().as_bytes())
         } else {
             Err(refused("number", "must not be NaN or Inf"))
@@ -128,9 +143,6 @@ fn refused(kind: &str, reason: &str) -> Error {
 
 /// A finite `number` with at most 14 significant `digits`, like `%g` of C.
 fn significant(number: f64, digits: i64) -> String {
-    if number.fract() == 0.0 && number.abs() < 10f64.powi(digits as i32) {
-        return number.to_string();
-    }
     let scientific = format!("{number:.*e}", digits as usize - 1);
     let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");
     let parse = |text: &str| text.parse::<f64>().expect("it was just formatted");

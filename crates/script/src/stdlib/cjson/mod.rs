@@ -1,157 +1,138 @@
-//! The library `cjson`. Strings are bytes, which need not be UTF-8, so no JSON library of Rust fits.
+//! The library `cjson`. Strings are bytes, which need not be UTF-8, so no JSON library of Rust
+//! fits.
 
 mod decode;
 mod encode;
 
-use std::cell::RefCell;
-use std::rc::Rc;
+use std::ops::RangeInclusive;
 
-use mlua::{IntoLuaMulti, Lua, Result, Table, Value};
+use crate::errors::Result;
+use crate::lua::{Lua, Native, Value};
 
-use super::arguments::{Arguments, define};
-
-/// Whatever a script sets: both directions are recursive, and must fit into a stack of 2 MiB without optimization.
+/// Whatever a script sets: both directions are recursive, and must fit into a stack of 2 MiB
+/// without optimization.
 const DEPTH_MAX: i64 = 500;
 const SETTING_MAX: i64 = i32::MAX as i64;
 
+/// Each function after `decode` changes a setting if it gets an argument, and returns the setting.
+pub(super) const FUNCTIONS: &[Native] = &[
+    Native("new", new),
+    Native("encode", |lua| {
+        expect_one(lua)?;
+        encode::encode(lua, lua.argument(1))
+    }),
+    Native("decode", |lua| {
+        expect_one(lua)?;
+        decode::decode(lua, &lua.check_string(1)?)
+    }),
+    Native("encode_sparse_array", |lua| {
+        switch(lua, Setting::SparseConvert)?;
+        integer(lua, 2, 0..=SETTING_MAX, Setting::SparseRatio)?;
+        integer(lua, 3, 0..=SETTING_MAX, Setting::SparseSafe)
+    }),
+    Native("encode_max_depth", |lua| integer(lua, 1, 1..=SETTING_MAX, Setting::EncodeDepth)),
+    Native("decode_max_depth", |lua| integer(lua, 1, 1..=SETTING_MAX, Setting::DecodeDepth)),
+    Native("encode_number_precision", |lua| integer(lua, 1, 1..=14, Setting::Precision)),
+    Native("encode_keep_buffer", |lua| switch(lua, Setting::KeepBuffer)),
+    Native("decode_invalid_numbers", |lua| switch(lua, Setting::DecodeInvalidNumbers)),
+    Native("encode_invalid_numbers", encode_invalid_numbers),
+];
+
+/// The functions of one instance of the library share a table with the settings that were changed.
+/// A switch is 0 or 1 there.
 #[derive(Clone, Copy)]
-struct Settings {
+enum Setting {
     /// Whether an array that is too sparse becomes an object rather than an error.
-    sparse_convert: bool,
-    /// An array is too sparse if it is longer than `sparse_safe`, and than `sparse_ratio` times its items.
-    sparse_ratio: i64,
-    sparse_safe: i64,
-    encode_depth: i64,
-    decode_depth: i64,
-    precision: i64,
-    keep_buffer: bool,
-    encode_invalid_numbers: bool,
-    invalid_numbers_as_null: bool,
-    decode_invalid_numbers: bool,
+    SparseConvert = 1,
+    /// An array is too sparse if it is longer than this many times its items, and longer than
+    /// `SparseSafe`.
+    SparseRatio,
+    SparseSafe,
+    EncodeDepth,
+    DecodeDepth,
+    Precision,
+    KeepBuffer,
+    EncodeInvalidNumbers,
+    InvalidNumbersAsNull,
+    DecodeInvalidNumbers,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Settings {
-            sparse_convert: false,
-            sparse_ratio: 2,
-            sparse_safe: 10,
-            encode_depth: DEPTH_MAX,
-            decode_depth: DEPTH_MAX,
-            precision: 14,
-            keep_buffer: true,
-            encode_invalid_numbers: false,
-            invalid_numbers_as_null: false,
-            decode_invalid_numbers: true,
+impl Setting {
+    fn get(self, lua: &Lua) -> Result<i64> {
+        if let Value::Number(changed) = lua.upvalue().get(self as usize)?.value() {
+            return Ok(changed as i64);
         }
-    }
-}
-
-/// The settings of one instance of the library.
-#[derive(Clone, Default)]
-pub(super) struct SharedSettings(Rc<RefCell<Settings>>);
-
-impl SharedSettings {
-    pub(super) fn reset(&self) {
-        self.0.take();
-    }
-
-    /// Adds a function to `library` that works with these settings.
-    fn define<R: IntoLuaMulti + 'static>(
-        &self,
-        lua: &Lua,
-        library: &Table,
-        name: &'static str,
-        body: fn(&Lua, &Arguments<'_>, &mut Settings) -> Result<R>,
-    ) -> Result<()> {
-        let settings = self.clone();
-        define(lua, library, name, move |lua, arguments| {
-            body(lua, arguments, &mut settings.0.borrow_mut())
+        Ok(match self {
+            Setting::SparseConvert => 0,
+            Setting::SparseRatio => 2,
+            Setting::SparseSafe => 10,
+            Setting::EncodeDepth | Setting::DecodeDepth => DEPTH_MAX,
+            Setting::Precision => 14,
+            Setting::KeepBuffer | Setting::DecodeInvalidNumbers => 1,
+            Setting::EncodeInvalidNumbers | Setting::InvalidNumbersAsNull => 0,
         })
     }
+
+    fn is_on(self, lua: &Lua) -> Result<bool> {
+        Ok(self.get(lua)? == 1)
+    }
+
+    fn set(self, lua: &Lua, value: i64) -> Result<()> {
+        lua.upvalue().set(self as usize, value)
+    }
 }
 
-pub(super) fn library(lua: &Lua, shared: &SharedSettings) -> Result<Table> {
-    let cjson = lua.create_table_from([("_NAME", "cjson"), ("_VERSION", "2.1.0")])?;
-    cjson.raw_set("null", Value::NULL)?;
-    define(lua, &cjson, "new", |lua, _| library(lua, &SharedSettings::default()))?;
-    shared.define(lua, &cjson, "encode", |lua, arguments, settings| {
-        expect_one(arguments)?;
-        encode::encode(lua, arguments.get(1), settings)
-    })?;
-    shared.define(lua, &cjson, "decode", |lua, arguments, settings| {
-        expect_one(arguments)?;
-        decode::decode(lua, &arguments.string(1)?.as_bytes(), settings)
-    })?;
-    define_settings(lua, &cjson, shared)?;
-    Ok(cjson)
+pub(super) fn set_constants(lua: &Lua) -> Result<()> {
+    lua.set_field("_NAME", "cjson")?;
+    lua.set_field("_VERSION", "2.1.0")?;
+    lua.set_field("null", Value::Null)
 }
 
-/// Each of these functions changes a setting if it gets an argument, and returns the setting.
-fn define_settings(lua: &Lua, cjson: &Table, shared: &SharedSettings) -> Result<()> {
-    shared.define(lua, cjson, "encode_sparse_array", |_, arguments, settings| {
-        Ok((
-            switch(arguments, &mut settings.sparse_convert)?,
-            integer(arguments, 2, (0, SETTING_MAX), &mut settings.sparse_ratio)?,
-            integer(arguments, 3, (0, SETTING_MAX), &mut settings.sparse_safe)?,
-        ))
-    })?;
-    shared.define(lua, cjson, "encode_max_depth", |_, arguments, settings| {
-        integer(arguments, 1, (1, SETTING_MAX), &mut settings.encode_depth)
-    })?;
-    shared.define(lua, cjson, "decode_max_depth", |_, arguments, settings| {
-        integer(arguments, 1, (1, SETTING_MAX), &mut settings.decode_depth)
-    })?;
-    shared.define(lua, cjson, "encode_number_precision", |_, arguments, settings| {
-        integer(arguments, 1, (1, 14), &mut settings.precision)
-    })?;
-    shared.define(lua, cjson, "encode_keep_buffer", |_, arguments, settings| {
-        switch(arguments, &mut settings.keep_buffer)
-    })?;
-    shared.define(lua, cjson, "decode_invalid_numbers", |_, arguments, settings| {
-        switch(arguments, &mut settings.decode_invalid_numbers)
-    })?;
-    shared.define(lua, cjson, "encode_invalid_numbers", |lua, arguments, settings| {
-        if !arguments.get(1).is_nil() {
-            settings.invalid_numbers_as_null =
-                matches!(arguments.get(1), Value::String(word) if *word == "null");
-        }
-        match settings.invalid_numbers_as_null {
-            true => lua.create_string("null").map(Value::String),
-            false => switch(arguments, &mut settings.encode_invalid_numbers).map(Value::Boolean),
-        }
-    })
+/// Returns an instance with settings of its own.
+fn new(lua: &Lua) -> Result<()> {
+    lua.push_table(0, 0)?;
+    let settings = lua.hold();
+
+    lua.push_table(0, 0)?;
+    set_constants(lua)?;
+    lua.set_functions(FUNCTIONS, settings.value())
 }
 
-fn expect_one(arguments: &Arguments<'_>) -> Result<()> {
-    if arguments.len() == 1 { Ok(()) } else { Err(arguments.bad(1, "expected 1 argument")) }
+fn encode_invalid_numbers(lua: &Lua) -> Result<()> {
+    if !lua.argument(1).is_nil() {
+        let as_null = matches!(lua.argument(1), Value::String(b"null"));
+        Setting::InvalidNumbersAsNull.set(lua, as_null.into())?;
+    }
+    match Setting::InvalidNumbersAsNull.is_on(lua)? {
+        true => lua.push("null"),
+        false => switch(lua, Setting::EncodeInvalidNumbers),
+    }
 }
 
-fn switch(arguments: &Arguments<'_>, setting: &mut bool) -> Result<bool> {
-    *setting = match arguments.get(1) {
-        Value::Nil => *setting,
-        Value::Boolean(on) => *on,
-        _ => match arguments.string(1)?.to_string_lossy().as_str() {
+fn expect_one(lua: &Lua) -> Result<()> {
+    if lua.argument_count() == 1 { Ok(()) } else { Err(lua.bad_argument(1, "expected 1 argument")) }
+}
+
+fn switch(lua: &Lua, setting: Setting) -> Result<()> {
+    let is_on = match lua.argument(1) {
+        Value::Nil => setting.is_on(lua)?,
+        Value::Boolean(is_on) => is_on,
+        _ => match &*String::from_utf8_lossy(&lua.check_string(1)?) {
             "on" => true,
             "off" => false,
-            other => return Err(arguments.bad(1, &format!("invalid option '{other}'"))),
+            other => return Err(lua.bad_argument(1, &format!("invalid option '{other}'"))),
         },
     };
-    Ok(*setting)
+    setting.set(lua, is_on.into())?;
+    lua.push(is_on)
 }
 
-fn integer(
-    arguments: &Arguments<'_>,
-    position: usize,
-    (least, most): (i64, i64),
-    setting: &mut i64,
-) -> Result<i64> {
-    let value = arguments.integer_or(position, *setting)?;
-    if !(least..=most).contains(&value) {
-        return Err(
-            arguments.bad(position, &format!("expected integer between {least} and {most}"))
-        );
+fn integer(lua: &Lua, position: usize, range: RangeInclusive<i64>, setting: Setting) -> Result<()> {
+    let value = lua.integer_or(position, setting.get(lua)?)?;
+    if !range.contains(&value) {
+        let reason = format!("expected integer between {} and {}", range.start(), range.end());
+        return Err(lua.bad_argument(position, &reason));
     }
-    *setting = value;
-    Ok(value)
+    setting.set(lua, value)?;
+    lua.push(value)
 }

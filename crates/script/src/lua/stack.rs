@@ -1,0 +1,244 @@
+//! Pushes, lends and pops the values of one frame.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::ffi::c_int;
+use std::{array, ptr, slice};
+
+use mlua_sys::{self as ffi, lua_State};
+
+use super::{Lua, Native, Shared, Slot, Table, Value};
+use crate::errors::{Error, Result};
+use crate::limits::{Limits, MEMORY_BYTES_MAX, Stopped};
+
+/// How much allocated memory one step of the garbage collector makes up for.
+const COLLECTOR_STEP_BYTES: usize = 1_024;
+pub(super) const STACK_FULL: &str = "out of Lua stack, too many arguments to a Lua function or \
+    too many return values from a callback";
+
+impl Lua {
+    /// # Safety
+    /// `thread` belongs to a `State`, and its innermost call is that of `function`. The result is
+    /// the only one in use for that call, and does not outlive it.
+    pub(super) unsafe fn new(thread: *mut lua_State, function: Option<&'static Native>) -> Lua {
+        // SAFETY: The thread is valid.
+        let (shared, top) = unsafe { (ptr::from_ref(Shared::of(thread)), ffi::lua_gettop(thread)) };
+        let (floor, traversals) = (Cell::new(top), Cell::new(0));
+        Lua { thread, shared, function, argument_count: top, floor, traversals }
+    }
+
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.shared().limits
+    }
+
+    pub(crate) fn argument_count(&self) -> usize {
+        self.argument_count as usize
+    }
+
+    /// The argument at `position`, from 1. A missing one is nil.
+    pub(crate) fn argument(&self, position: usize) -> Value<'_> {
+        if position == 0 || position > self.argument_count() {
+            return Value::Nil;
+        }
+        // SAFETY: Arguments are below the floor for the whole call.
+        unsafe { self.value(position as c_int) }
+    }
+
+    /// How many values are above the floor.
+    pub(crate) fn pushed_count(&self) -> usize {
+        (self.top() - self.floor.get()) as usize
+    }
+
+    #[inline]
+    pub(crate) fn push<'a>(&self, value: impl Into<Value<'a>>) -> Result<()> {
+        self.push_value(value.into())
+    }
+
+    #[inline]
+    fn push_value(&self, value: Value<'_>) -> Result<()> {
+        self.reserve(1)?;
+        // SAFETY: There is a free slot, and an index is one of this frame.
+        unsafe {
+            match value {
+                Value::Nil => ffi::lua_pushnil(self.thread),
+                Value::Null => ffi::lua_pushlightuserdata(self.thread, ptr::null_mut()),
+                Value::Boolean(truth) => ffi::lua_pushboolean(self.thread, truth.into()),
+                Value::Number(number) => ffi::lua_pushnumber(self.thread, number),
+                Value::String(bytes) => self.allocate(bytes.len(), || {
+                    ffi::lua_pushlstring_(self.thread, bytes.as_ptr().cast(), bytes.len());
+                })?,
+                Value::Table(Table(slot)) | Value::Function(slot) | Value::Thread(slot) => {
+                    assert!(ptr::eq(slot.lua, self), "the value is of another frame");
+                    ffi::lua_pushvalue(self.thread, slot.index);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the top value below all others that are pushed.
+    pub(crate) fn move_to_front(&self) {
+        self.expect_pushed(1);
+        // SAFETY: Only slots above the floor change.
+        unsafe { ffi::lua_insert(self.thread, self.floor.get() + 1) };
+    }
+
+    /// Lends the `N` top values. Their slots are removed with the guard.
+    pub(crate) fn hold<const N: usize>(&self) -> Held<'_, N> {
+        let top = self.expect_pushed(N);
+        Held { lua: self, last: top, outer_floor: self.floor.replace(top) }
+    }
+
+    /// `value` as a string, if it is a string or a number.
+    pub(crate) fn coerce_string<'a>(&self, value: Value<'a>) -> Result<Option<Cow<'a, [u8]>>> {
+        match value {
+            Value::String(text) => Ok(Some(text.into())),
+            Value::Number(_) => {
+                self.push(value)?;
+                let held = self.hold::<1>();
+                // SAFETY: The number in the top slot becomes a string before it is borrowed.
+                self.allocate(0, || _ = unsafe { ffi::lua_tostring(self.thread, -1) })?;
+                Ok(self.coerce_string(held.value())?.map(|text| text.into_owned().into()))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// `value` as a number, if it is a number or the text of one.
+    pub(crate) fn coerce_number(&self, value: Value) -> Result<Option<f64>> {
+        if let Value::Number(number) = value {
+            return Ok(Some(number));
+        }
+        self.push(value)?;
+        let _held = self.hold::<1>();
+        // SAFETY: Both only read the top slot.
+        Ok(unsafe {
+            (ffi::lua_isnumber(self.thread, -1) != 0).then(|| ffi::lua_tonumber(self.thread, -1))
+        })
+    }
+
+    /// Keeps only `count` slots.
+    ///
+    /// # Safety
+    /// There are that many, and nothing borrows from the others.
+    pub(super) unsafe fn truncate(&self, count: usize) {
+        self.floor.set(count as c_int);
+        // SAFETY: The stack only shrinks.
+        unsafe { ffi::lua_settop(self.thread, count as c_int) };
+    }
+
+    /// # Safety
+    /// The slot exists, and keeps its value while the result is in use.
+    #[inline]
+    pub(super) unsafe fn value(&self, index: c_int) -> Value<'_> {
+        let (thread, slot) = (self.thread, Slot { lua: self, index });
+        // SAFETY: Each function reads the type that the slot has. Lua never moves a string.
+        unsafe {
+            match ffi::lua_type(thread, index) {
+                ffi::LUA_TSTRING => {
+                    let mut len = 0;
+                    let bytes = ffi::lua_tolstring(thread, index, &raw mut len);
+                    Value::String(slice::from_raw_parts(bytes.cast(), len))
+                }
+                ffi::LUA_TNUMBER => Value::Number(ffi::lua_tonumber(thread, index)),
+                ffi::LUA_TBOOLEAN => Value::Boolean(ffi::lua_toboolean(thread, index) != 0),
+                ffi::LUA_TTABLE => Value::Table(Table(slot)),
+                ffi::LUA_TFUNCTION => Value::Function(slot),
+                ffi::LUA_TTHREAD => Value::Thread(slot),
+                ffi::LUA_TLIGHTUSERDATA => Value::Null,
+                _ => Value::Nil,
+            }
+        }
+    }
+
+    /// Runs an `operation` that may allocate, at least `bytes` if it does (rule 1).
+    #[inline]
+    pub(super) fn allocate(&self, bytes: usize, operation: impl FnOnce()) -> Result<()> {
+        if bytes > MEMORY_BYTES_MAX {
+            return Err(self.limits().stop(Stopped::OutOfMemory));
+        }
+        self.limits().ensure_running()?;
+        operation();
+        if self.shared().fresh_bytes.get() >= 4 * COLLECTOR_STEP_BYTES {
+            self.pace_collector();
+        }
+        self.limits().ensure_running()
+    }
+
+    /// Lua's collector takes at most one step for each new value, however large that is, so a loop
+    /// over large values would fill the memory with garbage. This offers it the missing steps.
+    #[cold]
+    fn pace_collector(&self) {
+        let bytes = self.shared().fresh_bytes.take().min(MEMORY_BYTES_MAX);
+        if self.reserve(1).is_err() {
+            return;
+        }
+        // Pushing a string takes a step only if one is due. `lua_gc` would also end a pause.
+        for _ in 0..bytes / COLLECTOR_STEP_BYTES {
+            // SAFETY: There is a free slot.
+            unsafe {
+                ffi::lua_pushlstring_(self.thread, c"".as_ptr(), 0);
+                ffi::lua_pop(self.thread, 1);
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn reserve(&self, slots: c_int) -> Result<()> {
+        // SAFETY: Only an allocation could fail here (rule 1).
+        match unsafe { ffi::lua_checkstack(self.thread, slots) } {
+            0 => Err(Error::Text(STACK_FULL.into())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that `count` values may be popped, and returns the top.
+    pub(super) fn expect_pushed(&self, count: usize) -> c_int {
+        let top = self.top();
+        assert!((top - self.floor.get()) as usize >= count, "too few values are pushed");
+        top
+    }
+
+    pub(super) fn top(&self) -> c_int {
+        // SAFETY: The thread outlives the frame.
+        unsafe { ffi::lua_gettop(self.thread) }
+    }
+
+    pub(super) fn shared(&self) -> &Shared {
+        // SAFETY: The state outlives the frame.
+        unsafe { &*self.shared }
+    }
+}
+
+/// Keeps `N` slots, and lends their values. Guards are dropped in reverse order.
+pub(crate) struct Held<'a, const N: usize> {
+    lua: &'a Lua,
+    pub(super) last: c_int,
+    outer_floor: c_int,
+}
+
+impl<const N: usize> Held<'_, N> {
+    #[inline]
+    pub(crate) fn values(&self) -> [Value<'_>; N] {
+        // SAFETY: The slots are below the floor while the guard lives.
+        array::from_fn(|at| unsafe { self.lua.value(self.last - (N - 1 - at) as c_int) })
+    }
+}
+
+impl Held<'_, 1> {
+    #[inline]
+    pub(crate) fn value(&self) -> Value<'_> {
+        self.values()[0]
+    }
+}
+
+impl<const N: usize> Drop for Held<'_, N> {
+    fn drop(&mut self) {
+        assert_eq!(self.lua.floor.get(), self.last, "a later guard still lives");
+        self.lua.floor.set(self.outer_floor);
+        for at in 0..N {
+            // SAFETY: Nothing borrows from this slot or from those above, which move down.
+            unsafe { ffi::lua_remove(self.lua.thread, self.last - at as c_int) };
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Builds and reads tables.
+
+use std::ffi::c_int;
+
+use mlua_sys as ffi;
+
+use super::stack::Held;
+use super::{Lua, Slot, Table, Value};
+use crate::errors::{Error, Result};
+
+/// The least memory for one entry of a table.
+const ENTRY_BYTES: usize = 16;
+
+impl Lua {
+    /// Pushes an empty table with room for so many `items` of an array and other `pairs`.
+    pub(crate) fn push_table(&self, items: usize, pairs: usize) -> Result<()> {
+        self.reserve(1)?;
+        let bytes = items.saturating_add(pairs).saturating_mul(ENTRY_BYTES);
+        // SAFETY: There is a free slot, and the limit keeps both sizes small.
+        self.allocate(bytes, || unsafe {
+            ffi::lua_createtable(self.thread, items as c_int, pairs as c_int);
+        })
+    }
+
+    /// Pushes the table `{[tag] = value}`.
+    pub(crate) fn push_tagged<'a>(&self, tag: &str, value: impl Into<Value<'a>>) -> Result<()> {
+        self.push_table(0, 1)?;
+        self.set_field(tag, value)
+    }
+
+    /// Stores `value` in the table in the top slot.
+    pub(crate) fn set_field<'a>(&self, name: &str, value: impl Into<Value<'a>>) -> Result<()> {
+        self.push(name)?;
+        self.push(value)?;
+        self.set_pair()
+    }
+
+    /// Pops a value, and stores it at `index` of the table below it.
+    pub(crate) fn set_item(&self, index: usize) -> Result<()> {
+        self.expect_table_below(1);
+        // SAFETY: The slots were just checked.
+        self.allocate(0, || unsafe { ffi::lua_rawseti_(self.thread, -2, index as c_int) })
+    }
+
+    /// Pops a value and then its key, and stores them in the table below.
+    pub(crate) fn set_pair(&self) -> Result<()> {
+        self.expect_table_below(2);
+        // SAFETY: The slot exists, and nothing of it stays borrowed.
+        match unsafe { self.value(-2) } {
+            Value::Nil => Err(Error::Text("table index is nil".into())),
+            Value::Number(key) if key.is_nan() => Err(Error::Text("table index is NaN".into())),
+            // SAFETY: The slots and the key were just checked.
+            _ => self.allocate(0, || unsafe { ffi::lua_rawset(self.thread, -3) }),
+        }
+    }
+
+    /// Checks that `count` values may be popped into a table below them.
+    fn expect_table_below(&self, count: u8) {
+        assert_eq!(self.traversals.get(), 0, "the table could be one that is traversed");
+        let index = self.expect_pushed(count.into()) - c_int::from(count);
+        // SAFETY: A positive index below the top exists.
+        let is_table = index > 0 && unsafe { ffi::lua_istable(self.thread, index) } != 0;
+        assert!(is_table, "only a table can be changed");
+    }
+}
+
+impl<'a> Table<'a> {
+    pub(crate) fn get<'k>(self, key: impl Into<Value<'k>>) -> Result<Held<'a, 1>> {
+        let Slot { lua, index } = self.0;
+        lua.push(key)?;
+        // SAFETY: The value replaces the key that was just pushed.
+        unsafe { ffi::lua_rawget_(lua.thread, index) };
+        Ok(lua.hold())
+    }
+
+    pub(crate) fn set<'k, 'v>(
+        self,
+        key: impl Into<Value<'k>>,
+        value: impl Into<Value<'v>>,
+    ) -> Result<()> {
+        let lua = self.0.lua;
+        lua.push(Value::Table(self))?;
+        let _table = lua.hold::<1>();
+        lua.push(key)?;
+        lua.push(value)?;
+        lua.set_pair()
+    }
+
+    pub(crate) fn pairs(self) -> Result<Pairs<'a>> {
+        let lua = self.0.lua;
+        lua.push(Value::Nil)?;
+        lua.push(Value::Nil)?;
+        lua.traversals.set(lua.traversals.get() + 1);
+        Ok(Pairs { table: self, pair: lua.hold() })
+    }
+}
+
+/// A traversal of a table. Meanwhile no table may be changed, and no code run.
+pub(crate) struct Pairs<'a> {
+    table: Table<'a>,
+    pair: Held<'a, 2>,
+}
+
+impl Pairs<'_> {
+    /// The next key and its value. After `None` the traversal begins again.
+    pub(crate) fn advance(&mut self) -> Option<[Value<'_>; 2]> {
+        let Slot { lua, index } = self.table.0;
+        assert_eq!(lua.top(), self.pair.last, "values are left above the pair");
+        // SAFETY: The last pair is not borrowed, and its key is still in the table (rule 3). Both
+        // slots are filled again in any case.
+        unsafe {
+            ffi::lua_pop(lua.thread, 1);
+            if ffi::lua_next(lua.thread, index) == 0 {
+                ffi::lua_settop(lua.thread, self.pair.last);
+                return None;
+            }
+        }
+        Some(self.pair.values())
+    }
+}
+
+impl Drop for Pairs<'_> {
+    fn drop(&mut self) {
+        let traversals = &self.table.0.lua.traversals;
+        traversals.set(traversals.get() - 1);
+    }
+}

@@ -1,0 +1,76 @@
+//! What happens to an error when a script catches it, or fails with it.
+
+use std::borrow::Cow;
+
+use crate::errors::{Error, Result};
+use crate::limits::Stopped;
+use crate::lua::{self, Lua, Value};
+
+/// How far out the line of a user's code is searched.
+const LEVELS_MAX: u8 = 16;
+
+/// Returns what a script sees of the error that it has caught. Fails if the script has to stop, or
+/// if its stack has overflowed.
+pub(super) fn caught(lua: &Lua) -> Result<()> {
+    lua.limits().check()?;
+    let Value::String(text) = lua.argument(1) else { return lua.push(lua.argument(1)) };
+
+    let text = examine(lua, text)?;
+    if lua.limits().has_overflowed.get() {
+        return Err(Error::Text(String::from_utf8_lossy(&text).into_owned()));
+    }
+    lua.push(&*text)
+}
+
+/// Returns the innermost line of a user's code. The handler of errors calls this, so it must not
+/// fail again once the script is stopped.
+pub(super) fn position(lua: &Lua) -> Result<()> {
+    match nearest_position(lua) {
+        Some(position) if lua.limits().ensure_running().is_ok() => lua.push(position.as_str()),
+        _ => Ok(()),
+    }
+}
+
+/// The text of the error reply for an `error` that a script has not caught.
+pub(crate) fn uncaught(lua: &Lua, error: Value) -> Result<String> {
+    lua.limits().check()?;
+    Ok(match error {
+        Value::Table(table) => match table.get("err")?.value() {
+            Value::String(text) => String::from_utf8_lossy(text).into_owned(),
+            _ => "ERR unknown error".to_owned(),
+        },
+        Value::String(text) => format!("ERR {}", String::from_utf8_lossy(&examine(lua, text)?)),
+        Value::Number(number) => match lua::integer(number) {
+            Some(integer) => format!("ERR {integer}"),
+            None => format!("ERR {number}"),
+        },
+        Value::Boolean(truth) => format!("ERR {truth}"),
+        Value::Null => "ERR null".to_owned(),
+        other => format!("ERR {}", other.type_name()),
+    })
+}
+
+/// Notes the limit that the `text` of an error tells of, and replaces a position in the sandbox.
+fn examine<'a>(lua: &Lua, text: &'a [u8]) -> Result<Cow<'a, [u8]>> {
+    if text.ends_with(b"stack overflow") || text == b"error in error handling" {
+        lua.limits().has_overflowed.set(true);
+    }
+    if text == b"not enough memory" {
+        return Err(lua.limits().stop(Stopped::OutOfMemory));
+    }
+    if !text.starts_with(b"sandbox:") {
+        return Ok(text.into());
+    }
+
+    let text = String::from_utf8_lossy(text);
+    let text = text.split_once(' ').map_or("", |(_, rest)| rest);
+    let text = match nearest_position(lua) {
+        Some(position) => format!("{position}: {text}"),
+        None => text.to_owned(),
+    };
+    Ok(text.into_bytes().into())
+}
+
+fn nearest_position(lua: &Lua) -> Option<String> {
+    (1..LEVELS_MAX).find_map(|level| lua.position(level))
+}
