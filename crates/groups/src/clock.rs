@@ -67,7 +67,7 @@ pub async fn within<T>(
 }
 
 /// Lets the other tasks that are ready run first, on any runtime.
-pub(crate) async fn yield_now() {
+pub async fn yield_now() {
     let mut has_yielded = false;
     std::future::poll_fn(|context| {
         if std::mem::replace(&mut has_yielded, true) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_replica::{CatchUpWindow, Message};
-use flin_storage::engine::Engine;
+use flin_storage::engine::{Blocking, Engine};
 use flin_storage::ids::NodeId;
 use flin_storage::log::Log;
 
@@ -50,7 +50,7 @@ pub struct Dependencies {
     pub log_index_bytes_max: u64,
     /// The limit and the policy of a cache.
     pub eviction: Option<EvictionPolicy>,
-    /// Runs reads that may wait for a disk.
+    /// Runs what would hold up an event loop: reads that may wait for a disk, and slow turns of executors.
     pub blocking: Blocking,
     /// The seed of the election timeouts.
     pub seed: u64,
@@ -77,6 +77,3 @@ pub struct Timing {
     /// The ticks between two heartbeats of a leader.
     pub heartbeat_ticks: u32,
 }
-
-/// Calls its argument once, in a way that lets it block: on a multi-threaded tokio runtime `block_in_place`.
-pub type Blocking = fn(&mut dyn FnMut());

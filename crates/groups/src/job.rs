@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use flin_data::transaction::{Abort, Transaction};
 use flin_storage::ids::PartitionId;
-pub(crate) use flin_storage::mutex::lock;
 
 use crate::routing::requests::RequestError;
 
@@ -42,6 +41,11 @@ pub trait Job: Send {
     /// The last runs of so many first requests are committed. The jobs of a group hear of that in
     /// the order of its log, also if their senders have stopped waiting.
     fn committed(&mut self, _count: usize) {}
+
+    /// Whether the first request may run for seconds. The executor then leaves its event loop.
+    fn takes_long(&self) -> bool {
+        false
+    }
 
     /// About the bytes of the arguments of all requests.
     fn request_bytes(&self) -> usize {

@@ -49,12 +49,13 @@ pub mod snapshot;
 pub mod transaction;
 mod wait;
 
-pub use dependencies::{Blocking, Dependencies, Outbox, Timing};
+pub use dependencies::{Dependencies, Outbox, Timing};
 pub use error::{Fatal, HostError};
+pub use executor::event_loop::ExecutorLoop;
 pub use executor::event_sink::EventSink;
 pub use flin_replica::CatchUpWindow;
 pub use job::{Job, JobProgress, STEP_BYTES_MAX, SharedJob};
 pub use mailbox::{Groups, INPUTS_MAX, Input, Mailbox};
 pub use membership::build::Build;
-pub use raft_store::{RaftLoop, RaftStore, Stepper, ThreadBody};
+pub use raft_store::{RaftLoop, RaftStore, Stepper, Workers};
 pub use read::freshness::STALENESS_MAX;

@@ -16,6 +16,7 @@ use crate::clock::within;
 use crate::dependencies::Dependencies;
 use crate::error::Fatal;
 use crate::executor::Executor;
+use crate::executor::event_loop::ExecutorLoop;
 use crate::executor::progress::ExecutorProgress;
 use crate::installer::Installer;
 use crate::mailbox::{Groups, Input, Mailbox};
@@ -28,8 +29,15 @@ use crate::routing::in_flight::InFlightBytes;
 /// The most inputs that one turn of the worker takes, so that a flood of them does not delay what must be persisted.
 const INPUTS_PER_TURN: usize = 4_096;
 
-/// What a thread runs.
-pub type ThreadBody = Box<dyn FnOnce() -> Result<(), Fatal> + Send>;
+/// What runs the raft groups of a node. The others end after `raft`.
+pub struct Workers {
+    /// It needs a thread of its own.
+    pub raft: RaftLoop,
+    /// Tasks for the event loops of the clients.
+    pub executors: Vec<ExecutorLoop>,
+    /// The body of the thread that installs snapshots.
+    pub installer: Box<dyn FnOnce() -> Result<(), Fatal> + Send>,
+}
 
 /// The raft groups of a node, restored and not running yet.
 pub struct RaftStore {
@@ -79,14 +87,11 @@ impl RaftStore {
         self.cluster.as_ref()
     }
 
-    /// What threads have to run: the raft worker, and the others with their names. These end after the worker.
-    pub fn threads(self) -> (RaftLoop, Vec<(&'static str, ThreadBody)>) {
+    /// What has to run.
+    pub fn workers(self) -> Workers {
         let (raft, executors, installer) = self.build();
-        let executors = executors
-            .into_iter()
-            .map(|executor| ("executor", Box::new(move || executor.run()) as ThreadBody));
-        let installer = ("installer", Box::new(move || installer.run()) as ThreadBody);
-        (raft, executors.chain([installer]).collect())
+        let executors = executors.into_iter().map(ExecutorLoop::new).collect();
+        Workers { raft, executors, installer: Box::new(move || installer.run()) }
     }
 
     /// All of them on the caller's thread, run step by step.
@@ -141,6 +146,7 @@ fn executors(
         clock: deps.clock.clone(),
         cluster_view: deps.cluster_view.clone(),
         queue: Arc::clone(queue),
+        blocking: deps.blocking,
         progress: progress.clone(),
         worker: groups.clone(),
         metrics: deps.metrics.clone(),
@@ -229,7 +235,7 @@ impl Stepper {
     /// [`Fatal`]: the node has to stop.
     pub fn execute(&mut self, number: usize, tasks: usize) -> Result<(), Fatal> {
         let (executor, has_more) = &mut self.executors[number];
-        *has_more = executor.turn(tasks)?;
+        *has_more = executor.turn(executor.queue.take(tasks))?;
         Ok(())
     }
 

@@ -216,11 +216,26 @@ pub struct DiskBytes {
     pub shared: u64,
 }
 
+/// Calls its argument once, in a way that lets it block: on a multi-threaded tokio runtime `block_in_place`.
+pub type Blocking = fn(&mut dyn FnMut());
+
+/// Calls `work` through `blocking`, and returns its result.
+pub fn run_blocking<T>(blocking: Blocking, work: impl FnOnce() -> T) -> T {
+    let (mut work, mut result) = (Some(work), None);
+    blocking(&mut || result = work.take().map(|work| work()));
+    result.expect("it was called once")
+}
+
 /// The storage of all groups of a node. Shared by threads; every method may block on a disk.
 pub trait Engine: Reader + Send + Sync + 'static {
     /// Makes a batch visible at once. It is not durable before the next [`Engine::flush`]; what survives
     /// a crash is always a prefix of the batches written, never a part of one.
     fn write(&self, batch: WriteBatch) -> Result<()>;
+
+    /// As [`Engine::write`], for an event loop: it waits for a disk that is behind only within `blocking`.
+    fn write_on_loop(&self, batch: WriteBatch, _blocking: Blocking) -> Result<()> {
+        self.write(batch)
+    }
 
     /// As [`Engine::write`], but does not wait while the disk is behind. It is for the few small batches that Raft waits for.
     fn write_at_once(&self, batch: WriteBatch) -> Result<()> {
@@ -244,9 +259,6 @@ pub trait Engine: Reader + Send + Sync + 'static {
 
     /// The value of `key` that would survive a power failure now.
     fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>>;
-
-    /// Announces reads of `keys`, so that their memory is fetched at the same time and not one after the other.
-    fn prefetch(&self, _keys: &mut dyn Iterator<Item = &[u8]>) {}
 
     /// Whether the record of `key` was read since the last call, as far as the engine knows.
     fn was_read(&self, _key: &[u8]) -> bool {

@@ -33,9 +33,11 @@ use flin_resp::Limits;
 use rustix::net::sockopt;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
 pub(crate) use diagnostics::redaction::{redacted_words, sees_recorded_key};
@@ -78,6 +80,8 @@ pub struct RespOptions {
     pub raft_metrics: RaftMetrics,
     /// Publish and subscribe; the ports of a node share it.
     pub broker: Arc<Broker>,
+    /// Where TLS handshakes run. Thousands of them would hold up the clients of an event loop for seconds.
+    pub handshakes: Handle,
 }
 
 /// What all connections of a port share.
@@ -174,7 +178,8 @@ async fn accept(listener: Listener, port: Arc<Port>) {
         } else {
             port.options.stats.connection_refused();
             if refusals.len() < REFUSALS_MAX {
-                refusals.spawn(tokio::time::timeout(REFUSAL_TIME, turn_away(incoming)));
+                let refusal = tokio::time::timeout(REFUSAL_TIME, turn_away(incoming));
+                refusals.spawn_on(refusal, &port.options.handshakes);
             }
         }
     }
@@ -188,9 +193,10 @@ async fn accept(listener: Listener, port: Arc<Port>) {
 async fn serve_client(port: Arc<Port>, incoming: Incoming, close_plain: CancellationToken) {
     let peer = incoming.address;
     prepare(&incoming.tcp);
+    let handshake = AbortOnDropHandle::new(port.options.handshakes.spawn(incoming.establish()));
     let established = tokio::select! {
         biased;
-        established = incoming.establish() => established,
+        established = handshake => established.ok().flatten(),
         () = port.shutdown.cancelled() => None,
     };
     let Some(socket) = established else { return };

@@ -18,7 +18,6 @@ mod tasks;
 mod threads;
 
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use flin_engine::data_dir::DataDir;
@@ -26,9 +25,7 @@ use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::eviction_policy::EvictionPolicy;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
-use flin_groups::{
-    Build, CatchUpWindow, Dependencies, Fatal, Groups, Input, Mailbox, RaftStore, Timing,
-};
+use flin_groups::{Build, CatchUpWindow, Dependencies, Groups, Input, Mailbox, RaftStore, Timing};
 use flin_meta::RemovalReason;
 use flin_storage::ids::NodeId;
 use tokio::sync::mpsc;
@@ -59,6 +56,7 @@ use outbox::PeerOutbox;
 use ports::Ports;
 use readiness::Readiness;
 use shutdown::Signals;
+use threads::Threads;
 
 /// The bytes of old entries in flight to followers: 200 MB/s if a follower takes 20 ms to acknowledge them.
 const CATCH_UP_BYTES: u64 = 4 << 20;
@@ -194,8 +192,7 @@ struct Node {
     metrics: Arc<Metrics>,
     readiness: Arc<Readiness>,
     data: OpenData,
-    threads: Vec<JoinHandle<()>>,
-    fatal: mpsc::Receiver<Fatal>,
+    threads: Threads,
     tasks: TaskTracker,
     /// Stops the servers for clients.
     stop_clients: CancellationToken,
@@ -221,7 +218,8 @@ impl Node {
         let cluster_view = ClusterView::new(id);
         self_repair::load_marks(&data.directory, &cluster_view);
         context.readiness.set_running(cluster_view.clone(), context.auth.clone());
-        let mailbox = Mailbox::new(threads::executor_count());
+        let loops = threads::loop_count(settings.event_loops);
+        let mailbox = Mailbox::new(threads::executor_count(loops));
         let groups = mailbox.groups.clone();
         let credentials = Arc::new(Credentials::new(bootstrap.genesis.cluster_id, id, &settings));
         let memory = settings.memory();
@@ -274,7 +272,7 @@ impl Node {
         };
         let host = RaftStore::open(deps, mailbox)?;
         let cluster = host.cluster().cloned();
-        let (threads, fatal) = threads::spawn(host, &peers).map_err(ServerError::Start)?;
+        let threads = Threads::spawn(host, &peers, loops).map_err(ServerError::Start)?;
         // The newer one is kept: a replica of the meta group may have been away for long.
         for state in [cluster, cluster::load_cached(&data.cluster_cache)].into_iter().flatten() {
             cluster_view.set_cluster(Arc::new(state));
@@ -322,7 +320,6 @@ impl Node {
             readiness: context.readiness.clone(),
             data,
             threads,
-            fatal,
             tasks,
             stop_clients,
             stop,
@@ -350,6 +347,7 @@ impl Node {
             node = %self.cluster_view.node(),
             cluster = %self.bootstrap.genesis.cluster_id,
             resp = %self.settings.resp_address,
+            event_loops = self.threads.loops.metrics().num_workers(),
             version = env!("CARGO_PKG_VERSION"),
             "node started"
         );
@@ -362,7 +360,7 @@ impl Node {
             () = self.recovery.restart.cancelled() => Err(ServerError::Recovering),
             () = damage.until_repair_is_due(&self.cluster_view, &*self.clock) => Err(ServerError::Repairing),
             unsupported = self.upgrade.upgrade_old_cluster() => Err(unsupported.into()),
-            Some(fatal) = self.fatal.recv() => Err(fatal.into()),
+            Some(fatal) = self.threads.fatal.recv() => Err(fatal.into()),
             failed = log_budget => failed.map_err(ServerError::from),
             Some(port) = ports.ended() => Err(ServerError::Port(port)),
         }
@@ -381,7 +379,7 @@ impl Node {
     }
 
     /// Stops the node. With `orderly`, leaderships are transferred and clients answered first.
-    async fn stop(mut self, ports: Ports, orderly: bool) {
+    async fn stop(self, ports: Ports, orderly: bool) {
         if orderly {
             let grace = Duration::from_millis(self.settings.shutdown_grace_ms);
             shutdown::transfer_leaderships(&self.groups, &self.cluster_view, &*self.clock, grace)
@@ -391,14 +389,10 @@ impl Node {
         ports.drain().await;
         shutdown::drain(&self.tasks, &self.stop).await;
         let (groups, engine, log) = (self.groups, self.data.engine.clone(), self.data.log.clone());
-        let threads = std::mem::take(&mut self.threads);
+        let _ = tokio::task::spawn_blocking(move || groups.tell_blocking(Input::Stop)).await;
+        self.threads.join().await;
+
         let ending = tokio::task::spawn_blocking(move || {
-            groups.tell_blocking(Input::Stop);
-            for thread in threads {
-                if thread.join().is_err() {
-                    error!("a thread of the replicas panicked");
-                }
-            }
             log.mark_end();
             engine.flush()
         });

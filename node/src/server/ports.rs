@@ -111,7 +111,7 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
     {
         let options = front_options(node, mode);
         let serving = resp::serve(listener, services.clone(), options, stop_clients.clone());
-        servers.spawn(run(name, serving));
+        servers.spawn_on(run(name, serving), &node.threads.loops);
     }
     let admin_handler = Arc::new(AdminHandler {
         name: settings.node_name.clone(),
@@ -217,6 +217,7 @@ fn front_options(node: &Node, mode: Mode) -> RespOptions {
         broker: node.peers.broker.clone(),
         stats: node.metrics.resp.clone(),
         raft_metrics: node.metrics.core.clone(),
+        handshakes: tokio::runtime::Handle::current(),
     }
 }
 

@@ -1,13 +1,22 @@
-//! The threads of the replicas: one for raft, and the executors.
+//! Where the replicas and the clients run (ADR 8).
+//!
+//! Raft and the installer of snapshots have a thread each. The connections of Redis clients and the
+//! executors are tasks of one runtime, whose workers are the *event loops*. With one loop a request
+//! changes its thread only on its way through Raft. With more, an idle loop takes tasks from a busy
+//! one, so an executor that is always busy ends up with a loop for itself.
+//!
+//! Everything else is on the general runtime, so that no client can delay a probe or a handshake.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::{self, JoinHandle};
 
-use flin_groups::{Fatal, RaftLoop, RaftStore};
-use tokio::runtime::Builder;
+use flin_groups::{ExecutorLoop, Fatal, RaftLoop, RaftStore, Workers};
+use futures::FutureExt as _;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
-use tokio::task::yield_now;
+use tokio::task::{JoinSet, spawn_blocking, yield_now};
+use tracing::error;
 
 use crate::transport::peers::Peers;
 
@@ -16,38 +25,104 @@ const PROCESSORS_PER_EXECUTOR: usize = 4;
 /// All executors write to one table in memory, one at a time.
 const EXECUTORS_MAX: usize = 4;
 
-/// The threads, and the error that ended one of them.
-type Threads = (Vec<JoinHandle<()>>, mpsc::Receiver<Fatal>);
+/// The processors that the pod has requested, rounded up. It is no setting, because the operator
+/// gives it to nodes of all versions, and those refuse a setting that they do not know.
+const CPU_REQUEST_VARIABLE: &str = "POD_CPU_REQUEST";
 
-/// How many executors this machine has use for.
-pub(super) fn executor_count() -> usize {
-    let processors = thread::available_parallelism().map_or(1, usize::from);
-    (processors / PROCESSORS_PER_EXECUTOR).clamp(1, EXECUTORS_MAX)
+/// What runs the replicas of a node.
+pub(super) struct Threads {
+    /// The runtime of the event loops.
+    pub(super) loops: Handle,
+    /// The errors that have ended a thread or an executor.
+    pub(super) fatal: mpsc::Receiver<Fatal>,
+    threads: Vec<JoinHandle<()>>,
+    executors: JoinSet<()>,
+    runtime: Option<Runtime>,
 }
 
-/// Starts the threads. That of raft has a runtime of its own, which serves the links to `peers` between two turns.
-pub(super) fn spawn(store: RaftStore, peers: &Peers) -> io::Result<Threads> {
-    let (failed, fatal) = mpsc::channel(2 + EXECUTORS_MAX);
-    let (raft, others) = store.threads();
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    peers.links.set_runtime(runtime.handle().clone());
-    let run_raft = move || {
-        // As a task it is woken by other tasks without a system call.
-        let ended = runtime.block_on(runtime.spawn(run(raft)));
-        ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
-    };
-    let mut threads = vec![start("raft", run_raft, failed.clone())?];
-    for (name, body) in others {
-        threads.push(start(name, body, failed.clone())?);
+/// The number of event loops, for the value of the setting `event_loops`.
+pub(super) fn loop_count(setting: usize) -> usize {
+    let available = thread::available_parallelism().map_or(1, usize::from);
+    let requested = std::env::var(CPU_REQUEST_VARIABLE).ok().and_then(|text| text.parse().ok());
+    if setting > 0 { setting } else { default_loop_count(available, requested) }
+}
+
+/// One processor is left for Raft. A pod without a limit sees all processors of its machine, but
+/// can count only on those that it has requested.
+fn default_loop_count(available: usize, requested: Option<usize>) -> usize {
+    let processors = requested.filter(|count| *count > 0).unwrap_or(available).min(available);
+    processors.saturating_sub(1).max(1)
+}
+
+/// How many executors so many `loops` have use for.
+pub(super) fn executor_count(loops: usize) -> usize {
+    ((loops + 1) / PROCESSORS_PER_EXECUTOR).clamp(1, EXECUTORS_MAX)
+}
+
+impl Threads {
+    /// Starts the threads. That of raft has a runtime of its own, which serves the links to `peers` between two turns.
+    pub(super) fn spawn(store: RaftStore, peers: &Peers, loops: usize) -> io::Result<Threads> {
+        let mut builder = Builder::new_multi_thread();
+        let runtime = builder.worker_threads(loops).thread_name("loop").enable_all().build()?;
+        let (failed, fatal) = mpsc::channel(2 + EXECUTORS_MAX);
+        let (loops, runtime) = (runtime.handle().clone(), Some(runtime));
+        let (threads, executors) = Default::default();
+        let mut all = Threads { loops, fatal, threads, executors, runtime };
+
+        let Workers { raft, executors, installer } = store.workers();
+        for executor in executors {
+            let failed = failed.clone();
+            let ended = AssertUnwindSafe(run_executor(executor)).catch_unwind();
+            let task = ended.map(move |ended| report("executor", ended, &failed));
+            all.executors.spawn_on(task, &all.loops);
+        }
+
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        peers.links.set_runtime(runtime.handle().clone());
+        let run_raft = move || {
+            // As a task it is woken by other tasks without a system call.
+            let ended = runtime.block_on(runtime.spawn(run_raft(raft)));
+            ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+        };
+        all.threads.push(start("raft", run_raft, failed.clone())?);
+        all.threads.push(start("installer", installer, failed)?);
+        Ok(all)
     }
-    Ok((threads, fatal))
+
+    /// Waits until all have ended, which they do after the raft worker was told to stop.
+    pub(super) async fn join(mut self) {
+        let threads = std::mem::take(&mut self.threads);
+        let join = move || threads.into_iter().filter_map(|thread| thread.join().err()).count();
+        if !matches!(spawn_blocking(join).await, Ok(0)) {
+            error!("a thread of the replicas panicked");
+        }
+        while self.executors.join_next().await.is_some() {}
+    }
 }
 
-async fn run(mut raft: RaftLoop) -> Result<(), Fatal> {
+/// A runtime that is simply dropped waits for its threads, which a task must not do.
+impl Drop for Threads {
+    fn drop(&mut self) {
+        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+async fn run_raft(mut raft: RaftLoop) -> Result<(), Fatal> {
     while raft.turn()? {
         raft.idle().await;
         // Also a worker that is never idle reads its sockets.
         yield_now().await;
+    }
+    Ok(())
+}
+
+async fn run_executor(mut executor: ExecutorLoop) -> Result<(), Fatal> {
+    while executor.turn()? {
+        match executor.has_more() {
+            // Also the loop of an executor that is never idle reads its sockets.
+            true => yield_now().await,
+            false => executor.idle().await,
+        }
     }
     Ok(())
 }
@@ -57,12 +132,18 @@ fn start(
     work: impl FnOnce() -> Result<(), Fatal> + Send + 'static,
     failed: mpsc::Sender<Fatal>,
 ) -> io::Result<JoinHandle<()>> {
-    thread::Builder::new().name(name.to_owned()).spawn(move || {
-        let ended = catch_unwind(AssertUnwindSafe(work)).unwrap_or(Err(Fatal::Panicked(name)));
-        if let Err(error) = ended {
-            let _ = failed.try_send(error);
-        }
-    })
+    let body = move || report(name, catch_unwind(AssertUnwindSafe(work)), &failed);
+    thread::Builder::new().name(name.to_owned()).spawn(body)
+}
+
+fn report(
+    name: &'static str,
+    ended: thread::Result<Result<(), Fatal>>,
+    failed: &mpsc::Sender<Fatal>,
+) {
+    if let Err(error) = ended.unwrap_or(Err(Fatal::Panicked(name))) {
+        let _ = failed.try_send(error);
+    }
 }
 
 #[cfg(test)]
@@ -70,9 +151,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thread_that_panics_stops_the_node() {
-        let (failed, mut fatal) = mpsc::channel(1);
-        start("raft", || panic!("a bug"), failed).unwrap().join().unwrap();
-        assert_eq!(fatal.try_recv().unwrap().to_string(), "the raft thread panicked");
+    fn loops_follow_the_lower_of_the_limit_and_the_request() {
+        for (available, requested, loops) in [
+            (1, None, 1),
+            (2, None, 1),
+            (32, None, 31),
+            (64, Some(1), 1),
+            (64, Some(4), 3),
+            (4, Some(8), 3),
+            (8, Some(0), 7),
+        ] {
+            assert_eq!(
+                default_loop_count(available, requested),
+                loops,
+                "{available} {requested:?}"
+            );
+        }
+        assert_eq!([1, 3, 8, 31].map(executor_count), [1, 1, 2, 4]);
     }
 }

@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource,
     HTTPGetAction, LocalObjectReference, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity,
     PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ProjectedVolumeSource,
-    ResourceRequirements, SeccompProfile, SecurityContext, TopologySpreadConstraint, Volume,
-    VolumeMount, VolumeProjection, WeightedPodAffinityTerm,
+    ResourceFieldSelector, ResourceRequirements, SeccompProfile, SecurityContext,
+    TopologySpreadConstraint, Volume, VolumeMount, VolumeProjection, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -162,7 +162,19 @@ fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
         text("FLIN_BOOTSTRAP_FILE", format!("{DIRECTORY_BOOTSTRAP}/{}", names::BOOTSTRAP_FILE)),
         text("FLIN_CLIENT_PASSWORD_FILE", format!("{DIRECTORY_SECRETS}/{client}")),
         text("FLIN_PEER_SECRET_FILE", format!("{DIRECTORY_SECRETS}/{peer}")),
+        cpu_request(),
     ]
+}
+
+/// The default of `event_loops` follows it. Older nodes refuse unknown variables that begin with `FLIN_`.
+fn cpu_request() -> EnvVar {
+    let selector = ResourceFieldSelector {
+        resource: "requests.cpu".to_owned(),
+        divisor: Some(Quantity("1".to_owned())),
+        container_name: None,
+    };
+    let source = EnvVarSource { resource_field_ref: Some(selector), ..EnvVarSource::default() };
+    EnvVar { name: "POD_CPU_REQUEST".to_owned(), value: None, value_from: Some(source) }
 }
 
 /// Nodes listen on IPv4 by default. A socket for IPv6 accepts both.

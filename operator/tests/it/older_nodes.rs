@@ -22,6 +22,8 @@ async fn nodes_of_the_first_release_know_everything_that_a_default_cluster_sets(
     let set = test.api.get(STATEFULSET).expect("it is made");
     let variables = set["spec"]["template"]["spec"]["containers"][0]["env"].as_array();
     let names = variables.expect("there are some").iter().filter_map(|one| one["name"].as_str());
+    // They ignore other variables.
+    let names = names.filter(|name| name.starts_with("FLIN_"));
     let known = [
         "FLIN_ADVERTISED_CLIENT_ADDRESS",
         "FLIN_ADVERTISED_PEER_ADDRESS",

@@ -56,10 +56,10 @@ use bytes::Bytes;
 use flin_data::keys::is_user_record;
 use flin_mutant::{Bug, is_active};
 use flin_storage::engine::{
-    DiskBytes, Edit, Engine, KeyRange, ReadView, Reader, Result, Stage, Visit, WriteBatch, contains,
+    Blocking, DiskBytes, Edit, Engine, KeyRange, ReadView, Reader, Result, Stage, Visit,
+    WriteBatch, contains, run_blocking,
 };
 
-use self::index::PREFETCHED_KEYS;
 use self::row::Row;
 use self::shared::Shared;
 use self::snapshot::Snapshot;
@@ -211,12 +211,20 @@ impl<E: Engine> Reader for Table<E> {
 
 impl<E: Engine> Engine for Table<E> {
     fn write(&self, batch: WriteBatch) -> Result<()> {
+        self.write_on_loop(batch, |wait| wait())
+    }
+
+    fn write_on_loop(&self, batch: WriteBatch, blocking: Blocking) -> Result<()> {
         let bytes = batch.edits.iter().map(Edit::size_bytes).sum();
         let pause = match self.publish(batch)? {
             Some(pause) => pause,
-            None => self.wait_for_room().map(|()| Duration::ZERO)?,
+            None => run_blocking(blocking, || self.wait_for_room()).map(|()| Duration::ZERO)?,
         };
-        thread::sleep(pause.max(self.shared.engine.write_pause(bytes)));
+
+        let pause = pause.max(self.shared.engine.write_pause(bytes));
+        if !pause.is_zero() {
+            blocking(&mut || thread::sleep(pause));
+        }
         Ok(())
     }
 
@@ -234,12 +242,6 @@ impl<E: Engine> Engine for Table<E> {
 
     fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.shared.engine.get_persisted(key)
-    }
-
-    fn prefetch(&self, keys: &mut dyn Iterator<Item = &[u8]>) {
-        let index = &self.shared.index;
-        let hashes = Vec::from_iter(keys.map(|key| index.hash(key)));
-        hashes.chunks(PREFETCHED_KEYS).for_each(|hashes| index.prefetch(hashes));
     }
 
     fn was_read(&self, key: &[u8]) -> bool {

@@ -3,6 +3,7 @@
 mod indexes;
 
 use std::ops::ControlFlow;
+use std::sync::atomic::AtomicUsize;
 
 use flin_data::keys::EngineKey;
 use flin_fakes::MemoryEngine;
@@ -404,6 +405,30 @@ fn only_ordinary_writes_wait_for_a_drain_that_is_late() {
             thread::yield_now();
         }
         assert!(!writers.iter().any(|writer| writer.is_finished()));
+        drop(late);
+    });
+}
+
+#[test]
+fn writer_on_an_event_loop_leaves_it_only_to_wait() {
+    static LEFT: AtomicUsize = AtomicUsize::new(0);
+    let blocking: Blocking = |wait| {
+        LEFT.fetch_add(1, Ordering::SeqCst);
+        wait();
+    };
+    let batch = |name| WriteBatch { edits: vec![put(name, "1")] };
+    table_with_room().write_on_loop(batch("a"), blocking).unwrap();
+    assert_eq!(LEFT.load(Ordering::SeqCst), 0);
+
+    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES)).unwrap();
+    let late = engine.shared.begin_drain();
+    ["sealed", "full"].into_iter().for_each(|name| engine.write_at_once(batch(name)).unwrap());
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| engine.write_on_loop(batch("a"), blocking).unwrap());
+        while LEFT.load(Ordering::SeqCst) == 0 {
+            assert!(!writer.is_finished(), "it has not waited for the drain");
+            thread::yield_now();
+        }
         drop(late);
     });
 }

@@ -78,8 +78,8 @@ impl Executor {
             } else if machine.leader.uncommitted.len() == 0 {
                 let StateMachine { state, partitions, .. } = machine;
                 let (engine, readers) = (&*self.engine, &*self.worker.partitions);
-                let effects = &mut effects;
-                Follower { engine, readers, feeds, group, state, partitions, effects }
+                let (blocking, effects) = (self.blocking, &mut effects);
+                Follower { engine, blocking, readers, feeds, group, state, partitions, effects }
                     .apply(commits.entries)?
             } else {
                 let expired_keys = machine.publish(group, commits.entries, feeds, &mut effects)?;
@@ -145,7 +145,7 @@ impl Executor {
             let mut batches = batch.edits.into_iter().map(|edit| WriteBatch { edits: vec![edit] });
             return Ok(batches.try_for_each(|batch| self.engine.write(batch))?);
         }
-        Ok(self.engine.write(batch)?)
+        Ok(self.engine.write_on_loop(batch, self.blocking)?)
     }
 }
 

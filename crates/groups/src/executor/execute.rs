@@ -12,13 +12,14 @@ use flin_data::event::KeyEvent;
 use flin_data::operation::{PREPARE_BYTES_MAX, Write};
 use flin_data::transaction::{Abort, Transaction};
 use flin_mutant::{Bug, is_active};
+use flin_storage::engine::{Blocking, run_blocking};
 use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
+use flin_storage::mutex::lock;
 use tokio::sync::oneshot;
 
 use super::admission::{JobAdmission, Stop, too_large};
 use super::job::{JobOutcome, OtherPartitions, SubmittedJob};
 use super::leader::{ExecutedRequest, Expiring, HeldReply, Leader, WaitingRequest};
-use super::prefetch::Prefetch;
 use super::progress::{Proposal, TransactionStep};
 use super::sweep::EXPIRED_PER_COMMAND;
 use super::task::{Permit, Request};
@@ -89,7 +90,8 @@ impl Executor {
                 && leader.has_work()
                 && !leader.uncommitted.is_full()
             {
-                has_more |= self.execute_entry(group, &mut leader, permit, &is_out_of_room)?;
+                let execute = || self.execute_entry(group, &mut leader, permit, &is_out_of_room);
+                has_more |= self.queue.while_executing(execute)?;
             }
             // Wake the worker only for the first uncommitted entry. It collects later ones when the earlier entry is committed.
             wakes_worker |= earlier == 0 && leader.uncommitted.len() > 0;
@@ -123,12 +125,6 @@ impl Executor {
     ) -> Result<bool, Fatal> {
         let machine = &self.groups[&group];
         let Leader { waiting, parked, expiring, uncommitted, .. } = leader;
-        let (mut prefetch, mut next) = (Prefetch::default(), waiting.iter());
-        while let Some(waiting) = next.next().filter(|_| !prefetch.is_full()) {
-            prefetch.add_request(&waiting.request);
-        }
-        prefetch.run(&*self.engine);
-
         uncommitted.index();
         let overlay = uncommitted.over(&*self.engine);
         let reader = MeteredReader::new(&overlay);
@@ -152,7 +148,7 @@ impl Executor {
             step,
             is_out_of_room,
         };
-        let has_more = self.queue.while_executing(|| execution.fill())?;
+        let has_more = execution.fill()?;
         let Execution { entry, executed, step, .. } = execution;
 
         let term = permit.term;
@@ -279,13 +275,15 @@ impl Execution<'_> {
     /// Runs the first requests of a job. Its sender submits the others again after their commit, so
     /// that no request overtakes another. Returns false as [`Execution::run_writes`] does.
     fn run_job(&mut self, submitted: SubmittedJob, since_ms: u64) -> Result<bool, Fatal> {
-        let mut job = job::lock(&submitted.job);
+        let mut job = lock(&submitted.job);
         let Some(memory) = self.reserve(job.request_bytes()) else {
             drop(job);
             self.waiting.push_front(WaitingRequest { request: Request::Job(submitted), since_ms });
             return Ok(false);
         };
-        let ran = self.run_requests(&mut *job, &submitted)?;
+        let blocking: Blocking =
+            if job.takes_long() { self.executor.blocking } else { |run| run() };
+        let ran = run_blocking(blocking, || self.run_requests(&mut *job, &submitted))?;
         if let Some(ran) = ran.as_ref().filter(|_| is_active(Bug::NotifyBeforeCommit)) {
             job.committed(ran.outcome.progress.done);
         }
@@ -326,8 +324,8 @@ impl Execution<'_> {
             && self.entry.has(job.partition(done))
             && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < job::STEP_BYTES_MAX))
         {
-            // A panic must not stop the executor. The request runs again on a thread of its own,
-            // where only that request fails.
+            // A panic must not stop the executor. The request runs again in a workspace, where only
+            // its batch fails.
             let (count, partition) = (job.partitions(), job.partition(done));
             let run = |transaction: &mut Transaction<'_>| {
                 let ran = catch_unwind(AssertUnwindSafe(|| job.run(done, transaction)));
@@ -341,6 +339,11 @@ impl Execution<'_> {
                     0 => traffic.add_reads(1),
                     writes => traffic.add_writes(writes),
                 },
+                // A workspace may still take it, because that keeps only the last write of each key.
+                Err((_, Some(Stop::Refused(RequestError::Refused(_))))) if job.takes_long() => {
+                    is_declined = true;
+                    break;
+                }
                 Err((_, Some(Stop::Refused(error)))) => job.refuse(done, error),
                 Err((Abort::Restart, None)) => continue,
                 Err((Abort::Locked, None)) if done == 0 => return Ok(None),

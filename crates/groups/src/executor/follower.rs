@@ -11,7 +11,7 @@ use flin_data::command::{Committed, Content};
 use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{GroupState, PartitionState};
 use flin_data::operation::Write;
-use flin_storage::engine::{Engine, WriteBatch};
+use flin_storage::engine::{Blocking, Engine, WriteBatch};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId};
 use flin_storage::log::Entry;
 use flin_storage::membership::Configuration;
@@ -19,7 +19,6 @@ use flin_storage::membership::Configuration;
 use super::change_feed::ChangeFeeds;
 use super::decoding::{AppliedConfigurations, Logged, decode_entry};
 use super::effects::{Effects, FeedRecord};
-use super::prefetch::Prefetch;
 use crate::clock::Clock;
 use crate::error::Fatal;
 use crate::read::partitions::Partitions;
@@ -28,12 +27,11 @@ use crate::read::partitions::Partitions;
 const RUN_LOG_BYTES: usize = 2 << 20;
 /// About what a short write of one key takes in the log.
 const WRITE_BYTES: usize = 128;
-/// The records of at least so many writes of an entry are prefetched at a time.
-const READ_AHEAD_WRITES: usize = 64;
 
 /// A group while its entries are applied.
 pub(super) struct Follower<'a> {
     pub engine: &'a dyn Engine,
+    pub blocking: Blocking,
     pub readers: &'a Partitions,
     pub feeds: (&'a ChangeFeeds, &'a dyn Clock),
     pub group: GroupId,
@@ -50,7 +48,7 @@ impl Follower<'_> {
             |data| Logged::decode(data).map(Content::Command).map_err(|error| error.to_string());
         let mut configurations = AppliedConfigurations::after(&self.state.configuration);
         let log_bytes: usize = entries.iter().map(|entry| entry.data.len()).sum();
-        let (mut entries, mut prefetch) = (entries.into_iter().peekable(), Prefetch::default());
+        let mut entries = entries.into_iter().peekable();
 
         while entries.peek().is_some() {
             let (mut run, mut bytes) = (Apply::new(self.engine), 0);
@@ -58,7 +56,7 @@ impl Follower<'_> {
             while let Some(entry) = entries.next_if(|_| bytes < RUN_LOG_BYTES && !run.is_full()) {
                 bytes += entry.data.len();
                 let entry = decode_entry(self.group, entry, &mut configurations, decode)?;
-                self.apply_entry(&mut run, entry, &mut prefetch)?;
+                self.apply_entry(&mut run, entry)?;
             }
             self.finish(run, entries.peek().is_none())?;
         }
@@ -81,7 +79,7 @@ impl Follower<'_> {
         self.state.save(self.group, &mut batch);
 
         match writes_now {
-            true => self.engine.write(batch)?,
+            true => self.engine.write_on_loop(batch, self.blocking)?,
             false => self.effects.add_rows(batch),
         }
         Ok(())
@@ -91,12 +89,11 @@ impl Follower<'_> {
         &mut self,
         run: &mut Apply<'_>,
         Committed { index, term, content }: Committed<Logged>,
-        prefetch: &mut Prefetch,
     ) -> Result<(), Fatal> {
         (self.state.applied, self.state.applied_term) = (index, term);
         let content = match content {
             Content::Command(Logged::Envelope(envelope)) => {
-                return self.apply_sections(run, &envelope, prefetch);
+                return self.apply_sections(run, &envelope);
             }
             Content::Command(Logged::Bare(command)) => Content::Command(command),
             Content::Nothing => Content::Nothing,
@@ -121,36 +118,18 @@ impl Follower<'_> {
         Ok(())
     }
 
-    fn apply_sections(
-        &mut self,
-        run: &mut Apply<'_>,
-        envelope: &Envelope,
-        prefetch: &mut Prefetch,
-    ) -> Result<(), Fatal> {
+    fn apply_sections(&mut self, run: &mut Apply<'_>, envelope: &Envelope) -> Result<(), Fatal> {
         self.state.is_separate |= !envelope.sections.is_empty();
-        let (mut sections, mut decoded) = (envelope.sections.iter(), Vec::new());
-        while sections.len() > 0 {
-            let mut count = 0;
-            while count < READ_AHEAD_WRITES
-                && let Some(section) = sections.next()
-            {
-                let writes = section.writes().map_err(|error| self.unreadable(error))?;
-                writes.iter().for_each(|write| prefetch.add_write(section.partition, write));
-                count += writes.len();
-                decoded.push((section, writes));
+        for section in &envelope.sections {
+            let writes = section.writes().map_err(|error| self.unreadable(error))?;
+            let Section { partition, index, digest, .. } = *section;
+            let record = self.prepare(run, partition, index, &writes)?;
+            run.section(section, envelope.stamp, writes)?;
+            if run.digest(partition) != digest {
+                self.effects.mismatches.push((partition, index));
             }
-            prefetch.run(self.engine);
-
-            for (section, writes) in decoded.drain(..) {
-                let Section { partition, index, digest, .. } = *section;
-                let record = self.prepare(run, partition, index, &writes)?;
-                run.section(section, envelope.stamp, writes)?;
-                if run.digest(partition) != digest {
-                    self.effects.mismatches.push((partition, index));
-                }
-                let command = run.take_effects(partition);
-                self.effects.add_command(partition, index, command, record);
-            }
+            let command = run.take_effects(partition);
+            self.effects.add_command(partition, index, command, record);
         }
         Ok(())
     }

@@ -7,12 +7,12 @@ use flin_data::event::KeyEvent;
 use flin_data::operation::{Refusal, Reply};
 use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{LogIndex, PartitionId};
+use flin_storage::mutex::lock;
 
 use crate::executor::event_sink::EventSink;
 use crate::executor::job::{JobOutcome, SubmittedJob};
 use crate::executor::task::{Permit, Request};
 use crate::executor::uncommitted::Uncommitted;
-use crate::job;
 use crate::raft::pending::Pending;
 use crate::routing::in_flight::InFlightGuard;
 use crate::routing::requests::{ReplySender, RequestError};
@@ -126,7 +126,7 @@ impl ExecutedRequest {
             HeldReply::Writes { answer, replies } => drop(answer.send(Ok(replies))),
             HeldReply::Job { submitted, outcome, .. } => {
                 if !is_active(Bug::NotifyBeforeCommit) {
-                    job::lock(&submitted.job).committed(outcome.progress.done);
+                    lock(&submitted.job).committed(outcome.progress.done);
                 }
                 submitted.end(Ok(outcome));
             }

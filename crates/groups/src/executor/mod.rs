@@ -1,4 +1,4 @@
-//! The executor: a thread that runs the requests of some Raft groups, and owns their state machines.
+//! The executor: a task that runs the requests of some Raft groups, and owns their state machines.
 //!
 //! # The problem
 //!
@@ -21,7 +21,7 @@
 //!
 //! In each turn the executor takes the [tasks](task) of the Raft worker, [applies](apply) the committed entries, and answers
 //! [reads]. It then [executes](execute) the waiting requests into one new entry for each group that this node leads. A group that is
-//! far behind [gets several turns](turn_budget) for its entries.
+//! far behind [gets several turns](turn_budget) for its entries. It shares an [event loop](event_loop) with the clients' sockets.
 //!
 //! # An example
 //!
@@ -63,6 +63,7 @@ pub(crate) mod change_feed;
 mod decoding;
 mod effects;
 mod estimate;
+pub(crate) mod event_loop;
 pub(crate) mod event_sink;
 mod eviction;
 mod execute;
@@ -70,7 +71,6 @@ mod follower;
 pub(crate) mod job;
 mod leader;
 mod ownership;
-mod prefetch;
 pub(crate) mod progress;
 pub(crate) mod queue;
 mod reads;
@@ -83,12 +83,10 @@ mod uncommitted;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
-use std::thread;
-use std::time::Duration;
 
 use flin_data::keys::{GroupState, PartitionState};
 use flin_meta::ClusterState;
-use flin_storage::engine::Engine;
+use flin_storage::engine::{Blocking, Engine};
 use flin_storage::ids::{GroupId, PartitionId};
 use flin_storage::log::Entry;
 
@@ -108,17 +106,14 @@ use crate::read::lease::Lease;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::in_flight::InFlightBytes;
 
-/// The most tasks whose entries are written in one batch.
-const TASKS_PER_TURN: usize = 256;
-/// How often an idle executor looks for requests that have waited too long.
-const IDLE_TIME: Duration = Duration::from_secs(1);
-
 /// The state machines of some groups of a node.
 pub(crate) struct Executor {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) queue: Arc<ExecutorQueue>,
+    /// Runs what would hold up its event loop.
+    pub(crate) blocking: Blocking,
     /// What the worker learns of this executor.
     pub(crate) progress: Arc<ExecutorProgress>,
     pub(crate) worker: Groups,
@@ -155,20 +150,9 @@ pub(crate) struct StateMachine {
 }
 
 impl Executor {
-    /// Runs until the worker has ended, or until a failure that stops the node.
-    pub(crate) fn run(mut self) -> Result<(), Fatal> {
-        self.queue.attach(thread::current());
-        while !self.queue.is_finished() {
-            if !self.turn(TASKS_PER_TURN)? {
-                thread::park_timeout(IDLE_TIME);
-            }
-        }
-        Ok(())
-    }
-
-    /// Runs up to `tasks_max` tasks, and executes one entry in each group that can. Returns whether there may be more to do.
-    pub(crate) fn turn(&mut self, tasks_max: usize) -> Result<bool, Fatal> {
-        let Work { tasks, requests, has_more_tasks } = self.queue.take(tasks_max);
+    /// Runs tasks, and executes one entry in each group that can. Returns whether there may be more to do.
+    pub(crate) fn turn(&mut self, work: Work) -> Result<bool, Fatal> {
+        let Work { tasks, requests, has_more_tasks } = work;
         self.run_tasks(tasks)?;
         self.admit(requests);
         let has_more_requests = self.execute()?;

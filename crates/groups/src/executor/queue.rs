@@ -6,11 +6,12 @@
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::thread::Thread;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use flin_storage::ids::GroupId;
 use flin_storage::log::Entry;
+use flin_storage::mutex::lock;
+use tokio::sync::Notify;
 
 use crate::error::Fatal;
 use crate::executor::task::{Request, Task};
@@ -35,14 +36,13 @@ pub(crate) struct ExecutorQueue {
     content: Mutex<Content>,
     /// Notified when a full queue has room again.
     room: Condvar,
-    /// `None` in a simulation, where the executor runs only when it is told to.
-    thread: OnceLock<Thread>,
+    wakes: Notify,
     turns: AtomicU64,
     is_executing: AtomicBool,
 }
 
 /// What an executor takes for one turn.
-pub(super) struct Work {
+pub(crate) struct Work {
     pub(super) tasks: Vec<Task>,
     pub(super) requests: Vec<(GroupId, Request)>,
     pub(super) has_more_tasks: bool,
@@ -125,11 +125,11 @@ impl Executors {
 
 impl ExecutorQueue {
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.content)
     }
 
     fn wake(&self) {
-        self.thread.get().into_iter().for_each(Thread::unpark);
+        self.wakes.notify_one();
     }
 
     fn push(&self, task: Task, wake_at_ms: u64) -> Result<(), Fatal> {
@@ -166,13 +166,13 @@ impl ExecutorQueue {
         request.fail(&RequestError::TryLater(words));
     }
 
-    /// The executor runs on `thread` from now on.
-    pub(super) fn attach(&self, thread: Thread) {
-        let _ = self.thread.set(thread);
+    /// Resolves once the executor was woken since the last call.
+    pub(super) async fn woken(&self) {
+        self.wakes.notified().await;
     }
 
     /// Takes up to `tasks_max` tasks, and all requests.
-    pub(super) fn take(&self, tasks_max: usize) -> Work {
+    pub(crate) fn take(&self, tasks_max: usize) -> Work {
         let mut content = self.content();
         if content.tasks.len() >= TASKS_MAX {
             self.room.notify_one();
@@ -191,6 +191,8 @@ impl ExecutorQueue {
     pub(super) fn while_executing<T>(&self, work: impl FnOnce() -> T) -> T {
         self.is_executing.store(true, Relaxed);
         let result = work();
+        // The time of a long request must not count as a wait for the engine afterwards.
+        self.end_turn();
         self.is_executing.store(false, Relaxed);
         result
     }
@@ -209,7 +211,7 @@ impl ExecutorQueue {
         self.content().tasks.clear();
     }
 
-    /// How many turns the executor has finished.
+    /// Grows whenever the executor has finished a turn or an entry.
     pub(crate) fn turns(&self) -> u64 {
         self.turns.load(Relaxed)
     }

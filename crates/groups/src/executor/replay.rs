@@ -122,6 +122,7 @@ fn offline_executor(
         cluster: ClusterState::load(&**engine)?,
         groups: BTreeMap::new(),
         queue: Arc::default(),
+        blocking: |work| work(),
         busy: BTreeSet::new(),
         uncommitted_writes: InFlightBytes::new(0),
         next_estimate: 0,

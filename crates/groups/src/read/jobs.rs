@@ -25,6 +25,9 @@ use crate::read::position::Position;
 use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::RequestError;
 
+/// A step ends after about so long. The executor and other clients may wait for the same event loop.
+const STEP_MS: u64 = 2;
+
 /// Why this node's replica may answer.
 pub(crate) enum ReadAccess {
     /// It leads, and has the lease.
@@ -42,7 +45,7 @@ pub(crate) enum ReadAccess {
 pub(crate) enum ReadsDone {
     /// None: the access is not given.
     NotAllowed,
-    /// All, or as many as have room for their replies.
+    /// All, or as many as have room for their replies and fit into the time of a step.
     Paused(usize),
     /// The next one meets a lock or an expired key, has to wait for the disk behind too many
     /// others, or has lost the access.
@@ -91,11 +94,17 @@ impl Partitions {
     pub(crate) fn read(&self, job: &mut dyn Job, count: usize, access: &ReadAccess) -> ReadsDone {
         let Some(reader) = self.reader() else { return ReadsDone::NotAllowed };
         let (mut done, mut reply_bytes) = (0, 0);
+        let mut began = None;
         let end = loop {
             if done == count || reply_bytes >= STEP_BYTES_MAX {
                 break ReadsDone::Paused(done);
             }
-            match self.read_request(reader, job, done, access) {
+            let now = reader.clock.now();
+            if now.0.abs_diff(*began.get_or_insert(now.0)) > STEP_MS {
+                break ReadsDone::Paused(done);
+            }
+
+            match self.read_request(reader, job, done, now, access) {
                 Ok(bytes) => (done, reply_bytes) = (done + 1, reply_bytes + bytes),
                 Err(Miss::NotAllowed) if done == 0 => break ReadsDone::NotAllowed,
                 Err(Miss::Declined) => break ReadsDone::Declined(done),
@@ -116,6 +125,7 @@ impl Partitions {
         reader: &LocalReader,
         job: &mut dyn Job,
         position: usize,
+        now: Timestamp,
         access: &ReadAccess,
     ) -> Result<usize, Miss> {
         // Partitions are opened in ascending order, so that two readers never wait for each other.
@@ -137,7 +147,6 @@ impl Partitions {
             &many[..]
         };
 
-        let now = reader.clock.now();
         let mut reading = Reading { job, position, reader, open, now };
         let bytes = reading.in_memory(keys).unwrap_or_else(|| reading.on_disk())?;
 
@@ -145,7 +154,8 @@ impl Partitions {
         if !open.iter().all(is_valid) || self.differs() {
             return Err(Miss::NotAllowed);
         }
-        if matches!(access, ReadAccess::Lease | ReadAccess::Confirmed(_)) {
+        // Polls without a key would make an idle partition look busy.
+        if keys > 0 && matches!(access, ReadAccess::Lease | ReadAccess::Confirmed(_)) {
             open.iter().for_each(|it| self.of(it.partition).traffic.add_reads(1));
         }
         Ok(bytes)
@@ -252,7 +262,8 @@ impl Reading<'_, '_> {
 
 /// Whether `read` is about the partition's record.
 fn needs_record(read: &Read) -> bool {
-    matches!(read, Read::Transaction(_) | Read::Changes(_))
+    matches!(read, Read::Transaction(_))
+        || !(read.names_its_keys() || matches!(read, Read::Await { .. }))
 }
 
 /// The reply to a read; `None` if it has to wait for a lock, or a key has to expire first.

@@ -186,7 +186,7 @@ impl Partitions {
     }
 
     /// What reads use, once the groups are open.
-    pub(super) fn reader(&self) -> Option<&LocalReader> {
+    pub(crate) fn reader(&self) -> Option<&LocalReader> {
         self.reader.get()
     }
 }

@@ -262,7 +262,10 @@ impl<R: Requests> Coordinator<R> {
             }
         }
         let output = body(&mut workspace.transaction(&replicas));
-        keys.extend(workspace.keys().cloned());
+        // What begins again leaves out a script, whose keys would be fetched in vain.
+        if !matches!(output, Err(Abort::Restart)) {
+            keys.extend(workspace.keys().cloned());
+        }
         Ok(Executed {
             output: output.map_err(failure)?,
             paged_copy: workspace.paged_copy(),

@@ -29,7 +29,7 @@ impl<R: Requests> Replicas<'_, R> {
         if let Some(index) = self.participants.recent_index(partition) {
             let reads = Operations::Reads(vec![read.clone()]);
             let replies = self.participants.requests.run(partition, reads, Route::NEAREST).await;
-            let rows = self.noted(replies)?.pop().and_then(Rows::from_reply);
+            let rows = replies.ok().and_then(|mut it| it.pop()).and_then(Rows::from_reply);
             if let Some(rows) = rows.filter(|rows| rows.applied >= index) {
                 return Ok(rows);
             }

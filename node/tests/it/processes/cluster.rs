@@ -184,6 +184,10 @@ impl Cluster {
             .env("FLIN_MEMORY_BYTES", "1GiB")
             .envs(self.nodes[node].variables.clone())
             .envs([("FLIN_CLIENT_PASSWORD_FILE", ""), ("FLIN_PEER_SECRET_FILE", "")]);
+        // Every cluster has nodes with one event loop, and with eight.
+        if matches!(self.nodes[node].version, Version::Current) {
+            command.env("FLIN_EVENT_LOOPS", if node.is_multiple_of(2) { "1" } else { "8" });
+        }
         if node >= self.founders {
             command.env("FLIN_ADVERTISED_PEER_ADDRESS", &peer);
             command.env("FLIN_ADVERTISED_CLIENT_ADDRESS", &cluster);

@@ -56,6 +56,7 @@ pub async fn open_with(
         broker: node.broker.clone(),
         stats: Arc::new(Stats::default()),
         raft_metrics: node.metrics.clone(),
+        handshakes: tokio::runtime::Handle::current(),
     };
     configure(&mut options);
 

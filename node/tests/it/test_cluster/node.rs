@@ -17,7 +17,8 @@ use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_groups::transaction::resolve_abandoned;
 use flin_groups::{
-    Build, CatchUpWindow, Dependencies, Fatal, Groups, Input, Mailbox, RaftLoop, RaftStore, Timing,
+    Build, CatchUpWindow, Dependencies, ExecutorLoop, Fatal, Groups, Input, Mailbox, RaftLoop,
+    RaftStore, Timing, Workers,
 };
 use flin_node::pubsub::Broker;
 use tokio::runtime::Builder;
@@ -56,9 +57,10 @@ impl TestNode {
         groups.set_event_sink(broker.clone());
         let deps = dependencies(cluster_view.clone(), clock.clone(), network.clone());
         let metrics = deps.metrics.clone();
-        let (raft, others) = RaftStore::open(deps, mailbox).expect("an empty disk").threads();
-        let mut threads = vec![thread::spawn(move || run_raft(raft))];
-        threads.extend(others.into_iter().map(|(_, body)| thread::spawn(body)));
+        let store = RaftStore::open(deps, mailbox).expect("an empty disk");
+        let Workers { raft, executors, installer } = store.workers();
+        let mut threads = vec![thread::spawn(move || run_raft(raft)), thread::spawn(installer)];
+        threads.extend(executors.into_iter().map(|it| thread::spawn(move || run_executor(it))));
 
         let router =
             Router::new(groups.clone(), cluster_view.clone(), network.clone(), clock.clone());
@@ -138,6 +140,17 @@ fn run_raft(mut raft: RaftLoop) -> Result<(), Fatal> {
     let runtime = Builder::new_current_thread().enable_time().build().unwrap();
     while raft.turn()? {
         runtime.block_on(raft.idle());
+    }
+    Ok(())
+}
+
+/// The same for an executor.
+fn run_executor(mut executor: ExecutorLoop) -> Result<(), Fatal> {
+    let runtime = Builder::new_current_thread().enable_time().build().unwrap();
+    while executor.turn()? {
+        if !executor.has_more() {
+            runtime.block_on(executor.idle());
+        }
     }
     Ok(())
 }

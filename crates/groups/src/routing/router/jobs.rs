@@ -1,7 +1,9 @@
 //! Runs a [job](crate::Job) in this node's executor, or sends it to the leader on another node. Each call
 //! is one attempt, and may do only the first requests. The caller looks for the leader.
 
+use flin_storage::engine::Blocking;
 use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
+use flin_storage::mutex::lock;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 
@@ -9,7 +11,7 @@ use super::{Attempt, Destination, Forwardable, OUTCOME_TIME, Router, TOO_LATE, l
 use crate::clock::within;
 use crate::executor::job::{JobOutcome, SubmittedJob};
 use crate::executor::task::Request;
-use crate::job::{self, JobProgress, SharedJob};
+use crate::job::{JobProgress, SharedJob};
 use crate::mailbox::stopped;
 use crate::routing::forward::Run;
 use crate::routing::requests::{RequestError, Requests};
@@ -42,7 +44,7 @@ impl Router {
     }
 
     async fn try_execute_job(&self, job: &SharedJob) -> Result<JobProgress, RequestError> {
-        let (partition, queues) = (job::lock(job).partition(0), &self.groups.wait_queues);
+        let (partition, queues) = (lock(job).partition(0), &self.groups.wait_queues);
         let mut fetched = Vec::new();
         while fetched.len() <= FETCHES_MAX {
             let (first_push, (answer, outcome)) = (queues.next_push(), oneshot::channel());
@@ -83,6 +85,11 @@ impl Router {
     ) -> Attempt {
         let job = EncodedJob { run, only_reads };
         self.forward(leader, Destination::Partition(partition), &job).await
+    }
+
+    /// What lets a task of this node block its thread.
+    pub fn blocking(&self) -> Blocking {
+        self.groups.partitions.reader().map_or(|work| work(), |reader| reader.blocking)
     }
 
     /// Whether `node` is known to take [`Run::Part`].
