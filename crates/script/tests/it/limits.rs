@@ -40,6 +40,8 @@ fn scripts_that_need_too_much_memory_are_stopped() {
         "return many",
         "pcall(cmsgpack.pack, many)",
         "redis.pcall(unpack(many))",
+        "local all = {} while true do local it = coroutine.create(function() coroutine.yield() end) \
+         all[#all + 1] = it coroutine.resume(it, unpack(many)) end",
         "s:gsub('.', {x = s})",
         "local function f() local n = 0 s:gsub('.', function() n = n + 1 return n < 50 and s or f() end) end f()",
     ] {
