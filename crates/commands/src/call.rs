@@ -76,7 +76,7 @@ impl Call {
     /// The same number for the calls of one command, or of one script.
     pub fn kind(&self) -> u64 {
         let script = self.arguments.get(1).filter(|_| self.command.group == Group::Scripting);
-        // Executors decline the other renames. If these backed off with them, they would copy what needs no copying.
+        // A rename within one slot runs in the executor, so it must not share the back-off of those that copy.
         let renames_in_place = matches!(self.command.name, "rename" | "renamenx")
             && matches!(&self.arguments[..], [_, from, to] if slot_of(from) == slot_of(to));
         hash_of(script.map_or(self.command.name.as_bytes(), |script| script))

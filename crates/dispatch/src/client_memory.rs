@@ -15,6 +15,9 @@ use flin_groups::snapshot::ProgressTimeout;
 /// requests are served while other clients move large values.
 const SMALL_BYTES: u64 = 64 << 10;
 
+/// A pipeline may hold so many bytes of replies to writes however short memory is.
+const REPLIES_BYTES_MIN: u64 = 1 << 20;
+
 /// A client that sends or receives a large value more slowly than this is disconnected in time.
 const LEAST_BYTES_PER_SECOND: u64 = 64 << 10;
 
@@ -165,6 +168,20 @@ impl MemoryReservation {
         }
         self.bytes.store(bytes, Relaxed);
         Ok(())
+    }
+
+    /// Whether its client may cause further replies. Those of writes cannot be refused once they
+    /// exist, so a pipeline stops when it holds many and all memory for clients is in use.
+    ///
+    /// # Errors
+    /// [`Exhausted`].
+    pub fn check_room(&self) -> Result<(), Exhausted> {
+        let ClientMemory { bytes_max, refusals, .. } = &*self.memory;
+        if self.bytes() <= REPLIES_BYTES_MIN || self.memory.reserved_bytes() <= *bytes_max {
+            return Ok(());
+        }
+        refusals.fetch_add(1, Relaxed);
+        Err(Exhausted { bytes_max: *bytes_max })
     }
 
     /// Resizes it to `bytes` that are in use already, whatever the limit.

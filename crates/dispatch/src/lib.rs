@@ -64,6 +64,8 @@ pub struct Services {
     transactions: Transactions,
     /// The kinds of transactions that the executors of this node have declined.
     declined: Backoff,
+    /// The scripts that have held up an executor as bulk scripts, and have not ended there.
+    failed_bulk: Backoff,
     scripting: Arc<Scripting>,
     shard_counts: ShardCounts,
     commit_counts: CommitCounts,
@@ -84,6 +86,7 @@ impl Services {
             metrics,
             transactions,
             declined: Backoff::default(),
+            failed_bulk: Backoff::default(),
             scripting: Arc::new(Scripting::new(Box::new(move || monotonic.monotonic_us()))),
             shard_counts: ShardCounts::default(),
             commit_counts: CommitCounts::default(),

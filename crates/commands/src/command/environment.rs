@@ -22,6 +22,9 @@ pub trait Environment {
     /// Whether the request may become a transaction here. It is asked at most once.
     fn may_begin(&self) -> bool;
 
+    /// Whether a script that uses very many keys may begin again as [`Scheduling::Bulk`].
+    fn allows_bulk(&self) -> bool;
+
     /// The kind of the client's port.
     fn mode(&self) -> Mode;
 
@@ -97,6 +100,9 @@ pub enum Scheduling {
     Batched,
     /// On a thread of its own.
     Alone,
+    /// In the executor again, for as long as a script may take. That is for a script that writes,
+    /// and uses so many keys that its workspace would be too slow, and always lose to other writers.
+    Bulk,
 }
 
 /// Delivers what transactions send after their commit. No method may block.

@@ -17,7 +17,7 @@ use flin_data::operation::{
     End, ListRead, ListWrite, QueueWrite, Read, Refusal, Reply, WaitFor, Write,
 };
 use flin_data::slot::partition_of_key;
-use flin_data::transaction::{Abort, Transaction};
+use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_resp::Value;
 
 use super::arguments::Args;
@@ -77,6 +77,8 @@ pub enum Stop {
     Rollback(Value),
     /// It was forwarded, and has to run on the node of its client.
     HandBack,
+    /// It has to run again as [`Scheduling::Bulk`].
+    Bulk,
     /// It has to run again, or elsewhere.
     Interrupted(Interrupt),
     /// It is a dry run, and needs this procedure, or else rows.
@@ -149,6 +151,16 @@ impl<'a, 't> Tx<'a, 't> {
             .or_else(|stop| stop.into_reply(command.name))
     }
 
+    /// The same for a `request` that another command has made, with a name that is in the table.
+    pub(crate) fn call_by_name(&mut self, request: &[Bytes]) -> Result {
+        self.call(Command::find(&request[0]).expect("the command is in the table"), request)
+    }
+
+    /// Whether this is a dry run.
+    pub(crate) fn is_dry(&self) -> bool {
+        matches!(self.rows, Rows::Dry(_))
+    }
+
     /// Says that operations follow which depend on each other. From now on the request has a time
     /// slice, and is undone and run elsewhere if it takes long.
     pub fn begin(&mut self) -> Result<()> {
@@ -157,7 +169,8 @@ impl<'a, 't> Tx<'a, 't> {
                 return Err(Abort::Declined.into());
             }
             self.outcome.is_transaction = true;
-            self.transaction()?.begin_slice();
+            let is_bulk = self.environment()?.scheduling() == Scheduling::Bulk;
+            self.transaction()?.begin_slice(if is_bulk { Slice::Long } else { Slice::Short });
         }
         Ok(())
     }
@@ -316,7 +329,7 @@ impl<'a, 't> Tx<'a, 't> {
     pub(crate) fn require_own_thread(&self) -> Result<()> {
         match self.environment()?.scheduling() {
             Scheduling::Alone => Ok(()),
-            Scheduling::Executor | Scheduling::Batched => Err(Stop::Interrupted(Interrupt::Slow)),
+            _ => Err(Stop::Interrupted(Interrupt::Slow)),
         }
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flin_data::operation::{Condition, Expiry, Kind, Read, Reply, Write};
 use flin_resp::Value;
 
-use crate::{Command, Result, Stop, Tx};
+use crate::{Result, Stop, Tx};
 
 pub(super) fn kind_of(tx: &mut Tx, key: &Bytes) -> Result<Option<Kind>> {
     let reply = tx.read(Read::Type { key: key.clone() })?;
@@ -36,8 +36,7 @@ pub(super) fn call(
     arguments: impl IntoIterator<Item = Bytes>,
 ) -> Result {
     let request: Vec<Bytes> = [name.into(), key.clone()].into_iter().chain(arguments).collect();
-    let command = Command::find(name.as_bytes()).expect("the command is in the table");
-    let reply = tx.call(command, &request)?;
+    let reply = tx.call_by_name(&request)?;
     if reply.is_error() { Err(reply.into()) } else { Ok(reply) }
 }
 

@@ -77,6 +77,10 @@ impl Environment for Alone {
         true
     }
 
+    fn allows_bulk(&self) -> bool {
+        false
+    }
+
     fn mode(&self) -> Mode {
         Mode::Proxy
     }

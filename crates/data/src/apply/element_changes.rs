@@ -75,6 +75,11 @@ impl ElementChanges {
         self.stored > 0 && !self.cleared
     }
 
+    /// How many rows [`ElementChanges::clear`] would remove one by one.
+    pub fn rows_to_clear(&self) -> u64 {
+        if self.has_stored() && self.stored <= ELEMENTS_DELETED_MAX { self.stored } else { 0 }
+    }
+
     /// Whether the engine's elements are removed.
     pub fn is_cleared(&self) -> bool {
         self.cleared

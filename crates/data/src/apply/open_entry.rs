@@ -167,6 +167,13 @@ impl<'a> OpenEntry<'a> {
         writes.into_iter().map(|write| self.write(partition, write)).collect()
     }
 
+    /// The state machine of `partition`, which gets a section. What changes a row there has to go
+    /// through [`OpenEntry::write`] instead, so that it is logged.
+    pub(crate) fn context(&mut self, partition: PartitionId) -> ApplyContext<'_> {
+        self.require(partition);
+        self.apply.context(partition)
+    }
+
     pub(crate) fn write(&mut self, partition: PartitionId, mut write: Write) -> Result<Reply> {
         self.require(partition);
         let mut context = self.apply.context(partition);
@@ -199,8 +206,7 @@ impl<'a> OpenEntry<'a> {
             Some(ReadOutcome::Reply(reply)) => reply,
             // A section moves the partition's time on, and then a key that has expired is absent.
             Some(ReadOutcome::ExpireFirst) | None => {
-                self.require(partition);
-                let ApplyContext { buffer, state, .. } = self.apply.context(partition);
+                let ApplyContext { buffer, state, .. } = self.context(partition);
                 read_buffered(&buffer, state, read)?
             }
         };

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::apply::OpenEntry;
+use crate::apply::element_changes::ElementChanges;
 use crate::operation::{
     ConsumerGroupWrite, Read, Reply, SortedRange, SortedSetRead, SortedSetWrite, StreamRead,
     StreamWrite, Write,
@@ -17,8 +18,8 @@ use flin_storage::ids::PartitionId;
 const ROWS_PER_PENDING_ENTRY: u64 = 2;
 
 impl OpenEntry<'_> {
-    /// About how many rows `write` would remove one by one without naming them: a range of a sorted set, or pending entries of a
-    /// stream. It changes no key.
+    /// About how many rows `write` would remove one by one without naming them: a range of a sorted set, pending entries of a
+    /// stream, or the elements of small collections that the entry has looked at. It changes no key.
     ///
     /// # Errors
     /// Those of the engine.
@@ -26,6 +27,11 @@ impl OpenEntry<'_> {
         match write {
             Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                 writes.iter().map(|write| self.removed_rows(partition, write)).sum()
+            }
+            Write::Delete { keys } => {
+                let buffer = self.context(partition).buffer;
+                let changes = keys.iter().filter_map(|key| buffer.element_changes(key));
+                Ok(changes.map(ElementChanges::rows_to_clear).sum())
             }
             Write::SortedSet { key, write: SortedSetWrite::RemoveRange { range } } => {
                 let removed = self.members(partition, key, range.clone())?;

@@ -28,6 +28,7 @@ impl ApplyContext<'_> {
         }
 
         match &*write {
+            Write::Delete { keys } if keys.is_empty() => Ok(Some(Reply::Int(0))),
             Write::String { key, write: StringWrite::BitFields(actions) } => {
                 let Some(record) = self.target(write, key, Kind::String)? else { return Ok(None) };
                 string::update::reply_if_unchanged(self, key, record, actions)
@@ -44,12 +45,35 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// Takes the keys that have no record out of a deletion. Job queues delete several such keys
+    /// with each job. They then need no room in the buffer or the log, and no look of a follower.
+    pub(crate) fn drop_absent_keys(&mut self, write: &mut Write) -> Result<()> {
+        if !matches!(write, Write::Delete { .. }) || !self.accepts(write) {
+            return Ok(());
+        }
+        let Write::Delete { keys } = write else { return Ok(()) };
+
+        let mut kept = 0;
+        for position in 0..keys.len() {
+            if self.buffer.has_record(&keys[position])? {
+                keys.swap(kept, position);
+                kept += 1;
+            }
+        }
+        keys.truncate(kept);
+        Ok(())
+    }
+
+    /// Whether the partition would apply `write`.
+    fn accepts(&self, write: &Write) -> bool {
+        !self.state.restore.is_running
+            && !self.command.has_met_lock
+            && !is_locked(self.state, write)
+    }
+
     /// The record at `key` if it is of `kind` and alive, and the partition accepts `write`.
     fn target(&mut self, write: &Write, key: &Bytes, kind: Kind) -> Result<Option<Record>> {
-        if self.state.restore.is_running
-            || self.command.has_met_lock
-            || is_locked(self.state, write)
-        {
+        if !self.accepts(write) {
             return Ok(None);
         }
 

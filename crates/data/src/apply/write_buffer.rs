@@ -311,6 +311,20 @@ impl PartitionBuffer<'_> {
         self.get(key).is_some_and(|buffered| buffered.current.is_none())
     }
 
+    /// Whether `key` has a record, even an expired one. Only such a key is added to the buffer.
+    pub fn has_record(&mut self, key: &Bytes) -> Result<bool> {
+        let buffered = self.get(key).map(|buffered| buffered.current.is_some());
+        if let Some(exists) = buffered.or(self.own.flushed.then_some(false)) {
+            return Ok(exists);
+        }
+
+        let loaded = load_header(self.reader, self.own.partition, key, &mut self.shared.scratch)?;
+        if loaded.current.is_none() {
+            return Ok(false);
+        }
+        self.position(key, |_| Ok(loaded)).map(|_| true)
+    }
+
     /// The record of `key` for a read, even if it has expired.
     pub fn record(&self, key: &[u8]) -> Result<Option<Record>> {
         match self.get(key) {

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use flin_storage::engine::{self, EngineError};
 use flin_storage::ids::{PartitionId, Timestamp};
 
-use crate::apply::OpenEntry;
 use crate::apply::meter::STEP_BYTES;
+use crate::apply::{OpenEntry, RUN_BYTES_MAX};
 use crate::key_map::KeyMap;
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::operation::{Read, Write};
@@ -15,7 +15,10 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::slot::partition_of_key;
 use crate::transaction::remote::{Abort, Source};
-use crate::transaction::scope::{Call, OPERATION_STEPS, SLICE_STEPS, Scope, Transaction};
+use crate::transaction::scope::{Call, OPERATION_STEPS, Scope, Slice, Transaction};
+
+/// About the memory that a used key takes beside its name.
+const USED_KEY_BYTES: usize = 96;
 
 /// Decides whether the operations of a transaction may run in an entry now.
 pub trait Admission {
@@ -23,7 +26,8 @@ pub trait Admission {
     fn admit_keys(&mut self, keys: &[Bytes], write: Option<&Write>) -> Result<(), Abort>;
 
     /// Precedes each write, which will remove so many rows. `is_sliced` says whether the
-    /// [time slice](Transaction::begin_slice) has begun, and then they are not counted.
+    /// [time slice](Transaction::begin_slice) has begun. A short one limits the rows by itself, and
+    /// they are not counted then.
     fn admit_write(
         &mut self,
         partition: PartitionId,
@@ -38,9 +42,11 @@ struct InEntry<'e, 'a> {
     admission: &'e mut dyn Admission,
     partitions: u16,
     now: Timestamp,
-    is_sliced: bool,
+    slice: Option<Slice>,
     read_bytes: usize,
     used: KeyMap<PartitionId>,
+    /// About the memory of `used`.
+    used_bytes: usize,
     /// The engine has failed.
     failure: Option<EngineError>,
 }
@@ -65,9 +71,10 @@ impl OpenEntry<'_> {
             entry: self,
             admission,
             partitions,
-            is_sliced: false,
+            slice: None,
             read_bytes: 0,
             used: KeyMap::default(),
+            used_bytes: 0,
             failure: None,
         };
         let result = body(&mut Transaction::new(&mut scope, source));
@@ -86,14 +93,15 @@ impl OpenEntry<'_> {
 impl InEntry<'_, '_> {
     /// Admits a read of `keys` or a `write`, and returns their partition.
     fn admit(&mut self, keys: &[Bytes], write: Option<&Write>) -> Result<PartitionId, Abort> {
-        let steps = match self.is_sliced {
-            true => OPERATION_STEPS + write.map_or(0, Write::size_bytes) / STEP_BYTES,
-            false => 0,
+        let steps = match self.slice {
+            Some(_) => OPERATION_STEPS + write.map_or(0, Write::size_bytes) / STEP_BYTES,
+            None => 0,
         };
         self.entry.reader.count(steps + keys.len());
 
         let partition = partition_of_key(&keys[0], self.partitions);
-        if self.entry.is_overfull() || !self.entry.has(partition) {
+        let is_overfull = self.entry.is_overfull() || self.used_bytes > RUN_BYTES_MAX;
+        if is_overfull || !self.entry.has(partition) {
             return Err(Abort::Declined);
         }
         if self.entry.has_locked_key(partition, keys) {
@@ -105,24 +113,29 @@ impl InEntry<'_, '_> {
 
     fn note_used(&mut self, partition: PartitionId, keys: &[Bytes]) {
         for key in keys {
-            if self.is_sliced && !self.used.contains_key(key) {
+            if self.slice.is_some() && !self.used.contains_key(key) {
                 self.used.insert(key.clone(), partition);
+                self.used_bytes += USED_KEY_BYTES + key.len();
             }
         }
     }
 
-    fn fail(&mut self, error: EngineError) -> Abort {
-        self.failure = Some(error);
-        Abort::Unavailable
+    /// Tells the end of the time slice from a failure of the engine.
+    fn in_time<T>(&mut self, result: engine::Result<T>) -> Result<T, Abort> {
+        if self.entry.reader.is_exceeded() {
+            return Err(Abort::Declined);
+        }
+        result.map_err(|error| {
+            self.failure = Some(error);
+            Abort::Unavailable
+        })
     }
 
     fn checked(&mut self, result: engine::Result<Reply>) -> Result<Reply, Abort> {
-        match result {
-            _ if self.entry.reader.is_exceeded() => Err(Abort::Declined),
+        match self.in_time(result)? {
             // The limit is that of the whole entry, and others have used it up.
-            Ok(Reply::Refused(Refusal::BatchTooLarge)) => Err(Abort::Declined),
-            Ok(reply) => Ok(reply),
-            Err(error) => Err(self.fail(error)),
+            Reply::Refused(Refusal::BatchTooLarge) => Err(Abort::Declined),
+            reply => Ok(reply),
         }
     }
 
@@ -148,14 +161,18 @@ impl Scope for InEntry<'_, '_> {
         self.now
     }
 
-    fn write(&mut self, keys: &[Bytes], write: Write, call: Call<'_>) -> Result<Reply, Abort> {
+    fn write(&mut self, keys: &[Bytes], mut write: Write, call: Call<'_>) -> Result<Reply, Abort> {
         let partition = self.admit(keys, Some(&write))?;
-        let removed_rows = match self.is_sliced {
-            true => 0,
-            false => self.entry.removed_rows(partition, &write).map_err(|it| self.fail(it))?,
+        let dropped = self.entry.context(partition).drop_absent_keys(&mut write);
+        self.in_time(dropped)?;
+
+        let removed_rows = match self.slice {
+            Some(Slice::Short) => Ok(0),
+            Some(Slice::Long) | None => self.entry.removed_rows(partition, &write),
         };
-        self.admission.admit_write(partition, &write, removed_rows, self.is_sliced)?;
-        self.note_used(partition, keys);
+        let removed_rows = self.in_time(removed_rows)?;
+        self.admission.admit_write(partition, &write, removed_rows, self.slice.is_some())?;
+        self.note_used(partition, if let Write::Delete { keys } = &write { keys } else { keys });
 
         let log = self.entry.event_log();
         let (earlier, is_enabled) = (log.events.len(), log.is_enabled || call.event_log.is_enabled);
@@ -190,9 +207,9 @@ impl Scope for InEntry<'_, '_> {
         }
     }
 
-    fn begin_slice(&mut self) {
-        self.is_sliced = true;
-        self.entry.reader.limit(SLICE_STEPS);
+    fn begin_slice(&mut self, slice: Slice) {
+        self.slice = Some(slice);
+        self.entry.reader.limit(slice.steps());
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), Abort> {

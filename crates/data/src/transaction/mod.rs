@@ -33,6 +33,6 @@ pub use operation::{Page, Prepare, PrepareFlush, Status, TransactionRead, Transa
 pub use paged_copy::PagedCopy;
 pub use read::is_locked;
 pub use remote::{Abort, Source};
-pub use scope::Transaction;
+pub use scope::{Slice, Transaction};
 pub use table::{Participation, Phase, TransactionId, TransactionTable};
 pub use workspace::Workspace;

@@ -13,7 +13,7 @@ use crate::reply::Reply;
 use crate::slot::partition_of_key;
 use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::remote::{Abort, Source};
-use crate::transaction::scope::{Call, OPERATION_STEPS, SLICE_STEPS, Scope, Transaction};
+use crate::transaction::scope::{Call, OPERATION_STEPS, SLICE_STEPS, Scope, Slice, Transaction};
 
 /// Executes a read of a partition on the given rows; `None` if only an executor can answer it.
 type ReadRows<'a> =
@@ -90,7 +90,7 @@ impl Scope for OnSnapshot<'_, '_> {
         }
     }
 
-    fn begin_slice(&mut self) {
+    fn begin_slice(&mut self, _: Slice) {
         self.reader.limit(SLICE_STEPS);
     }
 

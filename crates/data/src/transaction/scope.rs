@@ -13,8 +13,28 @@ use crate::transaction::remote::{Abort, Source};
 
 /// The time slice in [steps](crate::apply::MeteredReader): a few milliseconds, in which others wait.
 pub(super) const SLICE_STEPS: usize = 8_000;
+/// That of a bulk script: a few seconds. The time limit of scripts usually ends it first.
+const LONG_SLICE_STEPS: usize = 10_000_000;
 /// The steps of an operation beside its rows, with those of the command that it comes from.
 pub(super) const OPERATION_STEPS: usize = 4;
+
+/// How long a transaction may keep the other requests of an executor waiting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Slice {
+    /// A few milliseconds.
+    Short,
+    /// A few seconds, for a script that uses too many keys for a workspace.
+    Long,
+}
+
+impl Slice {
+    pub(super) fn steps(self) -> usize {
+        match self {
+            Slice::Short => SLICE_STEPS,
+            Slice::Long => LONG_SLICE_STEPS,
+        }
+    }
+}
 
 /// Executes operations on any keys. Each sees those before it.
 pub struct Transaction<'a> {
@@ -36,13 +56,16 @@ pub(super) trait Scope {
         read: Read,
         call: Call<'_>,
     ) -> Result<Reply, Abort>;
-    fn begin_slice(&mut self) {}
+    fn begin_slice(&mut self, _: Slice) {}
     fn spend(&mut self, _steps: usize) -> Result<(), Abort> {
         Ok(())
     }
     fn has_used(&self, key: &[u8]) -> bool;
     fn used_keys(&self, partition: PartitionId) -> Vec<Bytes>;
     fn expect(&mut self, _keys: Vec<Bytes>) {}
+    fn fetched_keys(&self) -> usize {
+        0
+    }
     /// Only a workspace answers. `DUMP` asks, which reads a whole key and may take long.
     fn has_expiring_fields(&mut self, _key: &Bytes, _: Call<'_>) -> Result<bool, Abort> {
         Err(Abort::Declined)
@@ -120,8 +143,8 @@ impl<'a> Transaction<'a> {
 
     /// Begins the time slice. From now on the transaction is [declined](Abort::Declined) if it
     /// keeps others waiting for long. A command of one operation needs none: it could not run anywhere else.
-    pub fn begin_slice(&mut self) {
-        self.scope.begin_slice();
+    pub fn begin_slice(&mut self, slice: Slice) {
+        self.scope.begin_slice(slice);
     }
 
     /// Counts computing that is no operation against the time slice, in steps of about half a microsecond.
@@ -142,6 +165,11 @@ impl<'a> Transaction<'a> {
     /// Says that `keys` may be used soon, in this order. When one has to be fetched, the next ones come with it.
     pub fn expect(&mut self, keys: Vec<Bytes>) {
         self.scope.expect(keys);
+    }
+
+    /// How many keys it has fetched into its workspace.
+    pub fn fetched_keys(&self) -> usize {
+        self.scope.fetched_keys()
     }
 
     /// Whether `key` is a hash with a field that expires.

@@ -37,6 +37,7 @@ pub struct Workspace {
     shares: BTreeMap<PartitionId, Share>,
     /// The memory of all shares.
     bytes: usize,
+    fetched_keys: usize,
     /// See [`Transaction::expect`].
     expected: KeyMap<()>,
     /// See [`Workspace::with_pages_of`].
@@ -64,6 +65,7 @@ impl Workspace {
             now,
             shares: BTreeMap::new(),
             bytes: 0,
+            fetched_keys: 0,
             expected: KeyMap::default(),
             page_elements: None,
             paged_copy: None,
@@ -97,6 +99,7 @@ impl Workspace {
         self.bytes -= share.bytes();
         share.read_set.insert(key, rows);
         self.bytes += share.bytes();
+        self.fetched_keys += 1;
         self.check_size()
     }
 
@@ -202,6 +205,10 @@ impl Scope for Workspace {
             self.expected.clear();
         }
         self.expected.extend(keys.into_iter().map(|key| (key, ())));
+    }
+
+    fn fetched_keys(&self) -> usize {
+        self.fetched_keys
     }
 
     fn has_expiring_fields(&mut self, key: &Bytes, call: Call<'_>) -> Result<bool, Abort> {

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use flin_commands::Mode;
+use flin_groups::clock::yield_now;
 use flin_groups::routing::requests::{RequestError, Requests, Route};
 use flin_groups::routing::router::LeaderSearch;
 use flin_mutant::{Bug, is_active};
 use futures::future::join_all;
 
+use super::request::Content;
 use super::{Answer, Finished, Part, StepError};
-use crate::client_memory::MemoryReservation;
+use crate::client_memory::{Exhausted, MemoryReservation};
 use crate::errors;
 
 impl Part {
@@ -56,7 +58,17 @@ impl Part {
     async fn run_first(&mut self, count: usize, reservation: &MemoryReservation) {
         let later = self.requests.len() - count;
         while self.requests.len() > later {
+            if let Err(exhausted) = reservation.check_room() {
+                let is_typed = matches!(self.requests[0].content, Content::Typed(_));
+                self.answer_first(refusal(is_typed, exhausted));
+                continue;
+            }
+
             self.advance(reservation).await;
+            // Reads from memory never wait, and would keep the event loop for the whole pipeline.
+            if self.requests.len() > later {
+                yield_now().await;
+            }
         }
     }
 
@@ -159,7 +171,7 @@ impl Part {
 }
 
 /// Counts replies as memory of their client. Reads are refused if there is no room. The effects of
-/// writes are there, so their replies are sent whatever the memory.
+/// writes are there, so their replies are sent whatever the memory, and the next requests are refused.
 pub(super) fn reserve(finished: &mut [Finished], reservation: &MemoryReservation) {
     for run in finished.chunk_by_mut(|one, next| one.only_reads == next.only_reads) {
         let bytes = reservation.bytes() + run.iter().map(|it| it.bytes as u64).sum::<u64>();
@@ -168,13 +180,16 @@ pub(super) fn reserve(finished: &mut [Finished], reservation: &MemoryReservation
         } else if let Err(exhausted) = reservation.try_resize(bytes) {
             for read in run {
                 read.bytes = 0;
-                read.answer = match read.answer {
-                    Answer::Typed(_) => {
-                        Answer::Typed(Err(RequestError::TryLater(exhausted.to_string())))
-                    }
-                    _ => Answer::Value(errors::exhausted(exhausted)),
-                };
+                read.answer = refusal(matches!(read.answer, Answer::Typed(_)), exhausted);
             }
         }
+    }
+}
+
+/// The answer to a request for whose reply there is no memory.
+fn refusal(is_typed: bool, exhausted: Exhausted) -> Answer {
+    match is_typed {
+        true => Answer::Typed(Err(RequestError::TryLater(exhausted.to_string()))),
+        false => Answer::Value(errors::exhausted(exhausted)),
     }
 }

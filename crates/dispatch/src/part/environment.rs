@@ -15,6 +15,7 @@ use crate::transaction::submission::{Origin, Submission};
 pub(super) struct RunEnvironment<'a> {
     pub(super) submission: &'a Submission,
     pub(super) scheduling: Scheduling,
+    pub(super) allows_bulk: bool,
     /// Computes the request's [kind](flin_commands::Call::kind), which only transactions need.
     pub(super) kind: &'a dyn Fn() -> u64,
 }
@@ -32,6 +33,10 @@ impl Environment for RunEnvironment<'_> {
         }
         services.metrics.runs.inc();
         true
+    }
+
+    fn allows_bulk(&self) -> bool {
+        self.allows_bulk
     }
 
     fn mode(&self) -> Mode {

@@ -1,5 +1,6 @@
 //! The steps that run on this node: on a snapshot, in the executor, or as an optimistic transaction.
 
+use std::collections::VecDeque;
 use std::mem;
 use std::sync::{Arc, Mutex};
 
@@ -8,10 +9,11 @@ use flin_data::transaction::{Abort, Transaction};
 use flin_groups::routing::requests::{RequestError, Route};
 use flin_groups::routing::router::Attempt;
 use flin_groups::{Job, JobProgress, STEP_BYTES_MAX, SharedJob};
+use flin_storage::engine::run_blocking;
 use flin_storage::mutex::lock;
 
 use super::{OPTIMISTIC_REQUESTS_MAX, Part, StepError};
-use crate::part::request::PartRequest;
+use crate::part::request::{Bulk, Content, PartRequest};
 
 impl Part {
     /// Runs some of the first `count` requests. This node leads the partition of their first key.
@@ -30,9 +32,31 @@ impl Part {
         }
 
         if progress.is_declined && !self.submission.is_handed_back() {
-            return Box::pin(self.run_declined(count - progress.done)).await;
+            return Box::pin(self.run_slow(count - progress.done)).await;
         }
         Ok(())
+    }
+
+    /// Runs the first request, which this node's executor has declined.
+    async fn run_slow(&mut self, count: usize) -> Result<(), StepError> {
+        // The scripts of an `EXEC` would each get the time of one.
+        let first = &mut self.requests[0];
+        if matches!(first.content, Content::Call(_))
+            && !self.submission.services.failed_bulk.skips(first.content.kind())
+        {
+            first.bulk = Bulk::Possible;
+        }
+
+        let mut result = self.run_declined(count).await.map(|()| JobProgress::default());
+        if result.is_ok() && self.takes_long() {
+            result = self.execute(1).await;
+        }
+
+        self.requests.iter_mut().take(1).for_each(|request| request.bulk = Bulk::No);
+        match result?.is_declined && !self.submission.is_handed_back() {
+            true => self.run_optimistically(1).await,
+            false => Ok(()),
+        }
     }
 
     /// Runs some of the first `count` requests, which only read, on this node's replica.
@@ -110,7 +134,7 @@ impl Part {
         scheduling: Scheduling,
     ) -> Result<usize, Interrupt> {
         let submission = &*self.submission;
-        if submission.is_handed_back() {
+        if submission.is_handed_back() || self.takes_long() {
             return Ok(0);
         }
 
@@ -141,10 +165,11 @@ impl Part {
     /// Puts the requests of a `job` in front again. If it `may_still_commit`, it keeps them too,
     /// because their effects follow the commit.
     fn take_back(&mut self, job: &Mutex<Part>, may_still_commit: bool) {
-        let requests = &mut lock(job).requests;
-        let mut front = match may_still_commit {
-            true => requests.iter().map(PartRequest::duplicate).collect(),
-            false => mem::take(requests),
+        let duplicates = || lock(job).requests.iter().map(PartRequest::duplicate).collect();
+        let mut front: VecDeque<_> = match may_still_commit {
+            // It may still be running, and keep its lock for long.
+            true => run_blocking(self.submission.services.router.blocking(), duplicates),
+            false => mem::take(&mut lock(job).requests),
         };
         front.append(&mut self.requests);
         self.requests = front;

@@ -19,6 +19,9 @@
 //! it runs the script on a thread of its own, and then gives `DEL` to the executor. It returns the
 //! four replies, or fewer if that takes long, and the follower sends the rest again.
 //!
+//! A slow script that turns out to write and to use tens of thousands of keys returns to the executor
+//! as a [bulk script](Scheduling::Bulk). If it needs another group there, it runs on its thread after all.
+//!
 //! So every *step* does some of the first requests and leaves the others untouched. That gives the
 //! invariants:
 //!
@@ -52,7 +55,7 @@ use flin_storage::ids::PartitionId;
 
 pub(crate) use self::answer::Answer;
 pub use self::forward::serve_part;
-use self::request::{Content, Location, PartRequest};
+use self::request::{Bulk, Content, Location, PartRequest};
 use crate::errors;
 use crate::transaction::submission::Submission;
 
@@ -221,12 +224,14 @@ impl Job for Part {
 
     fn run(&mut self, position: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort> {
         let request = &mut self.requests[position];
-        request.run(transaction, Scheduling::Executor, &self.submission).map_err(|interrupt| {
-            match interrupt {
+        let is_bulk = request.bulk == Bulk::Yes;
+        let scheduling = if is_bulk { Scheduling::Bulk } else { Scheduling::Executor };
+        request.run(transaction, scheduling, &self.submission).map_err(
+            |interrupt| match interrupt {
                 Interrupt::Aborted(abort) => abort,
                 Interrupt::Slow => Abort::Declined,
-            }
-        })
+            },
+        )
     }
 
     fn refuse(&mut self, position: usize, error: RequestError) {
@@ -237,6 +242,10 @@ impl Job for Part {
     fn committed(&mut self, count: usize) {
         let requests = self.requests.iter_mut().take(count);
         requests.for_each(|request| request.committed(&self.submission.services));
+    }
+
+    fn takes_long(&self) -> bool {
+        self.requests.front().is_some_and(|request| request.bulk == Bulk::Yes)
     }
 
     fn request_bytes(&self) -> usize {

@@ -4,7 +4,9 @@ use std::{mem, slice};
 
 use bytes::{Bytes, BytesMut};
 use flin_commands::errors::constant;
-use flin_commands::{Call, Exec, Group, Interrupt, Outcome, Procedure, Scheduling, Scope, Stop, Tx};
+use flin_commands::{
+    Call, Exec, Group, Interrupt, Outcome, Procedure, Scheduling, Scope, Stop, Tx,
+};
 use flin_data::operation::REPLY_BYTES_MAX;
 use flin_data::slot::{partition_of, slot_of};
 use flin_data::transaction::{Abort, Transaction};
@@ -32,9 +34,19 @@ pub(crate) struct PartRequest {
     pub(super) stale_reads: bool,
     /// The protocol of its reply.
     pub(super) protocol: Protocol,
+    pub(super) bulk: Bulk,
     /// It was undone for good, with this reply.
     rolled_back: Option<Box<Value>>,
     output: Option<Output>,
+}
+
+/// Whether a request is a [bulk script](Scheduling::Bulk).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Bulk {
+    No,
+    /// It runs in a workspace on the leader of its group, whose executor could take it.
+    Possible,
+    Yes,
 }
 
 /// What a client has asked for.
@@ -154,6 +166,7 @@ impl PartRequest {
             only_reads,
             stale_reads,
             protocol,
+            bulk: Bulk::No,
             rolled_back: None,
             output: None,
         }
@@ -171,13 +184,21 @@ impl PartRequest {
                 (self.location.group, self.stale_reads) == (first.location.group, first.stale_reads)
             }
             // The keys of an `MSET` are in one group by chance, and that must not divide its pipeline.
+            // A `DEL` stays out, because a full disk refuses a transaction as a whole.
             None => {
                 self.location.group.is_none()
-                    || (self.location.spans_partitions
-                        && !self.only_reads
+                    || (self.writes_partitions_independently() == Some(false)
                         && !self.content.has_script())
             }
         }
+    }
+
+    /// Whether it is a command such as `DEL`, whose writes do not depend on each other. `None`
+    /// unless it writes several partitions.
+    fn writes_partitions_independently(&self) -> Option<bool> {
+        let is_each = |call: &Call| call.command.scope == Scope::PartitionEach;
+        let is_each = matches!(&self.content, Content::Call(call) if is_each(call));
+        (self.location.spans_partitions && !self.only_reads).then_some(is_each)
     }
 
     /// Whether it counts as a transaction, as far as that is known without running it.
@@ -200,7 +221,8 @@ impl PartRequest {
             return Ok(self.set_output(self.answer_of(reply), outcome));
         }
 
-        let environment = RunEnvironment { submission, scheduling, kind: &|| self.content.kind() };
+        let (allows_bulk, kind) = (self.bulk == Bulk::Possible, &|| self.content.kind());
+        let environment = RunEnvironment { submission, scheduling, allows_bulk, kind };
         let mut tx = Tx::new(transaction, &environment);
         let (result, outcome) = (self.run_commands(&mut tx, &environment), tx.outcome);
 
@@ -213,6 +235,9 @@ impl PartRequest {
             && (is_declined || result.is_ok())
         {
             submission.services.declined.record(self.content.kind(), is_declined);
+        }
+        if scheduling == Scheduling::Bulk {
+            submission.services.failed_bulk.record(self.content.kind(), result.is_err());
         }
 
         match result {
@@ -231,6 +256,10 @@ impl PartRequest {
                 Err(submission.hand_back())
             }
             Err(Stop::Interrupted(interrupt)) => Err(interrupt),
+            Err(Stop::Bulk) => {
+                self.bulk = Bulk::Yes;
+                Err(Abort::Restart.into())
+            }
             Err(Stop::Rollback(reply)) => {
                 self.rolled_back = Some(reply.into());
                 Err(Abort::Restart.into())
@@ -256,11 +285,7 @@ impl PartRequest {
         let answer = match &self.content {
             Content::Call(call) => match call.run(tx)? {
                 // `DEL` has removed the keys of the partitions before the one that refused it.
-                error @ Value::Error(_)
-                    if call.command.scope == Scope::PartitionEach
-                        && self.location.spans_partitions
-                        && !self.only_reads =>
-                {
+                error @ Value::Error(_) if self.writes_partitions_independently() == Some(true) => {
                     return Err(Stop::Rollback(error));
                 }
                 reply => Answer::Value(reply),
@@ -268,7 +293,9 @@ impl PartRequest {
             Content::Exec(exec) => Answer::Value(exec.run(tx)?),
             Content::Typed(typed) => Answer::Typed(Ok(tx.with_events("", |tx| typed.run(tx))?)),
         };
-        match !self.only_reads && environment.submission.is_overdue() {
+        // A bulk script that is undone would hold up its group again. Its sender may lose the reply.
+        let may_be_undone = !self.only_reads && environment.scheduling != Scheduling::Bulk;
+        match may_be_undone && environment.submission.is_overdue() {
             true => Err(Stop::Rollback(OVERDUE)),
             false => Ok(answer),
         }

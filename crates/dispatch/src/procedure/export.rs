@@ -39,13 +39,13 @@ pub(super) async fn page(
     database: Database,
     cursor: &Bytes,
 ) -> Result<Value, OperationError> {
+    if !context.caller.as_ref().is_some_and(|caller| caller.user().reads_all_under(b"")) {
+        return Ok(constant("NOPERM EXPORT needs the right to read all keys"));
+    }
     let partitions = context.keyspace.partitions;
     let Some(cursor) = Cursor::parse(cursor).filter(|it| it.partition < partitions) else {
         return Ok(constant("ERR invalid cursor"));
     };
-    if !context.caller.as_ref().is_some_and(|caller| caller.user().reads_all_under(b"")) {
-        return Ok(constant("NOPERM EXPORT needs the right to read all keys"));
-    }
 
     let partition = cursor.partition;
     let browse = Browse {

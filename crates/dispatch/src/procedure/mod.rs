@@ -17,9 +17,8 @@ use flin_commands::procedure::QueueAction;
 use flin_commands::{Call, Command, Mode, Procedure};
 use flin_data::operation::{Read, Reply};
 use flin_data::slot::slot_of;
-use flin_groups::routing::requests::{RequestError, Route, Topology};
+use flin_groups::routing::requests::{Operations, RequestError, Route, Topology};
 use flin_resp::Value;
-use futures::future::try_join_all;
 
 use crate::keyspace::queues::Queues;
 use crate::keyspace::reply::unexpected;
@@ -82,11 +81,13 @@ impl Context<'_> {
     }
 
     async fn versions(&self, keys: &[Bytes]) -> Result<Vec<u64>, OperationError> {
-        let keyspace = self.redirecting();
-        let reads = keys.iter().map(|key| keyspace.read(Read::Mark { key: key.clone() }));
-        let version =
-            |reply: Reply| reply.to_integer().map(i64::cast_unsigned).map_err(|_| unexpected());
-        try_join_all(reads).await?.into_iter().map(version).collect()
+        let read = |key: &Bytes| Operations::Reads(vec![Read::Mark { key: key.clone() }]);
+        let results = self.redirecting().run_each(keys.iter().map(read).collect()).await;
+        let version = |replies: Vec<Reply>| {
+            let mark = replies.first().and_then(|reply| reply.to_integer().ok());
+            mark.map(i64::cast_unsigned).ok_or_else(unexpected)
+        };
+        results.into_iter().map(|replies| version(replies?)).collect()
     }
 
     async fn queue(&self, key: &Bytes, action: QueueAction) -> Result<Reply, Value> {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_data::envelope::Envelope;
 use flin_data::operation::{
-    AddCondition, Condition, ConsumerGroupWrite, EntryId, Expiry, NewEntryId, Read, Reply, Score,
-    SortedRange, SortedSetWrite, StartPosition, StreamWrite, Write,
+    AddCondition, Condition, ConsumerGroupWrite, EntryId, Expiry, Kind, MembersWrite, NewEntryId,
+    Read, Reply, Score, SortedRange, SortedSetWrite, StartPosition, StreamWrite, Write,
 };
 use flin_groups::Input;
 use flin_groups::clock::{Clock, Sleep};
@@ -19,6 +19,7 @@ use flin_storage::ids::{NodeId, Timestamp};
 
 use crate::handovers::{OTHER, Regrouping};
 use crate::test_cluster::TICK;
+use crate::test_job::{Request, SubmittedJob, done, replied};
 use crate::test_node::{TestNode, poll};
 use crate::{GROUP, PARTITION, ask};
 
@@ -164,4 +165,25 @@ fn group_or_consumer_whose_pending_entries_exceed_the_memory_is_not_deleted() {
     assert_refused(&mut node, group(ConsumerGroupWrite::Delete));
     assert_refused(&mut node, delete("b"));
     assert_eq!(ask(&mut node, delete("a")), Ok(Reply::Int(50)));
+}
+
+#[test]
+fn deletion_of_collections_whose_elements_together_exceed_the_memory_is_refused() {
+    let mut node = small_node();
+    for key in names(0..2) {
+        // Each field is too large to be packed into the record, and they are too few for a range.
+        let members = names(0..60).map(|name| (name, Bytes::from(vec![0; 8 << 10]))).collect();
+        let write = MembersWrite::Put { members, if_absent: false };
+        ask(&mut node, Write::Members { key, kind: Kind::Hash, write }).unwrap();
+    }
+
+    let mut delete = |keys| {
+        let requests = vec![Request::write(Write::Delete { keys: names(keys).collect() })];
+        let mut job = SubmittedJob::new(&node.router(), requests);
+        node.run_seconds(1);
+        assert_eq!(poll(&mut job.progress), Some(done(1)));
+        job.results().remove(0)
+    };
+    assert!(matches!(delete(0..2), Some(Err(RequestError::Refused(_)))));
+    assert_eq!(delete(1..9), replied(Reply::Int(1)));
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
 use flin_data::slot::partition_of_key;
-use flin_data::transaction::{Abort, Transaction};
+use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_groups::routing::requests::{BatchResult, RequestError, Requests};
 use flin_groups::routing::router::{Attempt, Router};
 use flin_groups::{Job, JobProgress, SharedJob};
@@ -78,7 +78,7 @@ impl Job for TestJob {
     fn run(&mut self, position: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort> {
         let request = &self.requests[position];
         if request.is_sliced {
-            transaction.begin_slice();
+            transaction.begin_slice(Slice::Short);
         }
 
         let replies = request.operations.iter().map(|write| transaction.write(write.clone()));

@@ -1,10 +1,13 @@
-//! The priorities of a node's threads.
+//! The priorities of a node's threads, and what shares an event loop.
 
 use std::fs;
 
+use flin_resp::Value;
 use rustix::process::{Pid, getpriority_process};
 
 use super::cluster::Cluster;
+use super::pubsub::connect;
+use crate::resp::wire::shown;
 
 #[tokio::test]
 async fn only_drains_flushes_and_compactions_have_a_lower_priority() {
@@ -21,4 +24,31 @@ async fn only_drains_flushes_and_compactions_have_a_lower_priority() {
     lowered.sort();
     let names = ["flin-drain", "rocksdb:high", "rocksdb:low", "rocksdb:low"];
     assert_eq!(lowered, names.map(|name| (format!("{name}\n"), (normal + 10).min(19))));
+}
+
+#[tokio::test]
+async fn bulk_script_leaves_the_only_loop_to_others_and_can_be_killed() {
+    let cluster = Cluster::start(1, 1, &[("event-loops", "1")]).await;
+    let (mut busy, mut other) = (connect(&cluster, 0).await, connect(&cluster, 0).await);
+    let body = "for n = 1, 25000 do redis.call('SET', keys[1] .. n, n) end while true do end";
+    let library =
+        format!("#!lua name=lib\\nredis.register_function('f', function(keys) {body} end)");
+    assert_eq!(busy.ask(&format!(r#"FUNCTION LOAD "{library}""#)).await, r#""lib""#);
+    busy.send("FCALL f 1 k\r\n").await;
+
+    // A workspace has given it up long before, so this run is the executor's.
+    let duration_ms = |stats: &str| {
+        let (_, rest) = stats.split_once("duration_ms")?;
+        rest.split(|it: char| !it.is_ascii_digit()).find(|it| !it.is_empty())?.parse::<u64>().ok()
+    };
+    let has_run = async { while duration_ms(&other.ask("FUNCTION STATS").await) < Some(1_500) {} };
+    tokio::select! {
+        () = has_run => {}
+        reply = busy.reply() => panic!("it has held up the loop until {:?}", reply.as_ref().map(shown)),
+    }
+
+    assert_eq!(other.ask("FUNCTION KILL").await, "OK");
+    let killed = Value::error("ERR Script killed by user with SCRIPT KILL...");
+    assert_eq!(busy.reply().await, Some(killed));
+    assert_eq!(other.ask("DBSIZE").await, ":0");
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use flin_dispatch::client_memory::ClientMemory;
+use flin_resp::Value;
 
 use super::ports::{proxy_with, proxy_with_stall_timeout};
 use super::wire::{Wire, shown};
@@ -58,6 +59,25 @@ async fn request_for_which_there_is_no_memory_aborts_its_transaction() {
     drop(others);
     let aborted = wire.ask("EXEC").await;
     assert!(aborted.starts_with("-EXECABORT "), "{aborted}");
+    assert_eq!(wire.ask("EXISTS b").await, ":0");
+}
+
+#[tokio::test]
+async fn pipeline_of_writes_stops_when_their_replies_have_taken_all_memory() {
+    let memory = ClientMemory::new(MEMORY_BYTES);
+    let (_cluster, port) = proxy_with(|options| options.memory = memory.clone()).await;
+    let mut wire = Wire::connect(port.address).await;
+    wire.send(format!("{BEGINNING}{}\r\n", "x".repeat(1 << 20))).await;
+    assert_eq!(shown(&wire.reply().await.unwrap()), "OK");
+
+    wire.send("GETEX a PERSIST\r\n".repeat(20) + "SET b 1\r\n").await;
+    let mut replies = Vec::new();
+    for _ in 0..21 {
+        replies.push(wire.reply().await.unwrap());
+    }
+    let values = replies.iter().take_while(|reply| matches!(reply, Value::Bulk(_))).count();
+    assert!((3..=5).contains(&values), "{values}");
+    assert!(replies[values..].iter().all(|reply| shown(reply).starts_with("-TRYAGAIN ")));
     assert_eq!(wire.ask("EXISTS b").await, ":0");
 }
 

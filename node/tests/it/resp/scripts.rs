@@ -1,13 +1,14 @@
 //! Scripts and functions, where a cluster differs from one Redis.
 
 use flin_commands::Mode;
+use flin_data::operation::Reply;
 use flin_resp::Value;
 use flin_script::Digest;
 
 use super::ports::{Port, follower, open, proxy};
 use super::wire::{Wire, converse};
 use crate::processes::cluster::TIMEOUT;
-use crate::test_cluster::{Layout, all_partitions, partition};
+use crate::test_cluster::{Layout, TestCluster, all_partitions, partition};
 
 const NOSCRIPT: &str = "-NOSCRIPT No matching script. Please use EVAL.";
 
@@ -85,6 +86,30 @@ async fn script_that_derives_thousands_of_keys_finishes_on_the_leader_in_its_tur
     // A leader replies early once a part has taken long. The follower has fetched no keys.
     let forwarded = cluster.network.forwarded_requests();
     assert!(forwarded < 10, "{forwarded}");
+}
+
+/// Removes 4,000 old jobs as BullMQ does: each has six keys, of which one exists.
+const REMOVE_JOBS: &str = r#"
+    EVAL "for n = 1, 4000 do redis.call('SET', KEYS[1] .. n, n) end" 1 job: => nil
+    EVAL "local sum = 0 for n = 1, 4000 do local k = KEYS[1] .. n sum = sum + redis.call('DEL', k, k .. 'a', k .. 'b', k .. 'c', k .. 'd', k .. 'e') end return sum" 1 job: => :4000
+    EXISTS job:1 job:4000 => :0
+"#;
+
+#[tokio::test]
+async fn script_that_writes_very_many_keys_runs_in_the_executor_where_it_cannot_conflict() {
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    Wire::connect(port.address).await.check_pipeline(REMOVE_JOBS).await;
+    cluster.node(1).services.transactions().idle().await;
+    assert_eq!(cluster.optimistic_commits().await, Reply::Int(1), "only the first script");
+}
+
+#[tokio::test]
+async fn script_that_writes_very_many_keys_of_several_groups_stays_optimistic() {
+    let cluster = TestCluster::start(Layout::MANY_GROUPS).await;
+    let port = open(&cluster, 1, Mode::Proxy).await;
+    Wire::connect(port.address).await.check_pipeline(REMOVE_JOBS).await;
+    cluster.node(1).services.transactions().idle().await;
+    assert_eq!(cluster.optimistic_commits().await, Reply::Int(2));
 }
 
 #[tokio::test]

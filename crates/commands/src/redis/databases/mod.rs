@@ -83,7 +83,7 @@ fn scan(tx: &mut Tx, args: &mut Args) -> Result {
 
 /// Visits all partitions: from the client's node, or in a transaction that holds up no others.
 fn visit(tx: &mut Tx, args: &Args, action: DatabaseAction) -> Result {
-    if tx.environment().is_err() {
+    if tx.is_dry() {
         return tx.on_clients_node(args.name, Procedure::Database(action));
     }
 

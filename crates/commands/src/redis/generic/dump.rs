@@ -10,7 +10,7 @@ use flin_resp::Value;
 use crate::arguments::integer;
 use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::{call, kind_of, rename_events};
-use crate::{Args, Command, Result, Stop, Tx};
+use crate::{Args, Result, Stop, Tx};
 
 pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
@@ -41,7 +41,7 @@ impl ValueSource for Dump<'_, '_, '_> {
     type Error = Stop;
 
     fn call(&mut self, request: Request) -> Result {
-        execute(self.tx, &request)
+        self.tx.call_by_name(&request)
     }
 
     fn emit(&mut self, element: Element) -> Result<()> {
@@ -114,13 +114,9 @@ fn store(tx: &mut Tx, name: &Bytes, elements: Vec<Element>) -> Result<()> {
     let mut writer = ValueWriter::new(name.clone());
     elements.into_iter().for_each(|element| writer.push(element));
     for request in writer.take() {
-        if let error @ Value::Error(_) = execute(tx, &request)? {
+        if let error @ Value::Error(_) = tx.call_by_name(&request)? {
             return Err(error.into());
         }
     }
     Ok(())
-}
-
-fn execute(tx: &mut Tx, request: &[Bytes]) -> Result {
-    tx.call(Command::find(&request[0]).expect("the command is in the table"), request)
 }

@@ -100,8 +100,8 @@ pub(super) fn read(tx: &mut Tx) -> Result<Arc<Catalog>> {
     }
 
     // An executor reads uncommitted rows, or a reply that it got some time ago.
-    let read_at = (is_committed && environment.scheduling() != Scheduling::Executor)
-        .then(&environment.scripting().monotonic_us);
+    let is_executor = matches!(environment.scheduling(), Scheduling::Executor | Scheduling::Bulk);
+    let read_at = (is_committed && !is_executor).then(&environment.scripting().monotonic_us);
     let catalog = match LIBRARIES.read(tx, MembersRead::Get { member: VERSION.into() })? {
         Reply::Bytes(version) if version == cached.version => cached,
         Reply::Bytes(_) => Arc::new(fetch(tx, &cached)?),

@@ -19,12 +19,17 @@ use crate::{
 };
 
 const TIME_MAX: Duration = Duration::from_secs(5);
+/// That of a bulk script. The writes behind it wait for 10 seconds.
+const BULK_TIME_MAX: Duration = Duration::from_secs(8);
 /// The time slice of Lua in an executor: half a million instructions, a few milliseconds. The time limits instructions that copy
 /// much.
 const EXECUTOR_CHECKS_MAX: usize = 2_500;
 const EXECUTOR_TIME_MAX: Duration = Duration::from_millis(10);
 /// What the instructions between two checks count in the slice of the whole transaction, and so in its entry.
 const STEPS_PER_CHECK: usize = 2;
+/// A script that writes and has fetched more keys is a [bulk script](Scheduling::Bulk). A workspace
+/// takes a quarter of a second for so many, and the locks of its second attempt last for two.
+const BULK_KEYS: usize = 20_000;
 /// About the memory of a message that waits for the commit, beside its arguments.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
 /// The most bytes of lines for monitors that wait for the commit of one request.
@@ -66,13 +71,14 @@ pub(super) fn run(
     }
 
     let (environment, selected) = (tx.environment()?, tx.database);
-    let alone = (environment.scheduling() == Scheduling::Alone)
+    let alone = matches!(environment.scheduling(), Scheduling::Alone | Scheduling::Bulk)
         .then(|| environment.scripting().running.begin(request));
     let mut host = TransactionHost {
         tx,
         environment,
         messages: environment.messages(),
         is_read_only,
+        has_written: false,
         alone,
         checks: Rc::default(),
         published_bytes: 0,
@@ -90,9 +96,13 @@ pub(super) fn run(
         (None, Stopped::ByHost, None) => Stop::Interrupted(Interrupt::Slow),
         (None, Stopped::ByHost, Some(run)) if run.is_killed() => Stop::Rollback(KILLED),
         (None, Stopped::ByHost, Some(_)) => {
-            exceeded(&format!("time limit of {} seconds", TIME_MAX.as_secs()))
+            exceeded(&format!("time limit of {} seconds", time_max(environment).as_secs()))
         }
     })
+}
+
+fn time_max(environment: &dyn Environment) -> Duration {
+    if environment.scheduling() == Scheduling::Bulk { BULK_TIME_MAX } else { TIME_MAX }
 }
 
 /// The processor time that this thread has used.
@@ -113,7 +123,8 @@ struct TransactionHost<'h, 'a, 't> {
     environment: &'a dyn Environment,
     messages: &'a Arc<dyn Messages>,
     is_read_only: bool,
-    /// `None` while other transactions wait for this one.
+    has_written: bool,
+    /// `None` while it has a short time slice.
     alone: Option<Arc<Run>>,
     /// How often the interpreter has asked whether to stop.
     checks: Rc<Cell<usize>>,
@@ -144,7 +155,8 @@ impl Host for TransactionHost<'_, '_, '_> {
     fn stop_check(&self) -> StopCheck {
         let began = Instant::now();
         if let Some(run) = self.alone.clone() {
-            return Box::new(move || run.is_killed() || began.elapsed() > TIME_MAX);
+            let time_max = time_max(self.environment);
+            return Box::new(move || run.is_killed() || began.elapsed() > time_max);
         }
         let (checks_max, slice) = match self.environment.scheduling() {
             Scheduling::Executor => (EXECUTOR_CHECKS_MAX, EXECUTOR_TIME_MAX),
@@ -181,6 +193,11 @@ impl TransactionHost<'_, '_, '_> {
             _ if !is_allowed(command, innermost) => Ok(NOT_ALLOWED),
             _ if self.is_read_only && innermost.has(Flag::Write) => Ok(READ_ONLY),
             _ => {
+                self.has_written |= innermost.has(Flag::Write);
+                if self.is_bulk()? {
+                    return Err(Stop::Bulk);
+                }
+
                 for key in command.keys(request) {
                     self.environment.touch(command, &self.tx.database.key(key));
                 }
@@ -188,6 +205,13 @@ impl TransactionHost<'_, '_, '_> {
                 reply.inspect(|reply| self.tx.outcome.lookups.count(command, reply))
             }
         }
+    }
+
+    fn is_bulk(&mut self) -> Result<bool> {
+        Ok(self.has_written
+            && self.alone.is_some()
+            && self.tx.transaction()?.fetched_keys() > BULK_KEYS
+            && self.environment.allows_bulk())
     }
 
     /// Shows a call to the monitors if this run commits.

@@ -6,7 +6,7 @@ use flin_data::operation::{Kind, MembersRead, Read, Reply};
 use flin_data::slot::partition_of_key;
 use flin_resp::Value;
 
-use crate::{Command, Result, Stop, Tx};
+use crate::{Result, Stop, Tx};
 
 /// The name of such a key. Persisted: keep names and contents stable.
 #[derive(Clone, Copy)]
@@ -20,12 +20,11 @@ impl SystemKey {
 
     /// Executes the command `name` on it in the transaction. An error undoes the whole request.
     pub(super) fn call(self, tx: &mut Tx, name: &'static str, arguments: &[&[u8]]) -> Result {
-        let command = Command::find(name.as_bytes()).expect("the command is in the table");
         let mut request: Vec<Bytes> = vec![name.into(), self.0.into()];
         request.extend(arguments.iter().copied().map(Bytes::copy_from_slice));
 
         let selected = std::mem::replace(&mut tx.database, Database::SYSTEM);
-        let reply = tx.call(command, &request);
+        let reply = tx.call_by_name(&request);
         tx.database = selected;
         reply.and_then(|it| if it.is_error() { Err(Stop::Rollback(it)) } else { Ok(it) })
     }
