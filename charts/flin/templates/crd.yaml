@@ -259,6 +259,13 @@ spec:
                     description: Whether `http_address` serves the web console. It has the same users and rights as the other ports.
                     nullable: true
                     type: boolean
+                  eventLoops:
+                    description: The number of threads that serve Redis clients and execute their commands. With 0 it is one less than the processors of the node, and at least one. In a pod these are the processors that it requests.
+                    format: int32
+                    maximum: 256.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
                   evictAboveBytes:
                     description: 'For caches: the size of the live data of the whole cluster, keys and values counted once, above which keys are evicted. If it is not set, nothing is evicted. It must be the same on all nodes. In bytes.'
                     format: int64
