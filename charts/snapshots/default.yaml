@@ -279,7 +279,7 @@ spec:
                     nullable: true
                     type: boolean
                   eventLoops:
-                    description: The number of threads that serve Redis clients and execute their commands. With 0 it is one less than the processors of the node, and at least one. In a pod these are the processors that it requests.
+                    description: The number of threads that serve Redis clients and execute their commands. With 0 there is one for each processor of the node. In a pod only those count that it requests, but at least two.
                     format: int32
                     maximum: 256.0
                     minimum: 0.0

@@ -190,9 +190,9 @@ settings! {
     /// The size of the largest request, with all its arguments.
     max_request_bytes: usize = Some("32MiB"), Kind::Bytes { min: 64 << 10, max: 48 * MIB }, in_spec;
 
-    /// The number of threads that serve Redis clients and execute their commands. With 0 it is one
-    /// less than the processors of the node, and at least one. In a pod these are the processors
-    /// that it requests.
+    /// The number of threads that serve Redis clients and execute their commands. With 0 there is
+    /// one for each processor of the node. In a pod only those count that it requests, but at least
+    /// two.
     event_loops: usize = Some("0"), Kind::Number { min: 0, max: 256 }, in_spec;
 
     /// The memory of the node; caches and buffers are parts of it. A quarter is for requests and

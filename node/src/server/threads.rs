@@ -47,16 +47,15 @@ pub(super) fn loop_count(setting: usize) -> usize {
     if setting > 0 { setting } else { default_loop_count(available, requested) }
 }
 
-/// One processor is left for Raft. A pod without a limit sees all processors of its machine, but
-/// can count only on those that it has requested.
+/// A pod without a limit sees all processors of its machine, but can count only on those that it has
+/// requested. A second loop serves the clients during a slow command, and was not measured to cost anything.
 fn default_loop_count(available: usize, requested: Option<usize>) -> usize {
-    let processors = requested.filter(|count| *count > 0).unwrap_or(available).min(available);
-    processors.saturating_sub(1).max(1)
+    requested.filter(|count| *count > 0).unwrap_or(available).max(2).min(available)
 }
 
 /// How many executors so many `loops` have use for.
 pub(super) fn executor_count(loops: usize) -> usize {
-    ((loops + 1) / PROCESSORS_PER_EXECUTOR).clamp(1, EXECUTORS_MAX)
+    (loops / PROCESSORS_PER_EXECUTOR).clamp(1, EXECUTORS_MAX)
 }
 
 impl Threads {
@@ -154,12 +153,12 @@ mod tests {
     fn loops_follow_the_lower_of_the_limit_and_the_request() {
         for (available, requested, loops) in [
             (1, None, 1),
-            (2, None, 1),
-            (32, None, 31),
-            (64, Some(1), 1),
-            (64, Some(4), 3),
-            (4, Some(8), 3),
-            (8, Some(0), 7),
+            (2, None, 2),
+            (32, None, 32),
+            (64, Some(1), 2),
+            (64, Some(4), 4),
+            (4, Some(8), 4),
+            (8, Some(0), 8),
         ] {
             assert_eq!(
                 default_loop_count(available, requested),
@@ -167,6 +166,6 @@ mod tests {
                 "{available} {requested:?}"
             );
         }
-        assert_eq!([1, 3, 8, 31].map(executor_count), [1, 1, 2, 4]);
+        assert_eq!([1, 4, 8, 32].map(executor_count), [1, 1, 2, 4]);
     }
 }

@@ -1,7 +1,6 @@
 //! Scripts and functions, where a cluster differs from one Redis.
 
 use flin_commands::Mode;
-use flin_data::operation::Reply;
 use flin_resp::Value;
 use flin_script::Digest;
 
@@ -88,28 +87,38 @@ async fn script_that_derives_thousands_of_keys_finishes_on_the_leader_in_its_tur
     assert!(forwarded < 10, "{forwarded}");
 }
 
-/// Removes 4,000 old jobs as BullMQ does: each has six keys, of which one exists.
-const REMOVE_JOBS: &str = r#"
-    EVAL "for n = 1, 4000 do redis.call('SET', KEYS[1] .. n, n) end" 1 job: => nil
-    EVAL "local sum = 0 for n = 1, 4000 do local k = KEYS[1] .. n sum = sum + redis.call('DEL', k, k .. 'a', k .. 'b', k .. 'c', k .. 'd', k .. 'e') end return sum" 1 job: => :4000
-    EXISTS job:1 job:4000 => :0
-"#;
-
-#[tokio::test]
-async fn script_that_writes_very_many_keys_runs_in_the_executor_where_it_cannot_conflict() {
-    let (cluster, port) = follower(Layout::ONE_GROUP).await;
-    Wire::connect(port.address).await.check_pipeline(REMOVE_JOBS).await;
+/// Removes 4,000 old jobs as BullMQ does: each has six keys, of which one exists. Returns how often
+/// the leader has begun that script. Its empty loop makes it leave its batch on any machine.
+async fn runs_to_remove_jobs(cluster: &TestCluster, port: &Port) -> u64 {
+    let mut wire = Wire::connect(port.address).await;
+    let add = "for n = 1, 4000 do redis.call('SET', KEYS[1] .. n, n) end";
+    assert_eq!(wire.ask(&format!(r#"EVAL "{add}" 1 job:"#)).await, "nil");
     cluster.node(1).services.transactions().idle().await;
-    assert_eq!(cluster.optimistic_commits().await, Reply::Int(1), "only the first script");
+
+    let runs = || cluster.node(1).transaction_runs();
+    let before = runs();
+    let remove = "for _ = 1, 1e7 do end local sum = 0 for n = 1, 4000 do local k = KEYS[1] .. n \
+        sum = sum + redis.call('DEL', k, k..'a', k..'b', k..'c', k..'d', k..'e') end return sum";
+    assert_eq!(wire.ask(&format!(r#"EVAL "{remove}" 1 job:"#)).await, ":4000");
+    let runs = runs() - before;
+
+    assert_eq!(wire.ask("DBSIZE").await, ":0");
+    runs
 }
 
 #[tokio::test]
-async fn script_that_writes_very_many_keys_of_several_groups_stays_optimistic() {
+async fn script_that_writes_very_many_keys_ends_in_the_executor() {
+    let (cluster, port) = follower(Layout::ONE_GROUP).await;
+    let runs = runs_to_remove_jobs(&cluster, &port).await;
+    assert_eq!(runs, 4, "in the executor, in a batch, alone, and as a bulk script");
+}
+
+#[tokio::test]
+async fn script_that_writes_very_many_keys_of_several_groups_ends_in_a_workspace() {
     let cluster = TestCluster::start(Layout::MANY_GROUPS).await;
     let port = open(&cluster, 1, Mode::Proxy).await;
-    Wire::connect(port.address).await.check_pipeline(REMOVE_JOBS).await;
-    cluster.node(1).services.transactions().idle().await;
-    assert_eq!(cluster.optimistic_commits().await, Reply::Int(2));
+    let runs = runs_to_remove_jobs(&cluster, &port).await;
+    assert!(runs >= 6, "after the bulk script once more in a batch, and alone: {runs}");
 }
 
 #[tokio::test]

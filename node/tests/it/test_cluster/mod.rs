@@ -128,12 +128,6 @@ impl TestCluster {
         indexes
     }
 
-    /// How many optimistic transactions over several partitions have changed partition 0.
-    pub async fn optimistic_commits(&self) -> Reply {
-        let reads = vec![Read::Transaction(TransactionRead::Commits)];
-        self.node(1).router.read(PartitionId(0), reads).await.unwrap().remove(0)
-    }
-
     fn state(&self) -> ClusterState {
         self.state.lock().unwrap().clone()
     }

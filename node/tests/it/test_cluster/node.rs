@@ -21,6 +21,8 @@ use flin_groups::{
     RaftStore, Timing, Workers,
 };
 use flin_node::pubsub::Broker;
+use prometheus_client::encoding::text::encode;
+use prometheus_client::registry::Registry;
 use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -41,6 +43,7 @@ pub struct TestNode {
     pub broker: Arc<Broker>,
     pub memory: Arc<ClientMemory>,
     pub metrics: RaftMetrics,
+    transaction_metrics: TransactionMetrics,
     pub(super) groups: Groups,
     threads: Vec<JoinHandle<Result<(), Fatal>>>,
     _tasks: JoinSet<()>,
@@ -65,12 +68,13 @@ impl TestNode {
         let router =
             Router::new(groups.clone(), cluster_view.clone(), network.clone(), clock.clone());
         let memory = ClientMemory::new(256 << 20);
+        let transaction_metrics = TransactionMetrics::default();
         let services = Services::new(flin_dispatch::Dependencies {
             router: router.clone(),
             clock: clock.clone(),
             messages: broker.clone(),
             memory: memory.clone(),
-            metrics: TransactionMetrics::default(),
+            metrics: transaction_metrics.clone(),
             transactions: Transactions::start(router.clone(), clock.clone()),
         });
         network.attach(cluster_view.node(), services.clone());
@@ -83,10 +87,20 @@ impl TestNode {
             broker,
             memory,
             metrics,
+            transaction_metrics,
             groups,
             threads,
             _tasks: tasks,
         }
+    }
+
+    /// How often it has begun a transaction, repeated runs included.
+    pub fn transaction_runs(&self) -> u64 {
+        let (mut registry, mut text) = (Registry::default(), String::new());
+        self.transaction_metrics.register(&mut registry);
+        encode(&mut text, &registry).unwrap();
+        let runs = text.lines().find_map(|line| line.strip_prefix("transaction_runs_total "));
+        runs.expect("it is a metric").parse().unwrap()
     }
 }
 
