@@ -64,7 +64,9 @@ export function QueueTable({ rows, empty }: { rows: QueueBacklog[]; empty: strin
           kind: "wide",
           cell: (row) => (
             <>
-              <TargetLink target={row} href={queueHref(row)} /> {row.bullmq && <Badge>BullMQ</Badge>}
+              <TargetLink target={row} href={queueHref(row)} />
+              {row.bullmq && " "}
+              {row.bullmq && <Badge>BullMQ</Badge>}
             </>
           ),
         },
