@@ -150,6 +150,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn thread_that_panics_stops_the_node() {
+        let (failed, mut fatal) = mpsc::channel(1);
+        start("raft", || panic!("a bug"), failed).unwrap().join().unwrap();
+        assert_eq!(fatal.try_recv().unwrap().to_string(), "the raft thread panicked");
+    }
+
+    #[test]
     fn loops_follow_the_lower_of_the_limit_and_the_request() {
         for (available, requested, loops) in [
             (1, None, 1),
