@@ -215,16 +215,28 @@ impl<'a, 't> Tx<'a, 't> {
         Ok(reply.accepted()?)
     }
 
-    /// Executes operations of different partitions that do not depend on each other.
+    /// Executes a later write of a command. If it is refused, the earlier ones do not stay.
+    pub(crate) fn write_or_roll_back(&mut self, write: Write) -> Result<Reply> {
+        self.write(write).map_err(|stop| match stop {
+            Stop::Refused(refusal) => Stop::Rollback(Value::error(refusal.error_for(""))),
+            stop => stop,
+        })
+    }
+
+    /// Executes operations of different partitions that do not depend on each other. Any partition
+    /// may refuse its write, as for a queue with shards. A run with rows then keeps none of them.
     pub(crate) fn execute_each(&mut self, operations: Vec<Operation>) -> Result<Vec<Reply>> {
         operations.iter().try_for_each(Operation::check)?;
-        match self.rows {
-            Rows::Of(..) => operations.into_iter().map(|it| self.execute(it)).collect(),
-            Rows::Dry(_) => {
-                let replies = self.defer(Procedure::Operations(operations))?;
-                replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect()
-            }
+        if self.is_dry() {
+            let replies = self.defer(Procedure::Operations(operations))?;
+            return replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect();
         }
+
+        let execute = |(position, operation)| match operation {
+            Operation::Write(write) if position > 0 => self.write_or_roll_back(write),
+            operation => self.execute(operation),
+        };
+        operations.into_iter().enumerate().map(execute).collect()
     }
 
     /// Divides `items` by the partitions of their keys, and keeps their order within each.

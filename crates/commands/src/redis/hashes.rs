@@ -10,7 +10,7 @@ use flin_data::operation::{
 use flin_resp::Value;
 
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
-use super::steps::{rename_events, write_or_roll_back};
+use super::steps::rename_events;
 use crate::arguments::{integer, item_count, milliseconds};
 use crate::errors::{SYNTAX, constant};
 use crate::reply::{first, map, page, pairs, plain};
@@ -207,10 +207,10 @@ fn hsetex(tx: &mut Tx, args: &mut Args) -> Result {
     let members = update.items.as_chunks::<2>().0.iter().cloned().map(Into::into).collect();
     tx.write_hash(key, MembersWrite::Put { members, if_absent: false })?;
     for expiry in kept {
-        rename_events(tx, &[], |tx| write_or_roll_back(tx, expiry))?;
+        rename_events(tx, &[], |tx| tx.write_or_roll_back(expiry))?;
     }
     if let Some(at) = update.at {
-        write_or_roll_back(tx, expire(key, fields, at))?;
+        tx.write_or_roll_back(expire(key, fields, at))?;
     }
     Ok(Value::Integer(1))
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flin_data::operation::{Condition, Expiry, Kind, Read, Reply, Write};
 use flin_resp::Value;
 
-use crate::{Result, Stop, Tx};
+use crate::{Result, Tx};
 
 pub(super) fn kind_of(tx: &mut Tx, key: &Bytes) -> Result<Option<Kind>> {
     let reply = tx.read(Read::Type { key: key.clone() })?;
@@ -18,14 +18,6 @@ pub(super) fn get_string(tx: &mut Tx, key: &Bytes) -> Result<Option<Bytes>> {
 
 pub(super) fn set_string(key: Bytes, value: Bytes, expiry: Expiry) -> Write {
     Write::Set { key, value, expiry, condition: Condition::Always, return_old: false }
-}
-
-/// Executes a later write of a command. If it is refused, the earlier ones do not stay.
-pub(super) fn write_or_roll_back(tx: &mut Tx, write: Write) -> Result<Reply> {
-    tx.write(write).map_err(|stop| match stop {
-        Stop::Refused(refusal) => Stop::Rollback(Value::error(refusal.error_for(""))),
-        stop => stop,
-    })
 }
 
 /// Executes the command `name` on `key`, which has no prefix; its error ends the caller.

@@ -187,18 +187,16 @@ impl PartRequest {
             // A `DEL` stays out, because a full disk refuses a transaction as a whole.
             None => {
                 self.location.group.is_none()
-                    || (self.writes_partitions_independently() == Some(false)
-                        && !self.content.has_script())
+                    || (self.writes_partitions_atomically() && !self.content.has_script())
             }
         }
     }
 
-    /// Whether it is a command such as `DEL`, whose writes do not depend on each other. `None`
-    /// unless it writes several partitions.
-    fn writes_partitions_independently(&self) -> Option<bool> {
+    /// Whether it writes several partitions as one transaction, as `MSET` does and `DEL` does not.
+    fn writes_partitions_atomically(&self) -> bool {
         let is_each = |call: &Call| call.command.scope == Scope::PartitionEach;
         let is_each = matches!(&self.content, Content::Call(call) if is_each(call));
-        (self.location.spans_partitions && !self.only_reads).then_some(is_each)
+        self.location.spans_partitions && !self.only_reads && !is_each
     }
 
     /// Whether it counts as a transaction, as far as that is known without running it.
@@ -283,13 +281,7 @@ impl PartRequest {
         }
 
         let answer = match &self.content {
-            Content::Call(call) => match call.run(tx)? {
-                // `DEL` has removed the keys of the partitions before the one that refused it.
-                error @ Value::Error(_) if self.writes_partitions_independently() == Some(true) => {
-                    return Err(Stop::Rollback(error));
-                }
-                reply => Answer::Value(reply),
-            },
+            Content::Call(call) => Answer::Value(call.run(tx)?),
             Content::Exec(exec) => Answer::Value(exec.run(tx)?),
             Content::Typed(typed) => Answer::Typed(Ok(tx.with_events("", |tx| typed.run(tx))?)),
         };

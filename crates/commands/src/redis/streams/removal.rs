@@ -12,7 +12,7 @@ use flin_resp::Value;
 use super::arguments::ids;
 use crate::arguments::item_count;
 use crate::errors::{SYNTAX, constant};
-use crate::redis::steps::{rename_events, write_or_roll_back};
+use crate::redis::steps::rename_events;
 use crate::{Args, Result, Stop, Tx};
 
 /// The replies of XDELEX and XACKDEL for one id.
@@ -231,7 +231,7 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
     fn delete(&mut self, ids: Vec<EntryId>) -> Result<()> {
         if !ids.is_empty() {
             let write = Write::Stream { key: self.key.clone(), write: StreamWrite::Delete { ids } };
-            write_or_roll_back(self.tx, write)?;
+            self.tx.write_or_roll_back(write)?;
         }
         Ok(())
     }

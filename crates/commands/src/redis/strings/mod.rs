@@ -10,7 +10,7 @@ use flin_data::operation::{
 use flin_resp::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::steps::{get_string, set_string, write_or_roll_back};
+use super::steps::{get_string, set_string};
 use crate::arguments::{Choice, item_count, positive_milliseconds};
 use crate::errors::{SYNTAX, constant};
 use crate::reply::{first, ok_or_null, one_or_zero, plain};
@@ -219,20 +219,12 @@ fn mset(tx: &mut Tx, args: &mut Args) -> Result {
     let (pairs, []) = args.rest().as_chunks::<2>() else { return Ok(args.wrong_arity()) };
     let pairs = pairs.iter().map(|[key, value]| (key.clone(), value.clone()));
     let parts = tx.by_partition(pairs, |(key, _)| key);
-    let writes = Vec::from_iter(parts.into_iter().map(|pairs| Write::SetMany { pairs }));
-    writes.iter().try_for_each(Write::check)?;
-    if writes.len() > 1 {
+    if parts.len() > 1 {
         tx.begin()?;
     }
 
-    // Any partition may still refuse its keys, because one of them is a queue with shards.
-    for (position, write) in writes.into_iter().enumerate() {
-        if position == 0 {
-            tx.write(write)?;
-        } else {
-            write_or_roll_back(tx, write)?;
-        }
-    }
+    let writes = parts.into_iter().map(|pairs| Operation::Write(Write::SetMany { pairs }));
+    tx.execute_each(writes.collect())?;
     Ok(Value::OK)
 }
 
@@ -273,7 +265,7 @@ fn set_all(tx: &mut Tx, pairs: &[[Bytes; 2]], must_exist: Option<bool>, expiry: 
 
     tx.write(write(&pairs[0]))?;
     for pair in &pairs[1..] {
-        write_or_roll_back(tx, write(pair))?;
+        tx.write_or_roll_back(write(pair))?;
     }
     Ok(Value::Integer(1))
 }
