@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_replica::{CatchUpWindow, Message};
-use flin_storage::engine::{Blocking, Engine};
+use flin_storage::blocking::Blocking;
+use flin_storage::engine::Engine;
 use flin_storage::ids::NodeId;
 use flin_storage::log::Log;
 

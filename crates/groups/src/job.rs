@@ -42,8 +42,9 @@ pub trait Job: Send {
     /// the order of its log, also if their senders have stopped waiting.
     fn committed(&mut self, _count: usize) {}
 
-    /// Whether the first request may run for seconds. The executor then leaves its event loop.
-    fn takes_long(&self) -> bool {
+    /// Whether the first request is a bulk script, which may run for seconds (ADR 62). The executor
+    /// then leaves its event loop.
+    fn is_bulk(&self) -> bool {
         false
     }
 

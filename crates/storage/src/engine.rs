@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::blocking::Blocking;
+
 /// The engine failed. The node stops then, because a state machine cannot return a deterministic result.
 #[derive(Debug, thiserror::Error)]
 #[error("{act}")]
@@ -214,16 +216,6 @@ pub struct DiskBytes {
     pub rows: u64,
     /// What all ranges have together, and this one perhaps a part of: large values, and writes that are not flushed.
     pub shared: u64,
-}
-
-/// Calls its argument once, in a way that lets it block: on a multi-threaded tokio runtime `block_in_place`.
-pub type Blocking = fn(&mut dyn FnMut());
-
-/// Calls `work` through `blocking`, and returns its result.
-pub fn run_blocking<T>(blocking: Blocking, work: impl FnOnce() -> T) -> T {
-    let (mut work, mut result) = (Some(work), None);
-    blocking(&mut || result = work.take().map(|work| work()));
-    result.expect("it was called once")
 }
 
 /// The storage of all groups of a node. Shared by threads; every method may block on a disk.

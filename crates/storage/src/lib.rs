@@ -5,6 +5,7 @@
 //! [`feature_level`] says which formats a node may write.
 //! A [`disk::Disk`] holds the files of the log.
 
+pub mod blocking;
 pub mod disk;
 pub mod engine;
 pub mod feature_level;

@@ -27,6 +27,7 @@ use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_groups::{Build, CatchUpWindow, Dependencies, Groups, Input, Mailbox, RaftStore, Timing};
 use flin_meta::RemovalReason;
+use flin_storage::blocking::Blocking;
 use flin_storage::ids::NodeId;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -266,7 +267,7 @@ impl Node {
             eviction: settings
                 .evict_above_bytes
                 .and_then(|bytes| EvictionPolicy::new(&settings.eviction_policy, bytes)),
-            blocking: |work| tokio::task::block_in_place(work),
+            blocking: Blocking(|work| tokio::task::block_in_place(work)),
             seed: rand::random(),
             build: Build::current(),
         };

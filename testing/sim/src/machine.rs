@@ -23,6 +23,7 @@ use flin_meta::Birth;
 use flin_meta::{ClusterState, Genesis};
 use flin_proto::peer::{LeaderReport, SnapshotFrame};
 use flin_replica::Message;
+use flin_storage::blocking::Blocking;
 use flin_storage::engine::Engine;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, LogIndex, NodeId};
@@ -273,7 +274,7 @@ impl Machine {
             log_budget_bytes: log_size.budget_bytes,
             log_index_bytes_max: u64::MAX,
             eviction: None,
-            blocking: |work| work(),
+            blocking: Blocking::DIRECT,
             seed,
             build: Build { version: String::new(), feature_level: self.feature_level },
         };

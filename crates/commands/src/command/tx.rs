@@ -170,7 +170,7 @@ impl<'a, 't> Tx<'a, 't> {
             }
             self.outcome.is_transaction = true;
             let is_bulk = self.environment()?.scheduling() == Scheduling::Bulk;
-            self.transaction()?.begin_slice(if is_bulk { Slice::Long } else { Slice::Short });
+            self.transaction()?.begin_slice(if is_bulk { Slice::Bulk } else { Slice::Short });
         }
         Ok(())
     }

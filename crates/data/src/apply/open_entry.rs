@@ -175,6 +175,7 @@ impl<'a> OpenEntry<'a> {
     }
 
     pub(crate) fn write(&mut self, partition: PartitionId, mut write: Write) -> Result<Reply> {
+        // `Self::context` would borrow the encoded writes too.
         self.require(partition);
         let mut context = self.apply.context(partition);
         if let Some(reply) = context.skip_if_unchanged(&mut write)? {

@@ -48,10 +48,7 @@ impl ApplyContext<'_> {
     /// Takes the keys that have no record out of a deletion. Job queues delete several such keys
     /// with each job. They then need no room in the buffer or the log, and no look of a follower.
     pub(crate) fn drop_absent_keys(&mut self, write: &mut Write) -> Result<()> {
-        if !matches!(write, Write::Delete { .. }) || !self.accepts(write) {
-            return Ok(());
-        }
-        let Write::Delete { keys } = write else { return Ok(()) };
+        let (true, Write::Delete { keys }) = (self.accepts(write), write) else { return Ok(()) };
 
         let mut kept = 0;
         for position in 0..keys.len() {

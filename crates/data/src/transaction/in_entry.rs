@@ -163,12 +163,14 @@ impl Scope for InEntry<'_, '_> {
 
     fn write(&mut self, keys: &[Bytes], mut write: Write, call: Call<'_>) -> Result<Reply, Abort> {
         let partition = self.admit(keys, Some(&write))?;
-        let dropped = self.entry.context(partition).drop_absent_keys(&mut write);
-        self.in_time(dropped)?;
+        if let Write::Delete { .. } = write {
+            let dropped = self.entry.context(partition).drop_absent_keys(&mut write);
+            self.in_time(dropped)?;
+        }
 
         let removed_rows = match self.slice {
             Some(Slice::Short) => Ok(0),
-            Some(Slice::Long) | None => self.entry.removed_rows(partition, &write),
+            Some(Slice::Bulk) | None => self.entry.removed_rows(partition, &write),
         };
         let removed_rows = self.in_time(removed_rows)?;
         self.admission.admit_write(partition, &write, removed_rows, self.slice.is_some())?;

@@ -14,7 +14,7 @@ use crate::transaction::remote::{Abort, Source};
 /// The time slice in [steps](crate::apply::MeteredReader): a few milliseconds, in which others wait.
 pub(super) const SLICE_STEPS: usize = 8_000;
 /// That of a bulk script: a few seconds. The time limit of scripts usually ends it first.
-const LONG_SLICE_STEPS: usize = 10_000_000;
+const BULK_SLICE_STEPS: usize = 10_000_000;
 /// The steps of an operation beside its rows, with those of the command that it comes from.
 pub(super) const OPERATION_STEPS: usize = 4;
 
@@ -24,14 +24,14 @@ pub enum Slice {
     /// A few milliseconds.
     Short,
     /// A few seconds, for a script that uses too many keys for a workspace.
-    Long,
+    Bulk,
 }
 
 impl Slice {
     pub(super) fn steps(self) -> usize {
         match self {
             Slice::Short => SLICE_STEPS,
-            Slice::Long => LONG_SLICE_STEPS,
+            Slice::Bulk => BULK_SLICE_STEPS,
         }
     }
 }

@@ -9,7 +9,6 @@ use flin_data::transaction::{Abort, Transaction};
 use flin_groups::routing::requests::{RequestError, Route};
 use flin_groups::routing::router::Attempt;
 use flin_groups::{Job, JobProgress, STEP_BYTES_MAX, SharedJob};
-use flin_storage::engine::run_blocking;
 use flin_storage::mutex::lock;
 
 use super::{OPTIMISTIC_REQUESTS_MAX, Part, StepError};
@@ -48,7 +47,7 @@ impl Part {
         }
 
         let mut result = self.run_declined(count).await.map(|()| JobProgress::default());
-        if result.is_ok() && self.takes_long() {
+        if result.is_ok() && self.is_bulk() {
             result = self.execute(1).await;
         }
 
@@ -134,7 +133,7 @@ impl Part {
         scheduling: Scheduling,
     ) -> Result<usize, Interrupt> {
         let submission = &*self.submission;
-        if submission.is_handed_back() || self.takes_long() {
+        if submission.is_handed_back() || self.is_bulk() {
             return Ok(0);
         }
 
@@ -168,7 +167,7 @@ impl Part {
         let duplicates = || lock(job).requests.iter().map(PartRequest::duplicate).collect();
         let mut front: VecDeque<_> = match may_still_commit {
             // It may still be running, and keep its lock for long.
-            true => run_blocking(self.submission.services.router.blocking(), duplicates),
+            true => self.submission.services.router.blocking().run(duplicates),
             false => mem::take(&mut lock(job).requests),
         };
         front.append(&mut self.requests);

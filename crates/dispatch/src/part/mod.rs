@@ -244,7 +244,7 @@ impl Job for Part {
         requests.for_each(|request| request.committed(&self.submission.services));
     }
 
-    fn takes_long(&self) -> bool {
+    fn is_bulk(&self) -> bool {
         self.requests.front().is_some_and(|request| request.bulk == Bulk::Yes)
     }
 

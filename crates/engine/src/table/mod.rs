@@ -55,9 +55,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use flin_data::keys::is_user_record;
 use flin_mutant::{Bug, is_active};
+use flin_storage::blocking::Blocking;
 use flin_storage::engine::{
-    Blocking, DiskBytes, Edit, Engine, KeyRange, ReadView, Reader, Result, Stage, Visit,
-    WriteBatch, contains, run_blocking,
+    DiskBytes, Edit, Engine, KeyRange, ReadView, Reader, Result, Stage, Visit, WriteBatch, contains,
 };
 
 use self::row::Row;
@@ -218,12 +218,12 @@ impl<E: Engine> Engine for Table<E> {
         let bytes = batch.edits.iter().map(Edit::size_bytes).sum();
         let pause = match self.publish(batch)? {
             Some(pause) => pause,
-            None => run_blocking(blocking, || self.wait_for_room()).map(|()| Duration::ZERO)?,
+            None => blocking.run(|| self.wait_for_room()).map(|()| Duration::ZERO)?,
         };
 
         let pause = pause.max(self.shared.engine.write_pause(bytes));
         if !pause.is_zero() {
-            blocking(&mut || thread::sleep(pause));
+            blocking.run(|| thread::sleep(pause));
         }
         Ok(())
     }

@@ -412,10 +412,10 @@ fn only_ordinary_writes_wait_for_a_drain_that_is_late() {
 #[test]
 fn writer_on_an_event_loop_leaves_it_only_to_wait() {
     static LEFT: AtomicUsize = AtomicUsize::new(0);
-    let blocking: Blocking = |wait| {
+    let blocking = Blocking(|wait| {
         LEFT.fetch_add(1, Ordering::SeqCst);
         wait();
-    };
+    });
     let batch = |name| WriteBatch { edits: vec![put(name, "1")] };
     table_with_room().write_on_loop(batch("a"), blocking).unwrap();
     assert_eq!(LEFT.load(Ordering::SeqCst), 0);

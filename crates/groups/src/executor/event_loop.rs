@@ -12,8 +12,6 @@
 
 use std::time::Duration;
 
-use flin_storage::engine::run_blocking;
-
 use super::Executor;
 use super::queue::Work;
 use super::task::Task;
@@ -52,7 +50,7 @@ impl ExecutorLoop {
         let executor = &mut self.executor;
         let (work, began_us) = (executor.queue.take(TASKS_PER_TURN), executor.clock.monotonic_us());
         self.has_more = match began_us < self.slow_until_us || may_be_slow(&work) {
-            true => run_blocking(executor.blocking, || executor.turn(work))?,
+            true => executor.blocking.run(|| executor.turn(work))?,
             false => executor.turn(work)?,
         };
 

@@ -12,7 +12,6 @@ use flin_data::event::KeyEvent;
 use flin_data::operation::{PREPARE_BYTES_MAX, Write};
 use flin_data::transaction::{Abort, Transaction};
 use flin_mutant::{Bug, is_active};
-use flin_storage::engine::{Blocking, run_blocking};
 use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
 use flin_storage::mutex::lock;
 use tokio::sync::oneshot;
@@ -281,9 +280,10 @@ impl Execution<'_> {
             self.waiting.push_front(WaitingRequest { request: Request::Job(submitted), since_ms });
             return Ok(false);
         };
-        let blocking: Blocking =
-            if job.takes_long() { self.executor.blocking } else { |run| run() };
-        let ran = run_blocking(blocking, || self.run_requests(&mut *job, &submitted))?;
+        let ran = match job.is_bulk() {
+            true => self.executor.blocking.run(|| self.run_requests(&mut *job, &submitted))?,
+            false => self.run_requests(&mut *job, &submitted)?,
+        };
         if let Some(ran) = ran.as_ref().filter(|_| is_active(Bug::NotifyBeforeCommit)) {
             job.committed(ran.outcome.progress.done);
         }
@@ -340,7 +340,7 @@ impl Execution<'_> {
                     writes => traffic.add_writes(writes),
                 },
                 // A workspace may still take it, because that keeps only the last write of each key.
-                Err((_, Some(Stop::Refused(RequestError::Refused(_))))) if job.takes_long() => {
+                Err((_, Some(Stop::Refused(RequestError::Refused(_))))) if job.is_bulk() => {
                     is_declined = true;
                     break;
                 }

@@ -86,7 +86,8 @@ use std::sync::Arc;
 
 use flin_data::keys::{GroupState, PartitionState};
 use flin_meta::ClusterState;
-use flin_storage::engine::{Blocking, Engine};
+use flin_storage::blocking::Blocking;
+use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, PartitionId};
 use flin_storage::log::Entry;
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use flin_data::keys::GroupState;
 use flin_meta::ClusterState;
+use flin_storage::blocking::Blocking;
 use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, LogIndex, NodeId, Timestamp};
 use flin_storage::log::{Entry, Log};
@@ -122,7 +123,7 @@ fn offline_executor(
         cluster: ClusterState::load(&**engine)?,
         groups: BTreeMap::new(),
         queue: Arc::default(),
-        blocking: |work| work(),
+        blocking: Blocking::DIRECT,
         busy: BTreeSet::new(),
         uncommitted_writes: InFlightBytes::new(0),
         next_estimate: 0,

@@ -208,12 +208,9 @@ impl Reading<'_, '_> {
     fn on_disk(&mut self) -> Result<usize, Miss> {
         let (reader, mut result) = (self.reader, Err(Abort::Unavailable));
         let _permit = reader.disk_reads.try_acquire().map_err(|_| Miss::NeedsExecutor)?;
-        (reader.blocking)(&mut || {
-            let mut run = |view: &dyn Reader| self.run(view, usize::MAX).map(|it| result = it);
-            if reader.engine.with_snapshot(&mut run).is_err() {
-                result = Err(Abort::Unavailable);
-            }
-        });
+        let mut run = |view: &dyn Reader| self.run(view, usize::MAX).map(|it| result = it);
+        let read = reader.blocking.run(|| reader.engine.with_snapshot(&mut run));
+        read.map_err(|_| Miss::NeedsExecutor)?;
         result.map_err(Miss::from)
     }
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::operation::VALUE_BYTES_MAX;
-use flin_storage::engine::{Blocking, Engine, EngineError, Reader, Result as EngineResult, Visit};
+use flin_storage::blocking::Blocking;
+use flin_storage::engine::{Engine, EngineError, Reader, Result as EngineResult, Visit};
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 

@@ -28,6 +28,7 @@ use flin_groups::{
 use flin_meta::{ClusterState, Genesis, GenesisMember};
 use flin_proto::peer::LeaderReport;
 use flin_replica::Message;
+use flin_storage::blocking::Blocking;
 use flin_storage::engine::Engine;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, GroupId, NodeId, PartitionId, ReplicaId, Term, Timestamp};
@@ -177,7 +178,7 @@ impl TestNode {
             log_budget_bytes: LOG_BUDGET_BYTES,
             log_index_bytes_max: u64::MAX,
             eviction: None,
-            blocking: |work| work(),
+            blocking: Blocking::DIRECT,
             seed: 1,
             build: Build::current(),
         };

@@ -21,6 +21,7 @@ use flin_groups::{
     RaftStore, Timing, Workers,
 };
 use flin_node::pubsub::Broker;
+use flin_storage::blocking::Blocking;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use tokio::runtime::Builder;
@@ -144,7 +145,7 @@ fn dependencies(
         log_index_bytes_max: u64::MAX,
         eviction: None,
         // Nothing waits for a disk, and `block_in_place` would panic on a runtime with one thread.
-        blocking: |work| work(),
+        blocking: Blocking::DIRECT,
         build: Build::current(),
     }
 }

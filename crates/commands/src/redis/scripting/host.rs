@@ -71,7 +71,7 @@ pub(super) fn run(
     }
 
     let (environment, selected) = (tx.environment()?, tx.database);
-    let alone = matches!(environment.scheduling(), Scheduling::Alone | Scheduling::Bulk)
+    let long_run = matches!(environment.scheduling(), Scheduling::Alone | Scheduling::Bulk)
         .then(|| environment.scripting().running.begin(request));
     let mut host = TransactionHost {
         tx,
@@ -79,7 +79,7 @@ pub(super) fn run(
         messages: environment.messages(),
         is_read_only,
         has_written: false,
-        alone,
+        long_run,
         checks: Rc::default(),
         published_bytes: 0,
         stop: None,
@@ -90,7 +90,7 @@ pub(super) fn run(
     if reply.is_ok() {
         host.tx.transaction()?.spend(host.checks.get() * STEPS_PER_CHECK)?;
     }
-    reply.map_err(|stopped| match (host.stop, stopped, host.alone) {
+    reply.map_err(|stopped| match (host.stop, stopped, host.long_run) {
         (Some(stop), ..) => stop,
         (None, Stopped::OutOfMemory, _) => out_of_memory(),
         (None, Stopped::ByHost, None) => Stop::Interrupted(Interrupt::Slow),
@@ -125,7 +125,7 @@ struct TransactionHost<'h, 'a, 't> {
     is_read_only: bool,
     has_written: bool,
     /// `None` while it has a short time slice.
-    alone: Option<Arc<Run>>,
+    long_run: Option<Arc<Run>>,
     /// How often the interpreter has asked whether to stop.
     checks: Rc<Cell<usize>>,
     published_bytes: usize,
@@ -154,7 +154,7 @@ impl Host for TransactionHost<'_, '_, '_> {
 
     fn stop_check(&self) -> StopCheck {
         let began = Instant::now();
-        if let Some(run) = self.alone.clone() {
+        if let Some(run) = self.long_run.clone() {
             let time_max = time_max(self.environment);
             return Box::new(move || run.is_killed() || began.elapsed() > time_max);
         }
@@ -209,7 +209,7 @@ impl TransactionHost<'_, '_, '_> {
 
     fn is_bulk(&mut self) -> Result<bool> {
         Ok(self.has_written
-            && self.alone.is_some()
+            && self.long_run.is_some()
             && self.tx.transaction()?.fetched_keys() > BULK_KEYS
             && self.environment.allows_bulk())
     }

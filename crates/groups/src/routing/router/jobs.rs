@@ -1,7 +1,7 @@
 //! Runs a [job](crate::Job) in this node's executor, or sends it to the leader on another node. Each call
 //! is one attempt, and may do only the first requests. The caller looks for the leader.
 
-use flin_storage::engine::Blocking;
+use flin_storage::blocking::Blocking;
 use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
 use flin_storage::mutex::lock;
 use futures::future::join_all;
@@ -89,7 +89,7 @@ impl Router {
 
     /// What lets a task of this node block its thread.
     pub fn blocking(&self) -> Blocking {
-        self.groups.partitions.reader().map_or(|work| work(), |reader| reader.blocking)
+        self.groups.partitions.reader().map_or(Blocking::DIRECT, |reader| reader.blocking)
     }
 
     /// Whether `node` is known to take [`Run::Part`].
