@@ -34,7 +34,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use bytes::Bytes;
 use flin_dispatch::Services;
-use flin_dispatch::client_memory::MemoryReservation;
+use flin_groups::routing::in_flight::guarded;
 use flin_proto::admin::catalog_server::CatalogServer;
 use flin_storage::ids::ClusterId;
 use serde::de::DeserializeOwned;
@@ -124,17 +124,11 @@ impl Console {
 
     /// A response whose body counts as memory for clients until it is sent.
     fn respond(&self, content_type: &'static str, body: Bytes) -> ApiResult<Response> {
-        struct Counted(Bytes, #[expect(dead_code, reason = "it is only kept")] MemoryReservation);
-        impl AsRef<[u8]> for Counted {
-            fn as_ref(&self) -> &[u8] {
-                &self.0
-            }
-        }
         // Small replies are free, so that an overloaded node can be looked at and a write gets its reply.
         let reservation = self.node.metrics.client_memory.reservation_above(256 << 10);
         reservation.try_resize(body.len() as u64).map_err(ApiError::unavailable)?;
         let headers = [(header::CONTENT_TYPE, content_type), (header::CACHE_CONTROL, "no-store")];
-        Ok((headers, Bytes::from_owner(Counted(body, reservation))).into_response())
+        Ok((headers, guarded(body, reservation)).into_response())
     }
 }
 

@@ -14,6 +14,7 @@ use flin_commands::{Call, Command, Exec, Group, Mode, Step};
 use flin_data::database::Database;
 use flin_data::operation::{PREPARE_BYTES_MAX, Reply};
 use flin_groups::routing::forward::Run;
+use flin_groups::routing::in_flight::guarded;
 use flin_groups::routing::requests::{BatchResult, RequestError, Requests};
 use flin_groups::{Job, STEP_BYTES_MAX};
 use flin_proto::peer;
@@ -230,13 +231,6 @@ fn encode_replies(
     protocols: &[Protocol],
     reservation: MemoryReservation,
 ) -> Vec<Reply> {
-    struct Reserved(BytesMut, #[expect(dead_code, reason = "it is only kept")] MemoryReservation);
-    impl AsRef<[u8]> for Reserved {
-        fn as_ref(&self) -> &[u8] {
-            &self.0
-        }
-    }
-
     let mut out = BytesMut::with_capacity(finished.iter().map(|it| it.bytes).sum());
     let mut ranges = Vec::with_capacity(finished.len());
     for Finished { place, answer, .. } in finished {
@@ -244,7 +238,7 @@ fn encode_replies(
         answer.encode(protocols[place], &mut out);
         ranges.push(start..out.len());
     }
-    let out = Bytes::from_owner(Reserved(out, reservation));
+    let out = guarded(out.freeze(), reservation);
     ranges.into_iter().map(|range| Reply::Bytes(out.slice(range))).collect()
 }
 

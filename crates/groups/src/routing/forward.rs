@@ -9,7 +9,7 @@ use flin_storage::ids::{GroupId, NodeId};
 use tokio::sync::oneshot;
 
 use crate::mailbox::Groups;
-use crate::routing::in_flight::LARGE_BYTES;
+use crate::routing::in_flight::{LARGE_BYTES, guarded};
 use crate::routing::requests::{BatchResult, RequestError};
 
 /// A run of operations on its way to a peer.
@@ -77,17 +77,8 @@ pub async fn serve<F: Future<Output = BatchResult>>(
 
 /// The replies as they cross the wire. Large ones are kept until then, since they are counted for as long.
 fn encoded(replies: Vec<Reply>) -> Bytes {
-    struct Encoded(Bytes, #[expect(dead_code, reason = "it is only kept")] Vec<Reply>);
-    impl AsRef<[u8]> for Encoded {
-        fn as_ref(&self) -> &[u8] {
-            &self.0
-        }
-    }
     let bytes = Reply::encode_all(&replies);
-    if bytes.len() < LARGE_BYTES {
-        return bytes;
-    }
-    Bytes::from_owner(Encoded(bytes, replies))
+    if bytes.len() < LARGE_BYTES { bytes } else { guarded(bytes, replies) }
 }
 
 /// A result as it crosses the wire.

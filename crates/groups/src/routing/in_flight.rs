@@ -59,7 +59,7 @@ impl InFlightBytes {
             return bytes;
         }
         let guard = self.add(bytes.len() as u64);
-        Bytes::from_owner(CountedBytes { bytes, _guard: guard })
+        guarded(bytes, guard)
     }
 
     /// Returns the same replies, with their large values counted until clients have them.
@@ -113,16 +113,20 @@ impl Drop for InFlightGuard {
     }
 }
 
-/// Bytes that count for as long as they exist.
-struct CountedBytes {
-    bytes: Bytes,
-    _guard: InFlightGuard,
-}
-
-impl AsRef<[u8]> for CountedBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
+/// Returns the same `bytes`, which keep `guard` until the last reference to them is dropped.
+pub fn guarded(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
+    struct Guarded<G> {
+        bytes: Bytes,
+        _guard: G,
     }
+
+    impl<G> AsRef<[u8]> for Guarded<G> {
+        fn as_ref(&self) -> &[u8] {
+            &self.bytes
+        }
+    }
+
+    Bytes::from_owner(Guarded { bytes, _guard: guard })
 }
 
 #[cfg(test)]
