@@ -57,7 +57,7 @@ use outbox::PeerOutbox;
 use ports::Ports;
 use readiness::Readiness;
 use shutdown::Signals;
-use threads::Threads;
+use threads::{EventLoops, Threads};
 
 /// The bytes of old entries in flight to followers: 200 MB/s if a follower takes 20 ms to acknowledge them.
 const CATCH_UP_BYTES: u64 = 4 << 20;
@@ -219,8 +219,9 @@ impl Node {
         let cluster_view = ClusterView::new(id);
         self_repair::load_marks(&data.directory, &cluster_view);
         context.readiness.set_running(cluster_view.clone(), context.auth.clone());
-        let loops = threads::loop_count(settings.event_loops);
-        let mailbox = Mailbox::new(threads::executor_count(loops));
+        let loop_count = threads::loop_count(settings.event_loops);
+        let loops = EventLoops::start(loop_count).map_err(ServerError::Start)?;
+        let mailbox = Mailbox::new(threads::executor_count(loop_count));
         let groups = mailbox.groups.clone();
         let credentials = Arc::new(Credentials::new(bootstrap.genesis.cluster_id, id, &settings));
         let memory = settings.memory();
@@ -229,6 +230,7 @@ impl Node {
             usize::try_from(memory.outbox_bytes).unwrap_or(usize::MAX),
             cluster_view.clone(),
             groups.clone(),
+            loops.handle.clone(),
             tasks.clone(),
             stop.clone(),
         );
@@ -348,7 +350,7 @@ impl Node {
             node = %self.cluster_view.node(),
             cluster = %self.bootstrap.genesis.cluster_id,
             resp = %self.settings.resp_address,
-            event_loops = self.threads.loops.metrics().num_workers(),
+            event_loops = self.threads.loops.handle.metrics().num_workers(),
             version = env!("CARGO_PKG_VERSION"),
             "node started"
         );

@@ -111,7 +111,7 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
     {
         let options = front_options(node, mode);
         let serving = resp::serve(listener, services.clone(), options, stop_clients.clone());
-        servers.spawn_on(run(name, serving), &node.threads.loops);
+        servers.spawn_on(run(name, serving), &node.threads.loops.handle);
     }
     let admin_handler = Arc::new(AdminHandler {
         name: settings.node_name.clone(),

@@ -1,9 +1,10 @@
 //! Where the replicas and the clients run (ADR 8).
 //!
-//! Raft and the installer of snapshots have a thread each. The connections of Redis clients and the
-//! executors are tasks of one runtime, whose workers are the *event loops*. With one loop a request
-//! changes its thread only on its way through Raft. With more, an idle loop takes tasks from a busy
-//! one, so an executor that is always busy ends up with a loop for itself.
+//! Raft and the installer of snapshots have a thread each. The connections of Redis clients, those
+//! that forward requests to leaders, and the executors are tasks of one runtime, whose workers are
+//! the *event loops*. With one loop a request changes its thread only on its way through Raft. With
+//! more, an idle loop takes tasks from a busy one, so an executor that is always busy ends up with a
+//! loop for itself.
 //!
 //! Everything else is on the general runtime, so that no client can delay a probe or a handshake.
 
@@ -31,13 +32,32 @@ const CPU_REQUEST_VARIABLE: &str = "POD_CPU_REQUEST";
 
 /// What runs the replicas of a node.
 pub(super) struct Threads {
-    /// The runtime of the event loops.
-    pub(super) loops: Handle,
+    pub(super) loops: EventLoops,
     /// The errors that have ended a thread or an executor.
     pub(super) fatal: mpsc::Receiver<Fatal>,
     threads: Vec<JoinHandle<()>>,
     executors: JoinSet<()>,
+}
+
+/// The runtime of the event loops. Its tasks end when it is dropped.
+pub(super) struct EventLoops {
+    pub(super) handle: Handle,
     runtime: Option<Runtime>,
+}
+
+impl EventLoops {
+    pub(super) fn start(count: usize) -> io::Result<EventLoops> {
+        let mut builder = Builder::new_multi_thread();
+        let runtime = builder.worker_threads(count).thread_name("loop").enable_all().build()?;
+        Ok(EventLoops { handle: runtime.handle().clone(), runtime: Some(runtime) })
+    }
+}
+
+/// A runtime that is simply dropped waits for its threads, which a task must not do.
+impl Drop for EventLoops {
+    fn drop(&mut self) {
+        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+    }
 }
 
 /// The number of event loops, for the value of the setting `event_loops`.
@@ -60,20 +80,16 @@ pub(super) fn executor_count(loops: usize) -> usize {
 
 impl Threads {
     /// Starts the threads. That of raft has a runtime of its own, which serves the links to `peers` between two turns.
-    pub(super) fn spawn(store: RaftStore, peers: &Peers, loops: usize) -> io::Result<Threads> {
-        let mut builder = Builder::new_multi_thread();
-        let runtime = builder.worker_threads(loops).thread_name("loop").enable_all().build()?;
+    pub(super) fn spawn(store: RaftStore, peers: &Peers, loops: EventLoops) -> io::Result<Threads> {
         let (failed, fatal) = mpsc::channel(2 + EXECUTORS_MAX);
-        let (loops, runtime) = (runtime.handle().clone(), Some(runtime));
-        let (threads, executors) = Default::default();
-        let mut all = Threads { loops, fatal, threads, executors, runtime };
+        let mut all = Threads { loops, fatal, threads: Vec::new(), executors: JoinSet::new() };
 
         let Workers { raft, executors, installer } = store.workers();
         for executor in executors {
             let failed = failed.clone();
             let ended = AssertUnwindSafe(run_executor(executor)).catch_unwind();
             let task = ended.map(move |ended| report("executor", ended, &failed));
-            all.executors.spawn_on(task, &all.loops);
+            all.executors.spawn_on(task, &all.loops.handle);
         }
 
         let runtime = Builder::new_current_thread().enable_all().build()?;
@@ -96,13 +112,6 @@ impl Threads {
             error!("a thread of the replicas panicked");
         }
         while self.executors.join_next().await.is_some() {}
-    }
-}
-
-/// A runtime that is simply dropped waits for its threads, which a task must not do.
-impl Drop for Threads {
-    fn drop(&mut self) {
-        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }
 

@@ -11,6 +11,7 @@ use flin_meta::{ClusterState, MemberState};
 use flin_proto::peer::peer_client::PeerClient;
 use flin_replica::Message;
 use flin_storage::ids::NodeId;
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -43,7 +44,9 @@ pub(crate) struct Peers {
     cluster_view: Arc<ClusterView>,
     groups: Groups,
     known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
-    runtime: tokio::runtime::Handle,
+    runtime: Handle,
+    /// Requests are forwarded from the event loops of their clients, without a change of thread.
+    loops: Handle,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -54,10 +57,10 @@ impl Peers {
         outbox_bytes_max: usize,
         cluster_view: Arc<ClusterView>,
         groups: Groups,
+        loops: Handle,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> Arc<Self> {
-        let runtime = tokio::runtime::Handle::current();
         Arc::new(Peers {
             credentials,
             outbox_bytes_max,
@@ -66,7 +69,8 @@ impl Peers {
             broker: Arc::default(),
             links: Arc::default(),
             known: RwLock::default(),
-            runtime,
+            runtime: Handle::current(),
+            loops,
             tasks,
             stop,
         })
@@ -112,7 +116,7 @@ impl Peers {
             self.tasks.spawn_on(raft::send_loop(context.clone(), messages), &self.runtime);
             self.tasks
                 .spawn_on(pubsub::send_loop(context.clone(), self.broker.clone()), &self.runtime);
-            self.tasks.spawn_on(forward::send_loop(context, requests), &self.runtime);
+            self.tasks.spawn_on(forward::send_loop(context, requests), &self.loops);
         }
     }
 
