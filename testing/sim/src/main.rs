@@ -13,6 +13,11 @@ use flin_sim::plan::{Plan, PlanSize};
 use flin_sim::report::Report;
 use flin_sim::run::{Outcome, run};
 use flin_sim::shrink::shrink;
+use tikv_jemallocator::Jemalloc;
+
+/// With the C library's allocator a fifth of a run is spent in it.
+#[global_allocator]
+static ALLOCATOR: Jemalloc = Jemalloc;
 
 /// How many runs may be spent on shrinking a failure.
 const SHRINK_RUNS: u32 = 150;
