@@ -1,23 +1,49 @@
-//! Mutation tests: the scripted scenarios of hand-overs, with the modules that they use.
+//! Mutation tests: deliberate bugs that the seeds of the simulation do not reach. Each has to fail
+//! its scenario with certain words.
 //!
 //! `cargo xtask sim --mutants` builds and runs these. They have a target of their own so that cargo
 //! can build it alone among the tests of the workspace.
 
-// The other tests in `it` use the rest of these modules.
-#![allow(dead_code)]
+#[path = "it/rare_faults.rs"]
+mod rare_faults;
+// It is public like a library, because these tests use only a part of it. In `it` it is private, so
+// the compiler still reports what no test uses.
+#[path = "it/test_cluster/mod.rs"]
+pub mod test_cluster;
 
-#[path = "it/catch_up.rs"]
-mod catch_up;
-#[path = "it/handovers.rs"]
-mod handovers;
-#[path = "it/snapshots.rs"]
-mod snapshots;
-#[path = "it/test_cluster.rs"]
-mod test_cluster;
-#[path = "it/test_node.rs"]
-mod test_node;
+use flin_mutant::{Bug, activate};
 
-use flin_storage::ids::{GroupId, PartitionId};
+#[test]
+#[should_panic(expected = "was read")]
+fn read_of_a_frozen_partition_is_detected() {
+    activate(Some(Bug::ReadFrozenPartitions));
+    rare_faults::hand_over_without_one_node_is_called_off_and_the_source_serves_again();
+}
 
-const GROUP: GroupId = GroupId(1);
-const PARTITION: PartitionId = PartitionId(0);
+#[test]
+#[should_panic(expected = "never done")]
+fn lost_step_that_is_not_repeated_is_detected() {
+    activate(Some(Bug::ForgetLostSteps));
+    rare_faults::groups_repeat_the_steps_that_a_recovery_has_taken_back();
+}
+
+#[test]
+#[should_panic(expected = "never done")]
+fn removal_of_a_replica_before_the_flush_is_detected() {
+    activate(Some(Bug::RemoveBeforeFlush));
+    rare_faults::node_whose_engine_has_not_flushed_the_freeze_keeps_the_log_of_the_source();
+}
+
+#[test]
+#[should_panic(expected = "two owners")]
+fn snapshot_over_the_partition_of_another_group_is_detected() {
+    activate(Some(Bug::InstallOverOtherGroup));
+    rare_faults::snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed();
+}
+
+#[test]
+#[should_panic(expected = "Freeze")]
+fn late_freeze_that_takes_effect_is_detected() {
+    activate(Some(Bug::FreezeAgain));
+    rare_faults::steps_that_come_late_or_twice_change_nothing();
+}

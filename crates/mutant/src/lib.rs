@@ -5,7 +5,7 @@
 //! feature `deliberate`, which no released build has, that is a constant `false`, and the compiler
 //! removes the bug. With the feature a test activates one bug for its thread, and
 //! `testing/sim/tests/mutants.rs` shows for each of them how many seeds it takes to find it. Bugs that need a
-//! rare order of faults have scripted scenarios in `crates/groups/tests/it/handovers.rs` instead.
+//! rare order of faults have scripted scenarios in `crates/groups/tests/it/rare_faults.rs` instead.
 
 #![forbid(unsafe_code)]
 

@@ -10,9 +10,8 @@ use flin_groups::routing::requests::RequestError;
 use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, NodeId};
 
-use crate::test_cluster::{TICK, TICKS_MAX, TestCluster};
-use crate::test_node::{FLOW_CONTROL_BYTES, LOG_BUDGET_BYTES, TestNode, poll};
-use crate::{GROUP, PARTITION};
+use crate::test_cluster::node::{FLOW_CONTROL_BYTES, LOG_BUDGET_BYTES, TestNode, poll};
+use crate::test_cluster::{GROUP, PARTITION, TICK, TICKS_MAX, TestCluster};
 
 const VALUE_BYTES: u64 = 60 << 10;
 

@@ -4,9 +4,8 @@ use flin_data::operation::{Expiry, Read, Reply};
 use flin_groups::routing::requests::RequestError;
 use flin_storage::ids::NodeId;
 
-use crate::PARTITION;
-use crate::test_cluster::TestCluster;
-use crate::test_node::TestNode;
+use crate::test_cluster::node::TestNode;
+use crate::test_cluster::{PARTITION, TestCluster};
 
 #[test]
 fn leadership_leaves_damaged_nodes_until_none_is_intact() {

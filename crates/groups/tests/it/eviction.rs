@@ -6,7 +6,7 @@ use flin_data::operation::{Condition, Expiry, Reply, Write};
 use flin_groups::Input;
 
 use crate::ask;
-use crate::test_node::TestNode;
+use crate::test_cluster::node::TestNode;
 
 const HOUR: Expiry = Expiry::In(3_600_000);
 

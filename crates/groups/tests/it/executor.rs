@@ -6,10 +6,9 @@ use flin_groups::routing::requests::RequestError;
 use flin_groups::routing::router::Router;
 use flin_storage::feature_level::FeatureLevel;
 
-use crate::test_cluster::{TICK, TestCluster};
+use crate::test_cluster::node::poll;
+use crate::test_cluster::{GROUP, PARTITION, TICK, TestCluster};
 use crate::test_job::{Request, SubmittedJob, declined_after, done};
-use crate::test_node::poll;
-use crate::{GROUP, PARTITION};
 
 fn increment() -> Write {
     Write::Increment { key: "n".into(), by: 1 }

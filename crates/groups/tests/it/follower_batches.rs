@@ -14,8 +14,8 @@ use flin_storage::engine::{Engine, Reader};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 use flin_storage::log::{Entry, EntryKind, Log, LogEdit};
 
-use crate::handovers::{OTHER, Regrouping};
-use crate::{GROUP, PARTITION};
+use crate::test_cluster::regrouping::{OTHER, Regrouping};
+use crate::test_cluster::{GROUP, PARTITION};
 
 /// A replica of two partitions, and entries that it has not applied. Each increments the key `n` in both.
 struct Backlog {

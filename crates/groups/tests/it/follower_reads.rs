@@ -12,9 +12,8 @@ use flin_groups::routing::router::Router;
 use flin_storage::ids::NodeId;
 use futures::future::{join, join_all};
 
-use crate::test_cluster::{TICKS_MAX, TestCluster};
-use crate::test_node::poll;
-use crate::{GROUP, PARTITION};
+use crate::test_cluster::node::poll;
+use crate::test_cluster::{GROUP, PARTITION, TICKS_MAX, TestCluster};
 
 fn value(text: &'static str) -> Option<Reply> {
     Some(Reply::Bytes(Bytes::from_static(text.as_bytes())))

@@ -12,11 +12,10 @@ use flin_groups::routing::requests::{Requests, Route};
 use flin_groups::routing::router::Attempt;
 use flin_storage::ids::{NodeId, PartitionId, Timestamp};
 
-use crate::handovers::{OTHER, OTHER_GROUP, Regrouping};
-use crate::test_cluster::TestCluster;
+use crate::test_cluster::node::{TestNode, poll};
+use crate::test_cluster::regrouping::{OTHER, OTHER_GROUP, Regrouping};
+use crate::test_cluster::{GROUP, PARTITION, TestCluster};
 use crate::test_job::{Request, SubmittedJob, TestJob, declined_after, done, replied};
-use crate::test_node::{TestNode, poll};
-use crate::{GROUP, PARTITION};
 
 /// Of two partitions, the first key is in [`PARTITION`] and the second one in [`OTHER`].
 const KEY: &str = "b";

@@ -17,11 +17,11 @@ use flin_groups::eviction_policy::EvictionPolicy;
 use flin_groups::routing::requests::RequestError;
 use flin_storage::ids::{NodeId, Timestamp};
 
-use crate::handovers::{OTHER, Regrouping};
-use crate::test_cluster::TICK;
+use crate::ask;
+use crate::test_cluster::node::{TestNode, poll};
+use crate::test_cluster::regrouping::{OTHER, Regrouping};
+use crate::test_cluster::{GROUP, PARTITION, TICK};
 use crate::test_job::{Request, SubmittedJob, done, replied};
-use crate::test_node::{TestNode, poll};
-use crate::{GROUP, PARTITION, ask};
 
 fn names(numbers: Range<u32>) -> impl Iterator<Item = Bytes> {
     numbers.map(|number| number.to_string().into())

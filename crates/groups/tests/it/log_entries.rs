@@ -11,9 +11,9 @@ use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, NodeId, PartitionId, Timestamp};
 use flin_storage::log::{Entry, LogEdit};
 
-use crate::test_cluster::TestCluster;
-use crate::test_node::TestNode;
-use crate::{GROUP, PARTITION, ask};
+use crate::ask;
+use crate::test_cluster::node::TestNode;
+use crate::test_cluster::{GROUP, PARTITION, TestCluster};
 
 fn increment() -> Write {
     Write::Increment { key: "n".into(), by: 1 }

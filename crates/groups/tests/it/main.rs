@@ -11,12 +11,12 @@ mod jobs;
 mod large_removals;
 mod log_entries;
 mod processes;
+mod rare_faults;
 mod rounds;
 mod routing;
 mod snapshots;
 mod test_cluster;
 mod test_job;
-mod test_node;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,11 +27,9 @@ use flin_groups::routing::cluster_view::DiskSpace;
 use flin_groups::routing::requests::RequestError;
 use flin_meta::{Job, Placement};
 use flin_proto::peer::{GroupMember, LeaderReport, LedGroup};
-use flin_storage::ids::{GroupId, NodeId, PartitionId, ReplicaId, Term};
-use test_node::{TestNode, poll};
-
-const GROUP: GroupId = GroupId(1);
-const PARTITION: PartitionId = PartitionId(0);
+use flin_storage::ids::{NodeId, ReplicaId, Term};
+use test_cluster::GROUP;
+use test_cluster::node::{TestNode, poll};
 
 /// Writes at a node that is its own majority.
 fn ask(node: &mut TestNode, write: Write) -> Result<Reply, RequestError> {

@@ -4,7 +4,7 @@ use flin_data::operation::{Reply, Write};
 use flin_groups::Input;
 use flin_storage::ids::{NodeId, PartitionId};
 
-use crate::test_node::{TestNode, poll};
+use crate::test_cluster::node::{TestNode, poll};
 
 /// A round is full at four times as much, which is between one value and two.
 const WRITE_BYTES_MAX: u64 = 16 << 10;

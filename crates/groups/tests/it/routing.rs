@@ -11,9 +11,8 @@ use flin_meta::{ClusterState, MemberState};
 use flin_proto::peer::LeaderReport;
 use flin_storage::ids::{NodeId, PartitionId};
 
-use crate::GROUP;
-use crate::test_cluster::TestCluster;
-use crate::test_node::{TestNode, poll};
+use crate::test_cluster::node::{TestNode, poll};
+use crate::test_cluster::{GROUP, TestCluster};
 
 async fn set(router: Router, route: Route) -> BatchResult {
     router.run(PartitionId(0), Operations::Writes(vec![Write::set("a", "1")]), route).await

@@ -5,65 +5,14 @@ use std::time::Duration;
 use flin_data::operation::{Expiry, Reply, Write};
 use flin_groups::Input;
 use flin_groups::routing::requests::RequestError;
-use flin_groups::snapshot::{
-    SnapshotContent, Staging, StagingProgress, Transfer, read_frames, read_head,
-};
 use flin_proto::peer::{LeaderReport, TransferReport};
-use flin_replica::Message;
 use flin_storage::ids::GroupId;
 use tokio::sync::oneshot;
 
 use crate::catch_up::{assert_catches_up, cluster_with_lag};
-use crate::test_cluster::{TICKS_MAX, TestCluster};
-use crate::test_node::{LOG_BUDGET_BYTES, TestNode};
-use crate::{GROUP, PARTITION};
-
-/// Lets time pass until `leader` begins a transfer.
-pub fn await_transfer(cluster: &mut TestCluster, leader: usize) -> Transfer {
-    let transfer = (0..3 * TICKS_MAX).find_map(|_| {
-        cluster.run_tick();
-        cluster.nodes[leader].take_snapshot()
-    });
-    transfer.expect("a follower needs a snapshot")
-}
-
-/// Stages the snapshot of a transfer at `receiver`, and returns its message.
-fn stage(
-    transfer: &Transfer,
-    sender: &TestNode,
-    receiver: &TestNode,
-) -> (Message, SnapshotContent) {
-    let mut frames = Vec::new();
-    let mut keep = |frame| {
-        frames.push(frame);
-        true
-    };
-    read_frames(&*sender.engine, transfer, &mut keep).expect("the state is read");
-    let mut frames = frames.into_iter();
-    let message = read_head(frames.next()).expect("the head");
-    let mut staging = Staging::begin(&*receiver.engine, message.group).expect("a stage");
-    for frame in frames.filter_map(|frame| frame.frame) {
-        match staging.take(frame).expect("a valid frame") {
-            StagingProgress::More(more) => staging = more,
-            StagingProgress::Complete(content) => return (message, content),
-        }
-    }
-    panic!("the snapshot has no end")
-}
-
-/// Brings a snapshot to `follower`, and reports that.
-pub fn deliver(cluster: &mut TestCluster, transfer: &Transfer, leader: usize, follower: usize) {
-    let (message, content) = stage(transfer, &cluster.nodes[leader], &cluster.nodes[follower]);
-    cluster.nodes[follower].tell(Input::Staged { message, content, done: oneshot::channel().0 });
-    cluster.settle();
-    report(cluster, leader, transfer, Ok(()));
-}
-
-fn report(cluster: &mut TestCluster, leader: usize, transfer: &Transfer, result: Result<(), &str>) {
-    let (group, result) = (transfer.message.group, result.map_err(str::to_owned));
-    cluster.nodes[leader].tell(Input::SnapshotSent { group, transfer: transfer.id, result });
-    cluster.settle();
-}
+use crate::test_cluster::node::LOG_BUDGET_BYTES;
+use crate::test_cluster::transfers::{await_transfer, deliver, report, stage};
+use crate::test_cluster::{GROUP, PARTITION, TestCluster};
 
 fn run_seconds(cluster: &mut TestCluster, seconds: u64) {
     (0..10 * seconds).for_each(|_| cluster.run_tick());

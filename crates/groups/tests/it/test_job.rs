@@ -13,7 +13,7 @@ use flin_storage::ids::PartitionId;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 
-use crate::test_node::poll;
+use crate::test_cluster::node::poll;
 
 /// One request of a [`TestJob`].
 pub struct Request {

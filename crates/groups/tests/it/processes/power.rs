@@ -17,7 +17,8 @@ use flin_storage::engine::Engine;
 use flin_storage::ids::NodeId;
 use flin_storage::log::Log;
 
-use crate::test_node::{TestNode, poll};
+use crate::test_cluster::PARTITION;
+use crate::test_cluster::node::{TestNode, poll};
 
 /// Writes of the process that is recorded, to so many keys in turn.
 const WRITES: usize = 400;
@@ -76,7 +77,7 @@ impl Node {
     /// After which write the keys are as they are.
     fn last_write(&mut self) -> Result<usize, String> {
         let reads = vec![Read::GetMany { keys: (0..KEYS).map(key).collect() }];
-        let found = self.ask(|answer| Input::Read { partition: crate::PARTITION, reads, answer });
+        let found = self.ask(|answer| Input::Read { partition: PARTITION, reads, answer });
         let Reply::Array(values) = &found else { return Err(format!("{found:?}")) };
         let numbers: Vec<usize> = values.iter().map(number_in).collect();
         let last = numbers.iter().copied().max().unwrap_or(0);

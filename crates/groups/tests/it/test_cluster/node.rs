@@ -33,7 +33,7 @@ use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, GroupId, NodeId, PartitionId, ReplicaId, Term, Timestamp};
 use flin_storage::log::Log;
 
-use crate::PARTITION;
+use super::PARTITION;
 
 const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 8, heartbeat_ticks: 2 };

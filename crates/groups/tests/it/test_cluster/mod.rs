@@ -1,5 +1,9 @@
 //! Three nodes in memory, of which one may be isolated.
 
+pub mod node;
+pub mod regrouping;
+pub mod transfers;
+
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -8,10 +12,13 @@ use bytes::Bytes;
 use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
 use flin_groups::Input;
 use flin_groups::routing::requests::{Operations, Requests, Route};
-use flin_storage::ids::{GroupId, NodeId};
+use flin_storage::ids::{GroupId, NodeId, PartitionId};
 
-use crate::test_node::TestNode;
-use crate::{GROUP, PARTITION};
+use self::node::TestNode;
+
+/// The first partition, and the group that it begins in.
+pub const PARTITION: PartitionId = PartitionId(0);
+pub const GROUP: GroupId = GroupId(1);
 
 pub const TICK: Duration = Duration::from_millis(100);
 /// Far more than any test needs.

@@ -1,0 +1,107 @@
+//! Hand-overs with an order of faults that the seeds of the simulation seldom have.
+//!
+//! Each scenario is a test of `it`. The program `mutants` calls it instead, with a deliberate bug.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use flin_data::handover::{HandoverStep, Outcome, Ownership};
+use flin_data::operation::Read;
+use flin_meta::Change;
+use flin_proto::peer::FreezeConfirmation;
+use flin_storage::ids::{HandoverId, NodeId, ReplicaId};
+use flin_storage::membership::Configuration;
+
+use crate::test_cluster::GROUP;
+use crate::test_cluster::regrouping::{OTHER, OTHER_GROUP, RETIRED_TICKS, Regrouping};
+
+#[cfg_attr(not(feature = "mutants"), test)]
+pub fn hand_over_without_one_node_is_called_off_and_the_source_serves_again() {
+    let mut test = Regrouping::start();
+    let (id, _) = test.freeze_without_a_follower();
+    let groups = test.cluster.nodes[test.leader(OTHER_GROUP).unwrap()].groups.clone();
+    // The first read may get the group a lease.
+    for _ in 0..2 {
+        let read = test.cluster.wait(groups.read(OTHER, vec![Read::Get { key: "n".into() }]));
+        assert!(read.is_err(), "a frozen partition was read");
+    }
+
+    assert!(!test.finish(id));
+    assert_eq!(test.increment(OTHER), 2);
+}
+
+#[cfg_attr(not(feature = "mutants"), test)]
+pub fn groups_repeat_the_steps_that_a_recovery_has_taken_back() {
+    let mut test = Regrouping::start();
+    let (id, _) = test.freeze_without_a_follower();
+    // Only the meta state has kept the outcome.
+    test.change(Change::FinishHandover { id, taken: true });
+    let leader = test.leader(GROUP).unwrap();
+    test.run_until(|test| test.cluster.nodes[leader].ownership(GROUP).unwrap().lists(OTHER));
+    assert_eq!(test.increment(OTHER), 2);
+}
+
+#[cfg_attr(not(feature = "mutants"), test)]
+pub fn node_whose_engine_has_not_flushed_the_freeze_keeps_the_log_of_the_source() {
+    let mut test = Regrouping::start();
+    let node = test.merge_ahead_of_a_follower();
+    (0..RETIRED_TICKS).for_each(|_| test.cluster.run_tick());
+    test.crash(node);
+    test.catch_up(node);
+}
+
+#[cfg_attr(not(feature = "mutants"), test)]
+pub fn snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed() {
+    let mut test = Regrouping::start();
+    let (id, node) = test.freeze_without_a_follower();
+    // The others go on without the node, as they do once its replica of the source has moved away.
+    let replicas = BTreeMap::from_iter(test.cluster.nodes[node].replicas());
+    let (source_replica, target_replica) = (replicas[&OTHER_GROUP].0, replicas[&GROUP].0);
+    let mut report = test.cluster.nodes[node].report();
+    report.confirmations =
+        vec![FreezeConfirmation { handover: id.0, source_replica, target_replica }];
+    test.cluster.nodes[test.leader(GROUP).unwrap()].apply_report(&report);
+    assert!(test.finish(id));
+    assert_eq!(test.increment(OTHER), 2);
+
+    test.cluster.isolated = None;
+    test.send_snapshot(node);
+    let serves =
+        |group| test.cluster.nodes[node].ownership(group).unwrap().partitions.contains(&OTHER);
+    assert_eq!([OTHER_GROUP, GROUP].map(serves), [true, false], "the partition has two owners");
+
+    test.cluster.nodes[node].set_cluster(&test.state);
+    test.cluster.nodes[node].flush_if_needed();
+    test.run_until(|test| test.cluster.nodes[node].ownership(OTHER_GROUP).is_none());
+    test.send_snapshot(node);
+    test.catch_up(node);
+}
+
+#[cfg_attr(not(feature = "mutants"), test)]
+pub fn steps_that_come_late_or_twice_change_nothing() {
+    let members = Configuration::of_voters([(ReplicaId(1), NodeId(1)), (ReplicaId(2), NodeId(2))]);
+    let (id, partitions) = (HandoverId(5), BTreeSet::from([OTHER]));
+    let freeze = HandoverStep::Freeze { id, target: GROUP, partitions: partitions.clone() };
+    let resolve = |is_taken| HandoverStep::Resolve(Outcome { id, is_taken });
+    let take = |confirmed: &[u64]| HandoverStep::TakeOver {
+        id,
+        partitions: partitions.clone(),
+        confirmed: confirmed.iter().copied().map(ReplicaId).collect(),
+    };
+    let call_off = HandoverStep::CallOff { id };
+    for (has_it, steps, serves) in [
+        (true, vec![freeze.clone()], false),
+        (true, vec![freeze.clone(), resolve(false), freeze.clone()], true),
+        (true, vec![resolve(false), freeze.clone()], true),
+        (true, vec![freeze, resolve(true), resolve(false)], false),
+        (false, vec![take(&[1, 2]), call_off.clone()], true),
+        (false, vec![call_off, take(&[1, 2])], false),
+        (false, vec![take(&[1]), take(&[1, 2])], false),
+    ] {
+        let first = Ownership {
+            partitions: partitions.iter().copied().filter(|_| has_it).collect(),
+            ..Ownership::default()
+        };
+        let last = steps.iter().fold(first, |now, step| now.after(step, &members));
+        assert_eq!(last.partitions.contains(&OTHER), serves, "{steps:?}");
+    }
+}

@@ -1,0 +1,195 @@
+//! A cluster whose groups hand a partition over. The test plays the meta group.
+
+use std::sync::Arc;
+
+use flin_data::command::{Committed, Content};
+use flin_data::keys::{GroupState, PartitionState};
+use flin_data::operation::{Reply, Write};
+use flin_fakes::MemoryEngine;
+use flin_meta::{Change, ClusterState, PlannedHandover, apply_cluster};
+use flin_storage::ids::{GroupId, HandoverId, LogIndex, NodeId, PartitionId, Term};
+use flin_storage::log::LogEdit;
+
+use super::node::TestNode;
+use super::transfers::{await_transfer, deliver};
+use super::{GROUP, PARTITION, TICKS_MAX, TestCluster};
+
+/// The second partition, and the group that it begins in.
+pub const OTHER: PartitionId = PartitionId(1);
+pub const OTHER_GROUP: GroupId = GroupId(2);
+/// Longer than a node keeps the log of a dissolved group.
+pub const RETIRED_TICKS: usize = 1_300;
+
+pub struct Regrouping {
+    pub cluster: TestCluster,
+    pub engines: Vec<Arc<MemoryEngine>>,
+    pub state: ClusterState,
+}
+
+impl Regrouping {
+    /// Two partitions, each in a group of its own and with a counter at 1.
+    pub fn start() -> Self {
+        let engines = Vec::from_iter((0..3).map(|_| Arc::new(MemoryEngine::new())));
+        let node = |(id, engine): (u64, &Arc<MemoryEngine>)| {
+            TestNode::configured(NodeId(id), 3, |deps| deps.engine = engine.clone())
+        };
+        let (cluster, ..) = TestCluster::of((1..).zip(&engines).map(node).collect(), 2);
+        let state = cluster.nodes[0].state();
+        let mut this = Regrouping { cluster, engines, state };
+        this.change(Change::SetRaftGroups { count: Some(1) });
+        this.run_until(|this| this.leader(OTHER_GROUP).is_some());
+        assert_eq!([PARTITION, OTHER].map(|partition| this.increment(partition)), [1, 1]);
+        this
+    }
+
+    /// The same in one group.
+    pub fn merged() -> Self {
+        let mut this = Regrouping::start();
+        let id = this.begin(Some(GROUP));
+        assert!(this.finish(id));
+        this
+    }
+
+    pub fn change(&mut self, change: Change) {
+        let entry =
+            Committed { index: LogIndex(1), term: Term(1), content: Content::Command(change) };
+        let mut state = Some(self.state.clone());
+        apply_cluster(&mut GroupState::default(), &mut state, &[entry], &mut Default::default())
+            .remove(0)
+            .expect("it is possible");
+        self.state = state.expect("it was there");
+        self.connected().into_iter().for_each(|at| self.cluster.nodes[at].set_cluster(&self.state));
+    }
+
+    /// Begins to hand [`OTHER`] over, to a new group if there is no `target`.
+    pub fn begin(&mut self, target: Option<GroupId>) -> HandoverId {
+        let (id, source) = (self.state.next_handover_id, self.state.group_of(OTHER));
+        let handovers = vec![PlannedHandover { source, target, partitions: [OTHER].into() }];
+        self.change(Change::StartHandovers { based_on: self.state.revision, handovers });
+        id
+    }
+
+    /// Waits until the source has resolved the hand-over, and finishes it. Returns whether the target has the partition.
+    pub fn finish(&mut self, id: HandoverId) -> bool {
+        let source = self.state.handovers[&id].source;
+        let resolved = |this: &Self| {
+            Some(this.cluster.nodes[this.leader(source)?].ownership(source)?.resolved)
+        };
+        self.run_until(|this| resolved(this).is_some_and(|outcome| outcome.id == id));
+        let taken = resolved(self).expect("it has a leader").is_taken;
+        self.change(Change::FinishHandover { id, taken });
+        taken
+    }
+
+    pub fn leader(&self, group: GroupId) -> Option<usize> {
+        (0..3).find(|at| self.cluster.isolated != Some(*at) && self.cluster.nodes[*at].leads(group))
+    }
+
+    /// The node that leads neither of the first groups.
+    fn follower(&self) -> usize {
+        (0..3)
+            .find(|at| [GROUP, OTHER_GROUP].iter().all(|it| self.leader(*it) != Some(*at)))
+            .expect("there are three")
+    }
+
+    pub fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) {
+        for _ in 0..3 * TICKS_MAX {
+            if is_done(self) {
+                return;
+            }
+            self.cluster.run_tick();
+            self.exchange_reports();
+        }
+        panic!("it is never done");
+    }
+
+    fn connected(&self) -> Vec<usize> {
+        (0..3).filter(|at| self.cluster.isolated != Some(*at)).collect()
+    }
+
+    /// Runs until the leaders have reported all replicas as healthy.
+    pub fn learn_health(&mut self) {
+        for _ in 0..20 {
+            self.cluster.run_tick();
+            self.exchange_reports();
+        }
+    }
+
+    /// Begins a merge while the leaders still take an isolated follower for healthy, and waits for the freeze. Returns that node.
+    pub fn freeze_without_a_follower(&mut self) -> (HandoverId, usize) {
+        self.learn_health();
+        let (node, source) = (self.follower(), self.leader(OTHER_GROUP).expect("a leader"));
+        self.cluster.isolated = Some(node);
+        let id = self.begin(Some(GROUP));
+        self.run_until(|this| {
+            this.cluster.nodes[source].ownership(OTHER_GROUP).is_some_and(|it| it.frozen.is_some())
+        });
+        (id, node)
+    }
+
+    /// Merges the groups while a follower hears of the freeze, and not of the take-over. Returns that node.
+    pub fn merge_ahead_of_a_follower(&mut self) -> usize {
+        let node = self.follower();
+        self.cluster.starved = Some((node, GROUP));
+        let id = self.begin(Some(GROUP));
+        assert!(self.finish(id));
+        assert_eq!(self.increment(OTHER), 2);
+        node
+    }
+
+    /// Ends all faults, and waits until `node` has [`OTHER`] as the leader of [`GROUP`] has it.
+    pub fn catch_up(&mut self, node: usize) {
+        (self.cluster.starved, self.cluster.isolated) = (None, None);
+        self.cluster.nodes[node].set_cluster(&self.state);
+        self.increment(OTHER);
+        let leader = self.leader(GROUP).expect("a leader");
+        self.run_until(|this| this.record(node) == this.record(leader));
+    }
+
+    /// Drops the log of [`GROUP`] on its leader, and delivers the snapshot that `node` then needs.
+    pub fn send_snapshot(&mut self, node: usize) {
+        let leader = self.leader(GROUP).expect("a leader");
+        self.compact_log(leader);
+        let transfer = await_transfer(&mut self.cluster, leader);
+        deliver(&mut self.cluster, &transfer, leader, node);
+    }
+
+    pub fn compact_log(&self, node: usize) {
+        let log = &self.cluster.nodes[node].log;
+        log.write(&[LogEdit::Compact { group: GROUP, index: log.last_index(GROUP) }])
+            .expect("memory does not fail");
+    }
+
+    fn exchange_reports(&mut self) {
+        let connected = self.connected();
+        for from in &connected {
+            let report = self.cluster.nodes[*from].report();
+            connected.iter().for_each(|to| self.cluster.nodes[*to].apply_report(&report));
+        }
+        self.cluster.settle();
+    }
+
+    pub fn increment(&mut self, partition: PartitionId) -> i64 {
+        let leader = self.leader(self.state.group_of(partition)).expect("a leader");
+        let written = self.cluster.nodes[leader]
+            .write_to(partition, Write::Increment { key: "n".into(), by: 1 });
+        match self.cluster.wait(written) {
+            Ok(Reply::Int(number)) => number,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    pub fn record(&self, node: usize) -> Option<PartitionState> {
+        PartitionState::load(&*self.engines[node], OTHER).expect("memory does not fail")
+    }
+
+    /// Starts a node again, without what its engine has not flushed.
+    pub fn crash(&mut self, at: usize) {
+        let (engine, log) = (self.engines[at].clone(), self.cluster.nodes[at].log.clone());
+        engine.crash(0);
+        self.cluster.nodes[at] = TestNode::configured(NodeId(at as u64 + 1), 3, |deps| {
+            (deps.engine, deps.log) = (engine, log)
+        });
+        self.cluster.nodes[at].advance_clock(self.cluster.elapsed);
+    }
+}
