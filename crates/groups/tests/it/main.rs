@@ -2,6 +2,7 @@
 
 mod catch_up;
 mod defects;
+mod event_loop;
 mod eviction;
 mod executor;
 mod follower_batches;

@@ -23,12 +23,14 @@ pub struct Request {
     pub is_sliced: bool,
     /// For so many steps it computes after its operations.
     pub steps: usize,
+    /// Whether it says that it may run for seconds.
+    pub takes_long: bool,
 }
 
 impl Request {
     /// A write without a time slice.
     pub fn write(write: Write) -> Self {
-        Request { operations: vec![write], is_sliced: false, steps: 0 }
+        Request { operations: vec![write], is_sliced: false, steps: 0, takes_long: false }
     }
 
     /// A read without a time slice.
@@ -38,7 +40,7 @@ impl Request {
 
     /// Operations in a time slice.
     pub fn script(operations: Vec<Write>) -> Self {
-        Request { operations, is_sliced: true, steps: 0 }
+        Request { operations, is_sliced: true, steps: 0, takes_long: false }
     }
 }
 
@@ -92,6 +94,10 @@ impl Job for TestJob {
 
     fn refuse(&mut self, position: usize, error: RequestError) {
         self.results[position] = Some(Err(error));
+    }
+
+    fn takes_long(&self) -> bool {
+        self.requests[0].takes_long
     }
 }
 

@@ -109,6 +109,36 @@ fn only(replies: Vec<Reply>) -> Reply {
     reply
 }
 
+/// Those of a node with an empty log and engine in memory, whose messages go nowhere.
+pub fn dependencies(cluster_view: Arc<ClusterView>, clock: Arc<dyn Clock>) -> Dependencies {
+    let options = LogOptions {
+        segment_bytes: LOG_BUDGET_BYTES / 16,
+        prefill: false,
+        ..LogOptions::default()
+    };
+    let log = SharedLog::open(MemoryDisk::new(), Path::new("/log"), options);
+    Dependencies {
+        log: Arc::new(log.expect("an empty disk")),
+        engine: Arc::new(MemoryEngine::new()),
+        clock,
+        outbox: Box::new(MemoryOutbox::default()),
+        cluster_view,
+        metrics: RaftMetrics::unregistered(),
+        timing: TIMING,
+        lease_reads: true,
+        answer_bytes_max: u64::MAX,
+        write_bytes_max: 1 << 20,
+        apply_bytes_max: FLOW_CONTROL_BYTES,
+        catch_up_window: CatchUpWindow::new(FLOW_CONTROL_BYTES),
+        log_budget_bytes: LOG_BUDGET_BYTES,
+        log_index_bytes_max: u64::MAX,
+        eviction: None,
+        blocking: |work| work(),
+        seed: 1,
+        build: Build::current(),
+    }
+}
+
 /// A node whose messages are lost unless a test delivers them.
 pub struct TestNode {
     pub groups: Groups,
@@ -155,32 +185,8 @@ impl TestNode {
         let (mailbox, cluster_view) = (Mailbox::new(1), ClusterView::new(node));
         let clock = Arc::new(ManualClock::default());
         let (groups, outbox) = (mailbox.groups.clone(), MemoryOutbox::default());
-        let options = LogOptions {
-            segment_bytes: LOG_BUDGET_BYTES / 16,
-            prefill: false,
-            ..LogOptions::default()
-        };
-        let log = SharedLog::open(MemoryDisk::new(), Path::new("/log"), options);
-        let mut deps = Dependencies {
-            log: Arc::new(log.expect("an empty disk")),
-            engine: Arc::new(MemoryEngine::new()),
-            clock: clock.clone(),
-            outbox: Box::new(outbox.clone()),
-            cluster_view: cluster_view.clone(),
-            metrics: RaftMetrics::unregistered(),
-            timing: TIMING,
-            lease_reads: true,
-            answer_bytes_max: u64::MAX,
-            write_bytes_max: 1 << 20,
-            apply_bytes_max: FLOW_CONTROL_BYTES,
-            catch_up_window: CatchUpWindow::new(FLOW_CONTROL_BYTES),
-            log_budget_bytes: LOG_BUDGET_BYTES,
-            log_index_bytes_max: u64::MAX,
-            eviction: None,
-            blocking: |work| work(),
-            seed: 1,
-            build: Build::current(),
-        };
+        let mut deps = dependencies(cluster_view.clone(), clock.clone());
+        deps.outbox = Box::new(outbox.clone());
         configure(&mut deps);
         let (log, engine, log_budget_bytes) =
             (deps.log.clone(), deps.engine.clone(), deps.log_budget_bytes);
