@@ -7,9 +7,12 @@ use flin_data::operation::{
     KEY_BYTES_MAX, PATTERN_BYTES_MAX, Read, Refusal, Reply, VALUE_BYTES_MAX, Write,
 };
 use flin_data::read::{ReadOutcome, read_all};
-use flin_storage::ids::{FeatureLevel, NodeId, ReplicaId, Term, Timestamp};
+use flin_data::transaction::{Abort, Slice};
+use flin_storage::ids::{FeatureLevel, NodeId, PartitionId, ReplicaId, Term, Timestamp};
 use flin_storage::membership::Configuration;
 
+use crate::envelope::{AdmitAll, NoOtherPartition};
+use crate::open_entry::Replica;
 use crate::partition::{PARTITION, Partition};
 
 fn largest_value() -> Bytes {
@@ -89,6 +92,47 @@ fn a_run_says_when_it_is_full() {
         kept += VALUE_BYTES_MAX;
     }
     assert!(kept <= RUN_BYTES_MAX + VALUE_BYTES_MAX);
+}
+
+/// Repeats an `operation` in the time slice of a bulk script until the transaction is declined.
+/// Checks that it leaves nothing, and returns how many operations it has done.
+fn operations_until_declined(operation: impl Fn(u32) -> Write) -> u32 {
+    let (mut leader, mut done) = (Replica::new(), 0);
+    let entry = leader.lead(1, |entry| {
+        let ran = entry.run(1, PartitionId(0), &NoOtherPartition, &mut AdmitAll, |transaction| {
+            transaction.begin_slice(Slice::Long);
+            assert_eq!(transaction.write(Write::set("first", "1"))?, Reply::Ok);
+            while done < 2_000 {
+                transaction.write(operation(done))?;
+                done += 1;
+            }
+            Ok(())
+        });
+        assert_eq!(ran.expect("the store does not fail"), Err(Abort::Declined));
+    });
+
+    let mut untouched = Replica::new();
+    assert_eq!(entry, untouched.lead(1, |_| {}));
+    assert_eq!(leader, untouched);
+    done
+}
+
+#[test]
+fn a_bulk_script_is_declined_once_its_rows_take_too_much_memory() {
+    let value = Bytes::from(vec![b'x'; 15 << 20]);
+    let set = |number| Write::set(format!("k{number}"), value.clone());
+    assert_eq!(operations_until_declined(set), 5, "the last one has exceeded 64 MiB");
+}
+
+#[test]
+fn a_bulk_script_is_declined_once_the_names_that_it_has_read_take_too_much_memory() {
+    let get = |number| {
+        // With a hash tag, the slot is found without reading the whole name.
+        let mut key = format!("{{{number}}}").into_bytes();
+        key.resize(KEY_BYTES_MAX, b'k');
+        Write::Ask(Read::Get { key: key.into() })
+    };
+    assert_eq!(operations_until_declined(get), 1_023, "each takes a little more than 64 KiB");
 }
 
 #[test]

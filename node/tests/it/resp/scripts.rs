@@ -87,8 +87,13 @@ async fn script_that_derives_thousands_of_keys_finishes_on_the_leader_in_its_tur
     assert!(forwarded < 10, "{forwarded}");
 }
 
-/// Removes 4,000 old jobs as BullMQ does: each has six keys, of which one exists. Returns how often
-/// the leader has begun that script. Its empty loop makes it leave its batch on any machine.
+/// Removes 4,000 old jobs as BullMQ does: each has six keys, of which one exists. Its empty loop
+/// makes it leave its batch on any machine.
+const REMOVE_JOBS: &str = "for _ = 1, 1e7 do end local sum = 0 for n = 1, 4000 do \
+    local k = KEYS[1] .. n \
+    sum = sum + redis.call('DEL', k, k..'a', k..'b', k..'c', k..'d', k..'e') end";
+
+/// Adds the jobs, and returns how often the leader has begun the script that removes them.
 async fn runs_to_remove_jobs(cluster: &TestCluster, port: &Port) -> u64 {
     let mut wire = Wire::connect(port.address).await;
     let add = "for n = 1, 4000 do redis.call('SET', KEYS[1] .. n, n) end";
@@ -97,9 +102,7 @@ async fn runs_to_remove_jobs(cluster: &TestCluster, port: &Port) -> u64 {
 
     let runs = || cluster.node(1).transaction_runs();
     let before = runs();
-    let remove = "for _ = 1, 1e7 do end local sum = 0 for n = 1, 4000 do local k = KEYS[1] .. n \
-        sum = sum + redis.call('DEL', k, k..'a', k..'b', k..'c', k..'d', k..'e') end return sum";
-    assert_eq!(wire.ask(&format!(r#"EVAL "{remove}" 1 job:"#)).await, ":4000");
+    assert_eq!(wire.ask(&format!(r#"EVAL "{REMOVE_JOBS} return sum" 1 job:"#)).await, ":4000");
     let runs = runs() - before;
 
     assert_eq!(wire.ask("DBSIZE").await, ":0");
@@ -119,6 +122,27 @@ async fn script_that_writes_very_many_keys_of_several_groups_ends_in_a_workspace
     let port = open(&cluster, 1, Mode::Proxy).await;
     let runs = runs_to_remove_jobs(&cluster, &port).await;
     assert!(runs >= 6, "after the bulk script once more in a batch, and alone: {runs}");
+}
+
+#[tokio::test]
+async fn script_that_fails_as_a_bulk_script_backs_off_and_writes_nothing() {
+    let (cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    assert_eq!(wire.ask("SET job:1 1").await, "OK");
+
+    let request = format!(r#"EVAL "{REMOVE_JOBS} pcall(string.rep, 'x', 1e10)" 1 job:"#);
+    let exceeded = "-ERR Script exceeded the memory limit of 128 MiB; nothing was written";
+    let mut runs = Vec::new();
+    for _ in 0..4 {
+        let before = cluster.node(1).transaction_runs();
+        assert_eq!(wire.ask(&request).await, exceeded);
+        runs.push(cluster.node(1).transaction_runs() - before);
+    }
+
+    // It runs in the executor, in a batch, alone, as a bulk script, and once more for its error.
+    // After two failures in a row, one call leaves out both attempts in the executor.
+    assert_eq!(runs, [5, 5, 3, 5]);
+    assert_eq!(wire.ask("EXISTS job:1").await, ":1");
 }
 
 #[tokio::test]
