@@ -278,18 +278,6 @@ async fn a_queue_that_expires_gets_no_shards() {
 }
 
 #[tokio::test]
-async fn an_mset_that_one_partition_refuses_sets_no_key() {
-    let (_cluster, port) = proxy().await;
-    let mut wire = Wire::connect(port.address).await;
-    assert_eq!(wire.ask("Q.CONFIG jobs shards 4").await, "OK");
-    assert!(partition("b") < partition("jobs"), "`b` is written first");
-
-    let reply = wire.ask("MSET b 1 jobs 2").await;
-    assert!(reply.starts_with("-ERR a queue with several shards cannot expire"), "{reply}");
-    assert_eq!(wire.ask("EXISTS b").await, ":0");
-}
-
-#[tokio::test]
 async fn a_sort_that_cannot_store_its_values_keeps_its_destination() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;

@@ -12,6 +12,7 @@ mod memory_limit;
 mod pipeline;
 pub mod ports;
 mod pubsub;
+mod refused_writes;
 mod replicas;
 mod scripts;
 mod server;

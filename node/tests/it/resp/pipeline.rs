@@ -6,11 +6,15 @@ use flin_groups::routing::cluster_view::DiskSpace;
 
 use super::ports::{follower, open, proxy, proxy_with};
 use super::wire::{Wire, shown};
-use crate::test_cluster::{Layout, TestCluster, partition, wait_until};
+use crate::test_cluster::{Layout, TestCluster, key_in, partition, wait_until};
 
 /// Keys of different partitions.
 const A: &str = "a";
 const B: &str = "b";
+
+const FULL_DISK: DiskSpace = DiskSpace { total: 1 << 30, free: 1 << 10, is_short: true };
+const NO_SPACE: &str = "-OOM command not allowed: the disk of node node-1 is nearly full; delete \
+                        keys, or give the nodes larger disks";
 
 #[tokio::test]
 async fn replies_keep_the_order_of_requests_when_groups_do_not() {
@@ -109,16 +113,13 @@ async fn full_disk_refuses_only_the_growing_commands_of_a_pipeline() {
     let (cluster, second) = follower(Layout::ONE_GROUP).await;
     let first = open(&cluster, 1, Mode::Proxy).await;
     assert_eq!(Wire::connect(first.address).await.ask("MSET a 0 b 0").await, "OK");
-    let disk = DiskSpace { total: 1 << 30, free: 1 << 10, is_short: true };
-    cluster.node(1).cluster_view.set_own_disk(disk);
+    cluster.node(1).cluster_view.set_own_disk(FULL_DISK);
 
-    let full = "-OOM command not allowed: the disk of node node-1 is nearly full; delete keys, or \
-                give the nodes larger disks";
     for (port, key) in [(&first, A), (&second, B)] {
         let script = format!(
             r#"
-            SET {key} 1 => {full}
-            INCR {key} => {full}
+            SET {key} 1 => {NO_SPACE}
+            INCR {key} => {NO_SPACE}
             GET {key} => "0"
             DEL {key} => :1
             EXPIRE {key} 1 => :0
@@ -129,22 +130,23 @@ async fn full_disk_refuses_only_the_growing_commands_of_a_pipeline() {
 }
 
 #[tokio::test]
-async fn del_that_one_partition_refuses_removes_no_key_of_another() {
-    let (_cluster, port) = proxy().await;
-    let key_in = |number: u16| {
-        (0..).map(|i| format!("k{i}")).find(|key| partition(key).0 == number).unwrap()
-    };
-    // The partitions are visited in ascending order.
-    let (plain, queue) = (key_in(0), key_in(1));
+async fn del_does_not_join_an_mset_over_several_groups_that_a_full_disk_refuses() {
+    let cluster = TestCluster::start(Layout::TWO_GROUPS).await;
+    let port = open(&cluster, 1, Mode::Proxy).await;
+    let mut wire = Wire::connect(port.address).await;
+    // Only the last key is in the group of node 2.
+    let [first, second, near, far] = [0, 1, 2, 4].map(key_in);
+    assert_eq!(wire.ask(&format!("MSET {first} 0 {second} 0")).await, "OK");
+    cluster.node(1).cluster_view.set_own_disk(FULL_DISK);
+
     let script = format!(
-        r#"
-        SET {plain} 1 => OK
-        Q.CONFIG {queue} shards 2 => OK
-        DEL {plain} {queue} => -ERR a queue with several shards cannot expire or be replaced*
-        GET {plain} => "1"
-        "#
+        "
+        MSET {near} 1 {far} 1 => {NO_SPACE}
+        DEL {first} {second} => :2
+        EXISTS {first} {second} {near} {far} => :0
+        "
     );
-    Wire::connect(port.address).await.check_pipeline(&script).await;
+    wire.check_pipeline(&script).await;
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ pub type Leaders = [u64; PARTITIONS as usize];
 /// What a cluster begins with.
 #[derive(Clone, Copy)]
 pub struct Layout {
-    /// 1 or 3. Every node has a replica of every group.
+    /// From 1 to 3. Groups have three replicas if there are three nodes, and else one.
     pub nodes: u8,
     /// Whether each partition is a group of its own, as in a cluster that was upgraded.
     pub has_group_per_partition: bool,
@@ -36,6 +36,10 @@ impl Layout {
     /// A new cluster of three nodes. Node 1 leads its only group.
     pub const ONE_GROUP: Layout = Layout { nodes: 3, ..Layout::ONE_NODE };
 
+    /// A new cluster of two nodes. Each has a group of four partitions to itself.
+    pub const TWO_GROUPS: Layout =
+        Layout { nodes: 2, leaders: [1, 1, 1, 1, 2, 2, 2, 2], ..Layout::ONE_NODE };
+
     /// Three nodes with a group for each partition, so that these can fail or move one by one. Node 1 leads all.
     pub const MANY_GROUPS: Layout = Layout { has_group_per_partition: true, ..Layout::ONE_GROUP };
 
@@ -50,7 +54,7 @@ impl Layout {
         let genesis = Genesis {
             cluster_id: CLUSTER_ID,
             partitions: PARTITIONS,
-            replication_factor: self.nodes,
+            replication_factor: if self.nodes < 3 { 1 } else { 3 },
             members: (1..=u64::from(self.nodes)).map(member).collect(),
         };
         let mut state = genesis.begin().expect("the genesis is valid");

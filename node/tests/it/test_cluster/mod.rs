@@ -160,6 +160,11 @@ pub fn partition(key: &str) -> PartitionId {
     partition_of_key(key.as_bytes(), PARTITIONS)
 }
 
+/// A key of the partition with this `number`.
+pub fn key_in(number: u16) -> String {
+    (0..).map(|i| format!("k{i}")).find(|key| partition(key).0 == number).unwrap()
+}
+
 /// Waits for a condition that nothing announces.
 pub async fn wait_until(mut holds: impl AsyncFnMut() -> bool) {
     // The type of a closure names the function that has it, which tells the waits apart.
