@@ -8,6 +8,8 @@ use serde::Deserialize;
 /// Names the folder that has a folder for each release.
 const RELEASES_DIR: &str = "RELEASES_DIR";
 const REMEDY: &str = "`cargo xtask test --long` builds the releases and loads their images";
+/// A rolling upgrade begins at this feature level or a higher one.
+const ROLLING_LEVEL_MIN: i64 = 3;
 
 /// An entry of `releases.toml`.
 #[derive(Debug, Deserialize)]
@@ -35,6 +37,11 @@ impl ReleasedVersion {
             ensure!(Path::new(&chart).is_dir(), "{chart} is missing; {REMEDY}");
         }
         Ok(list.release.into_iter().rev().collect())
+    }
+
+    /// Whether its nodes can be upgraded to this version one by one.
+    pub(crate) fn allows_rolling_upgrade(&self) -> bool {
+        self.level >= ROLLING_LEVEL_MIN
     }
 
     /// The folder of its chart.

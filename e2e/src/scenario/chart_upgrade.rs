@@ -1,9 +1,10 @@
 //! `helm upgrade` from the chart and operator of each release leaves every pod of a cluster as it is.
+//! So does the image of this version, if the release is too old for a rolling upgrade.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
@@ -32,7 +33,7 @@ async fn upgrade_from_each(
     let mut reports = Vec::new();
     for release in releases {
         let (chart, from) = (release.chart()?, format!("from {}", release.version));
-        let scenario = async |namespace: &TestNamespace| upgrade(namespace, &chart).await;
+        let scenario = async |namespace: &TestNamespace| upgrade(namespace, release, &chart).await;
         let name = release.namespace("e2e-chart-upgrade");
         let report = with_namespace(kubernetes, &name, scenario).await.context(from.clone())?;
         reports.push(format!("{from}: {report}"));
@@ -40,9 +41,9 @@ async fn upgrade_from_each(
     Ok(reports.join("; "))
 }
 
-async fn upgrade(namespace: &TestNamespace, released: &str) -> Result<String> {
+async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str) -> Result<String> {
     let release = Release(namespace);
-    release.install(released, &[]).await?;
+    release.install(chart, &[]).await?;
     let object = json!({
         "apiVersion": "flin.io/v1alpha1", "kind": "FlinCluster", "metadata": {"name": "kept"}, "spec": small_spec(),
     });
@@ -56,9 +57,30 @@ async fn upgrade(namespace: &TestNamespace, released: &str) -> Result<String> {
     ensure!(release.pod().await?.uid() != operator, "the operator was not replaced");
     let object = cluster.await_available().await?;
     ensure!(object["status"]["phase"] == "Running", "{}", summary(&object));
+    if !from.allows_rolling_upgrade() {
+        refuse_image(&cluster).await.context("skip the upgrade to 0.3.0")?;
+    }
+
     let after = containers(&cluster).await?;
     ensure!(before == after, "nodes were restarted: {before:?} became {after:?}");
     Ok(format!("{} pods unchanged after {PASSES} passes of the new operator", after.len()))
+}
+
+/// The image of this version is refused with the way to it, and the pod template does not get it.
+async fn refuse_image(cluster: &FlinCluster) -> Result<()> {
+    let image = format!("flin-node:{}", env!("CARGO_PKG_VERSION"));
+    cluster.change(json!({"image": image})).await?;
+    let message = cluster.await_reason("Progressing", "False", "VersionTooNew").await?;
+    ensure!(
+        message.contains(&image) && message.contains("Set spec.image to version 0.3.0"),
+        "the message does not say what to do: {message}"
+    );
+
+    let set = cluster.namespace.api::<StatefulSet>().get(&cluster.name).await?;
+    let set = serde_json::to_value(set)?;
+    let kept = &set["spec"]["template"]["spec"]["containers"][0]["image"];
+    ensure!(kept.as_str().is_some_and(|kept| kept != image), "the pod template has {kept}");
+    Ok(())
 }
 
 /// The id of each pod's container, which changes with any kind of restart.

@@ -362,7 +362,7 @@ const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "chart-upgrade",
         tier: Tier::Long,
-        about: "helm upgrade from the released chart leaves every pod as it is",
+        about: "helm upgrade from the released chart leaves every pod as it is; an image that skips 0.3.0 is refused",
         run: |kubernetes| chart_upgrade::run(kubernetes).boxed_local(),
     },
     Scenario {

@@ -15,8 +15,6 @@ use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 const KEYS: u32 = 1_000;
 const PARTITIONS: u32 = 8;
 const NODES: u32 = 3;
-/// A rolling upgrade begins at this feature level or a higher one.
-const LEVEL_MIN: i64 = 3;
 /// The version of this checkout.
 const CURRENT: &str = env!("CARGO_PKG_VERSION");
 /// How long a rollout may take.
@@ -25,8 +23,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
-    let mut reports = Vec::new();
-    for release in ReleasedVersion::all()?.into_iter().filter(|it| it.level >= LEVEL_MIN) {
+    let (releases, mut reports) = (ReleasedVersion::all()?, Vec::new());
+    for release in releases.into_iter().filter(ReleasedVersion::allows_rolling_upgrade) {
         let report = upgrade(kubernetes, &release).await;
         reports.push(report.with_context(|| format!("from {}", release.version))?);
     }
