@@ -13,7 +13,7 @@ use flin_storage::ids::PartitionId;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 
-use crate::test_node::poll;
+use crate::test_cluster::node::poll;
 
 /// One request of a [`TestJob`].
 pub struct Request {
@@ -23,12 +23,14 @@ pub struct Request {
     pub is_sliced: bool,
     /// For so many steps it computes after its operations.
     pub steps: usize,
+    /// Whether it says that it may run for seconds.
+    pub is_bulk: bool,
 }
 
 impl Request {
     /// A write without a time slice.
     pub fn write(write: Write) -> Self {
-        Request { operations: vec![write], is_sliced: false, steps: 0 }
+        Request { operations: vec![write], is_sliced: false, steps: 0, is_bulk: false }
     }
 
     /// A read without a time slice.
@@ -38,7 +40,7 @@ impl Request {
 
     /// Operations in a time slice.
     pub fn script(operations: Vec<Write>) -> Self {
-        Request { operations, is_sliced: true, steps: 0 }
+        Request { operations, is_sliced: true, steps: 0, is_bulk: false }
     }
 }
 
@@ -92,6 +94,10 @@ impl Job for TestJob {
 
     fn refuse(&mut self, position: usize, error: RequestError) {
         self.results[position] = Some(Err(error));
+    }
+
+    fn is_bulk(&self) -> bool {
+        self.requests[0].is_bulk
     }
 }
 
