@@ -26,7 +26,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::UpgradeCoordinator;
-use crate::grpc::admin::{AdminError, Administration, ConfigUpdate};
+use crate::grpc::admin::{AdminError, Administration};
 use crate::http::Health;
 use crate::recovery::RecoveryCoordinator;
 use overview::Overview;
@@ -97,50 +97,11 @@ impl Administration for AdminHandler {
         Ok(())
     }
 
-    async fn set_draining(
-        &self,
-        cluster_id: ClusterId,
-        nodes: BTreeSet<NodeId>,
-    ) -> Result<(), AdminError> {
-        self.state_of(cluster_id)?;
-        self.change(Change::SetDraining { nodes }).await
-    }
-
-    async fn update_draining(
-        &self,
-        cluster_id: ClusterId,
-        drain: BTreeSet<NodeId>,
-        undo: BTreeSet<NodeId>,
-    ) -> Result<(), AdminError> {
-        check_allows_updates(&*self.state_of(cluster_id)?, "SetDraining")?;
-        self.change(Change::UpdateDraining { drain, undo }).await
-    }
-
-    async fn remove_member(&self, cluster_id: ClusterId, node: NodeId) -> Result<(), AdminError> {
-        self.state_of(cluster_id)?;
-        self.change(Change::RemoveMember { node }).await
-    }
-
-    async fn configure(
-        &self,
-        cluster_id: ClusterId,
-        update: ConfigUpdate,
-    ) -> Result<(), AdminError> {
+    async fn apply(&self, cluster_id: ClusterId, changes: Vec<Change>) -> Result<(), AdminError> {
         let state = self.state_of(cluster_id)?;
-        // The change that may be refused comes first: if it is, nothing has changed.
-        if let Some(replication_factor) = update.replication_factor {
-            self.change(Change::SetReplicationFactor { replication_factor }).await?;
-        }
-        if let Some(count) = update.raft_groups {
-            self.change(Change::SetRaftGroups { count: Some(count).filter(|count| *count > 0) })
-                .await?;
-        }
-        if let Some(settings) = update.rebalance {
-            self.change(Change::SetRebalance { settings }).await?;
-        }
-        if let Some(update) = update.rebalance_update {
-            check_allows_updates(&state, "Configure")?;
-            self.change(Change::UpdateRebalance { update }).await?;
+        for change in changes {
+            check_allows(&state, &change)?;
+            self.change(change).await?;
         }
         Ok(())
     }
@@ -257,11 +218,15 @@ fn lacks_replicas_of_live_nodes(cluster: &Cluster) -> bool {
     cluster.under_replicated > 0 && cluster.members.iter().all(|member| member.alive)
 }
 
-/// Refuses the update of single settings while older nodes could not read it, and names the method to call `instead`.
-fn check_allows_updates(state: &ClusterState, instead: &str) -> Result<(), AdminError> {
-    if state.allows(FeatureLevel::FOURTH) {
-        return Ok(());
-    }
+/// Refuses the update of single settings while older nodes could not read it, and names the method
+/// to call instead.
+fn check_allows(state: &ClusterState, change: &Change) -> Result<(), AdminError> {
+    let instead = match change {
+        _ if state.allows(FeatureLevel::FOURTH) => return Ok(()),
+        Change::UpdateDraining { .. } => "SetDraining",
+        Change::UpdateRebalance { .. } => "Configure",
+        _ => return Ok(()),
+    };
     Err(AdminError::Refused(format!(
         "this needs feature level 4, and the cluster has {}: finalize the upgrade, or call {instead}",
         state.feature_level

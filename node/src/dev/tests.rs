@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use flin_meta::Change;
 use flin_proto::admin::{
     Cluster, ListPartitionsResponse, Node, Partition, RecoverResponse, ResetTimeResponse,
 };
@@ -19,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::plan::total_bytes;
 use super::*;
 use crate::bootstrap::{Phase, read_genesis};
-use crate::grpc::admin::{AdminError, AdminService, Administration, ConfigUpdate};
+use crate::grpc::admin::{AdminError, AdminService, Administration};
 
 fn options(dir: &TempDir, nodes: u16, base_port: u16) -> DevOptions {
     let data = dir.path().join("data");
@@ -71,24 +72,7 @@ impl Administration for Led {
         Ok(0)
     }
 
-    async fn set_draining(&self, _: ClusterId, _: BTreeSet<NodeId>) -> Result<(), AdminError> {
-        Err(AdminError::Refused("nothing moves here".into()))
-    }
-
-    async fn update_draining(
-        &self,
-        _: ClusterId,
-        _: BTreeSet<NodeId>,
-        _: BTreeSet<NodeId>,
-    ) -> Result<(), AdminError> {
-        Err(AdminError::Refused("nothing moves here".into()))
-    }
-
-    async fn remove_member(&self, _: ClusterId, _: NodeId) -> Result<(), AdminError> {
-        Err(AdminError::Refused("nothing moves here".into()))
-    }
-
-    async fn configure(&self, _: ClusterId, _: ConfigUpdate) -> Result<(), AdminError> {
+    async fn apply(&self, _: ClusterId, _: Vec<Change>) -> Result<(), AdminError> {
         Err(AdminError::Refused("nothing moves here".into()))
     }
 
@@ -106,7 +90,7 @@ impl Administration for Led {
 async fn serve(led: Arc<Led>, stop: CancellationToken) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let admin = flin_proto::admin::admin_server::AdminServer::new(AdminService::new(led));
+    let admin = flin_proto::admin::admin_server::AdminServer::new(AdminService(led));
     let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
     tokio::spawn(
         tonic::transport::Server::builder()

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use flin_groups::routing::requests::RequestError;
-use flin_meta::{ClusterState, MOVES_MAX, RebalanceSettings, RebalanceUpdate};
+use flin_meta::{Change, ClusterState, MOVES_MAX, RebalanceSettings, RebalanceUpdate};
 use flin_proto::admin::admin_server::Admin;
 use flin_proto::admin::{
     Cluster, ConfigureRequest, ConfigureResponse, ConfirmFormedRequest, ConfirmFormedResponse,
@@ -19,19 +19,6 @@ use flin_proto::admin::{
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{BadClusterId, ClusterId, NodeId};
 use tonic::{Request, Response, Status};
-
-/// The settings of a cluster to change; `None` leaves one as it is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ConfigUpdate {
-    /// The fixed number of raft groups; 0 lets it follow the nodes.
-    pub raft_groups: Option<u16>,
-    /// 1, 3 or 5.
-    pub replication_factor: Option<u8>,
-    /// How replicas are moved.
-    pub rebalance: Option<RebalanceSettings>,
-    /// Single settings of how replicas are moved.
-    pub rebalance_update: Option<RebalanceUpdate>,
-}
 
 /// Why an administrative request was not done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -91,45 +78,15 @@ pub trait Administration: Send + Sync + 'static {
     /// leaderships are still here.
     fn step_down(&self, undo: bool) -> impl Future<Output = Result<u32, AdminError>> + Send;
 
-    /// Has exactly these nodes emptied.
+    /// Commits `changes` of members and settings in their order, up to the first one that fails.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, an unknown node, or too few nodes that remain.
-    fn set_draining(
+    /// [`AdminError::Refused`] for another cluster's id, for a change that the meta group rejects,
+    /// and for an update of single settings below feature level 4.
+    fn apply(
         &self,
         cluster_id: ClusterId,
-        nodes: BTreeSet<NodeId>,
-    ) -> impl Future<Output = Result<(), AdminError>> + Send;
-
-    /// Has the nodes of `drain` emptied and those of `undo` filled again, and leaves all others as they are.
-    ///
-    /// # Errors
-    /// Those of [`Administration::set_draining`], and [`AdminError::Refused`] below feature level 4.
-    fn update_draining(
-        &self,
-        cluster_id: ClusterId,
-        drain: BTreeSet<NodeId>,
-        undo: BTreeSet<NodeId>,
-    ) -> impl Future<Output = Result<(), AdminError>> + Send;
-
-    /// Takes an empty node out of the membership. Repeating it is no error.
-    ///
-    /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, or while the node holds a replica.
-    fn remove_member(
-        &self,
-        cluster_id: ClusterId,
-        node: NodeId,
-    ) -> impl Future<Output = Result<(), AdminError>> + Send;
-
-    /// Changes the replication factor and how replicas are moved.
-    ///
-    /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, or more replicas than nodes that stay.
-    fn configure(
-        &self,
-        cluster_id: ClusterId,
-        update: ConfigUpdate,
+        changes: Vec<Change>,
     ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Finds out what is left without `lost`, which never come back, and unless not `accept`ed does the next
@@ -167,15 +124,7 @@ pub trait Administration: Send + Sync + 'static {
 }
 
 /// `flin.admin.v1.Admin` over an [`Administration`].
-pub(crate) struct AdminService<A> {
-    administration: Arc<A>,
-}
-
-impl<A> AdminService<A> {
-    pub(crate) fn new(administration: Arc<A>) -> Self {
-        AdminService { administration }
-    }
-}
+pub(crate) struct AdminService<A>(pub(crate) Arc<A>);
 
 impl From<AdminError> for Status {
     fn from(error: AdminError) -> Status {
@@ -192,18 +141,18 @@ impl<A: Administration> Admin for AdminService<A> {
         &self,
         _: Request<GetClusterRequest>,
     ) -> Result<Response<Cluster>, Status> {
-        Ok(Response::new(self.administration.get_cluster().await?))
+        Ok(Response::new(self.0.get_cluster().await?))
     }
 
     async fn list_partitions(
         &self,
         _: Request<ListPartitionsRequest>,
     ) -> Result<Response<ListPartitionsResponse>, Status> {
-        Ok(Response::new(self.administration.list_partitions().await?))
+        Ok(Response::new(self.0.list_partitions().await?))
     }
 
     async fn get_node(&self, _: Request<GetNodeRequest>) -> Result<Response<Node>, Status> {
-        Ok(Response::new(self.administration.get_node().await?))
+        Ok(Response::new(self.0.get_node().await?))
     }
 
     async fn confirm_formed(
@@ -211,7 +160,7 @@ impl<A: Administration> Admin for AdminService<A> {
         request: Request<ConfirmFormedRequest>,
     ) -> Result<Response<ConfirmFormedResponse>, Status> {
         let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
-        self.administration.confirm_formed(cluster_id).await?;
+        self.0.confirm_formed(cluster_id).await?;
         Ok(Response::new(ConfirmFormedResponse {}))
     }
 
@@ -219,7 +168,7 @@ impl<A: Administration> Admin for AdminService<A> {
         &self,
         request: Request<StepDownRequest>,
     ) -> Result<Response<StepDownResponse>, Status> {
-        let remaining = self.administration.step_down(request.get_ref().undo).await?;
+        let remaining = self.0.step_down(request.get_ref().undo).await?;
         Ok(Response::new(StepDownResponse { remaining }))
     }
 
@@ -230,7 +179,7 @@ impl<A: Administration> Admin for AdminService<A> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let nodes = parse_node_ids(request.node_ids)?;
-        self.administration.set_draining(cluster_id, nodes).await?;
+        self.0.apply(cluster_id, vec![Change::SetDraining { nodes }]).await?;
         Ok(Response::new(SetDrainingResponse {}))
     }
 
@@ -245,7 +194,7 @@ impl<A: Administration> Admin for AdminService<A> {
         if let Some(node) = drain.intersection(&undo).next() {
             return Err(Status::invalid_argument(format!("node {node} is in both lists")));
         }
-        self.administration.update_draining(cluster_id, drain, undo).await?;
+        self.0.apply(cluster_id, vec![Change::UpdateDraining { drain, undo }]).await?;
         Ok(Response::new(UpdateDrainingResponse {}))
     }
 
@@ -256,7 +205,7 @@ impl<A: Administration> Admin for AdminService<A> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let node = parse_node_id(request.node_id)?;
-        self.administration.remove_member(cluster_id, node).await?;
+        self.0.apply(cluster_id, vec![Change::RemoveMember { node }]).await?;
         Ok(Response::new(RemoveMemberResponse {}))
     }
 
@@ -266,7 +215,7 @@ impl<A: Administration> Admin for AdminService<A> {
     ) -> Result<Response<ConfigureResponse>, Status> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
-        self.administration.configure(cluster_id, parse_update(&request)?).await?;
+        self.0.apply(cluster_id, parse_changes(&request)?).await?;
         Ok(Response::new(ConfigureResponse {}))
     }
 
@@ -277,14 +226,13 @@ impl<A: Administration> Admin for AdminService<A> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         request.max_moves.map(check_max_moves).transpose()?;
-        let rebalance_update = Some(RebalanceUpdate {
+        let update = RebalanceUpdate {
             paused: request.paused,
             max_moves: request.max_moves,
             bytes_per_second: request.bytes_per_second,
             replace_after_seconds: request.replace_after_seconds,
-        });
-        let update = ConfigUpdate { rebalance_update, ..ConfigUpdate::default() };
-        self.administration.configure(cluster_id, update).await?;
+        };
+        self.0.apply(cluster_id, vec![Change::UpdateRebalance { update }]).await?;
         Ok(Response::new(UpdateRebalanceResponse {}))
     }
 
@@ -296,11 +244,11 @@ impl<A: Administration> Admin for AdminService<A> {
         let too_many = |_| {
             Status::invalid_argument(format!("{count} Raft groups are more than the partitions"))
         };
-        let update = ConfigUpdate {
-            raft_groups: Some(count.try_into().map_err(too_many)?),
-            ..ConfigUpdate::default()
-        };
-        self.administration.configure(parse_cluster_id(&cluster_id)?, update).await?;
+        let count = u16::try_from(count).map_err(too_many)?;
+
+        // 0 lets the number follow the nodes.
+        let change = Change::SetRaftGroups { count: (count > 0).then_some(count) };
+        self.0.apply(parse_cluster_id(&cluster_id)?, vec![change]).await?;
         Ok(Response::new(SetRaftGroupsResponse {}))
     }
 
@@ -312,7 +260,7 @@ impl<A: Administration> Admin for AdminService<A> {
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let lost = parse_node_ids(request.lost_node_ids)?;
         let accept = request.accept_data_loss;
-        Ok(Response::new(self.administration.recover(cluster_id, lost, accept).await?))
+        Ok(Response::new(self.0.recover(cluster_id, lost, accept).await?))
     }
 
     async fn finalize_upgrade(
@@ -320,7 +268,7 @@ impl<A: Administration> Admin for AdminService<A> {
         request: Request<FinalizeUpgradeRequest>,
     ) -> Result<Response<FinalizeUpgradeResponse>, Status> {
         let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
-        let FeatureLevel(feature_level) = self.administration.finalize_upgrade(cluster_id).await?;
+        let FeatureLevel(feature_level) = self.0.finalize_upgrade(cluster_id).await?;
         Ok(Response::new(FinalizeUpgradeResponse { feature_level }))
     }
 
@@ -329,7 +277,7 @@ impl<A: Administration> Admin for AdminService<A> {
         request: Request<ResetTimeRequest>,
     ) -> Result<Response<ResetTimeResponse>, Status> {
         let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
-        Ok(Response::new(self.administration.reset_time(cluster_id).await?))
+        Ok(Response::new(self.0.reset_time(cluster_id).await?))
     }
 }
 
@@ -356,21 +304,26 @@ fn check_max_moves(max_moves: u32) -> Result<(), Status> {
     Err(Status::invalid_argument(words))
 }
 
-fn parse_update(request: &ConfigureRequest) -> Result<ConfigUpdate, Status> {
+/// The change that may be refused comes first: if it is, nothing has changed.
+fn parse_changes(request: &ConfigureRequest) -> Result<Vec<Change>, Status> {
     let invalid = |words: String| Err(Status::invalid_argument(words));
-    let replication_factor = match request.replication_factor {
-        0 => None,
-        1 => Some(1),
-        3 => Some(3),
-        5 => Some(5),
+    let mut changes = match request.replication_factor {
+        0 => Vec::new(),
+        factor @ (1 | 3 | 5) => {
+            vec![Change::SetReplicationFactor { replication_factor: factor as u8 }]
+        }
         other => return invalid(format!("replication_factor must be 1, 3 or 5, not {other}")),
     };
-    request.rebalance.map(|settings| check_max_moves(settings.max_moves)).transpose()?;
-    let rebalance = request.rebalance.as_ref().map(|settings| RebalanceSettings {
-        paused: settings.paused,
-        max_moves: settings.max_moves,
-        bytes_per_second: settings.bytes_per_second,
-        replace_after_seconds: settings.replace_after_seconds,
-    });
-    Ok(ConfigUpdate { replication_factor, rebalance, ..ConfigUpdate::default() })
+
+    if let Some(given) = request.rebalance {
+        check_max_moves(given.max_moves)?;
+        let settings = RebalanceSettings {
+            paused: given.paused,
+            max_moves: given.max_moves,
+            bytes_per_second: given.bytes_per_second,
+            replace_after_seconds: given.replace_after_seconds,
+        };
+        changes.push(Change::SetRebalance { settings });
+    }
+    Ok(changes)
 }

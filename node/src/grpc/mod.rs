@@ -95,7 +95,7 @@ pub async fn serve<A: Administration>(
     let streams = StreamsServer::new(StreamsService(services))
         .max_decoding_message_size(request_bytes_max)
         .max_encoding_message_size(REPLY_BYTES_MAX);
-    let admin = AdminServer::new(AdminService::new(administration));
+    let admin = AdminServer::new(AdminService(administration));
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(flin_proto::DESCRIPTORS)

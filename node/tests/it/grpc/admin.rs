@@ -1,5 +1,7 @@
 //! Administration over gRPC.
 
+use flin_meta::Change;
+
 use super::*;
 
 #[tokio::test]
@@ -67,15 +69,21 @@ async fn membership_is_changed_within_its_ranges_and_refusals_keep_their_words()
     for (factor, moves) in [(2, None), (7, None), (0, Some(0)), (3, Some(65)), (300, Some(1))] {
         let status = admin.configure(configure(factor, moves)).await.unwrap_err();
         assert_eq!(status.code(), Code::InvalidArgument, "{factor} {moves:?}");
-        assert_eq!(*server.node.configured.lock().unwrap(), ConfigUpdate::default());
+        assert!(server.node.configured.lock().unwrap().is_empty());
     }
+
+    let configured = || server.node.configured.lock().unwrap().clone();
+    let factor = Change::SetReplicationFactor { replication_factor: 5 };
     admin.configure(configure(5, None)).await.unwrap();
-    let configured = ConfigUpdate { replication_factor: Some(5), ..ConfigUpdate::default() };
-    assert_eq!(*server.node.configured.lock().unwrap(), configured);
+    assert_eq!(configured(), vec![factor.clone()]);
     admin.configure(configure(0, Some(64))).await.unwrap();
-    let configured = *server.node.configured.lock().unwrap();
-    assert_eq!(configured.replication_factor, None);
-    assert_eq!(configured.rebalance.unwrap().max_moves, 64);
+    assert!(
+        matches!(&configured()[..], [Change::SetRebalance { settings }] if settings.max_moves == 64)
+    );
+
+    // The factor may be refused, and then nothing must have changed.
+    admin.configure(configure(5, Some(64))).await.unwrap();
+    assert!(matches!(&configured()[..], [first, Change::SetRebalance { .. }] if *first == factor));
     server.close().await;
 }
 

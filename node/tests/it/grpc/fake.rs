@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use flin_node::grpc::admin::{AdminError, Administration, ConfigUpdate};
+use flin_meta::Change;
+use flin_node::grpc::admin::{AdminError, Administration};
 use flin_node::http::Health;
 use flin_proto::admin::{
     Cluster, ListPartitionsResponse, Node, RecoverResponse, ResetTimeResponse,
@@ -17,7 +18,7 @@ use super::PARTITIONS;
 pub struct Fake {
     pub ready: Mutex<Result<(), String>>,
     /// What it was configured with last.
-    pub configured: Mutex<ConfigUpdate>,
+    pub configured: Mutex<Vec<Change>>,
 }
 
 impl Health for Fake {
@@ -58,29 +59,20 @@ impl Administration for Fake {
         Ok(if undo { 0 } else { 3 })
     }
 
-    async fn set_draining(&self, _: ClusterId, nodes: BTreeSet<NodeId>) -> Result<(), AdminError> {
-        if nodes.len() < 2 {
-            return Ok(());
+    async fn apply(&self, _: ClusterId, changes: Vec<Change>) -> Result<(), AdminError> {
+        match changes.first() {
+            Some(Change::SetDraining { nodes }) if nodes.len() < 2 => Ok(()),
+            Some(Change::SetDraining { .. }) => {
+                Err(AdminError::Refused("2 of 3 nodes cannot hold 3 replicas".into()))
+            }
+            Some(Change::RemoveMember { node }) => {
+                Err(AdminError::Refused(format!("node {node} holds 5 replicas")))
+            }
+            _ => {
+                *self.configured.lock().unwrap() = changes;
+                Ok(())
+            }
         }
-        Err(AdminError::Refused("2 of 3 nodes cannot hold 3 replicas".into()))
-    }
-
-    async fn update_draining(
-        &self,
-        cluster_id: ClusterId,
-        drain: BTreeSet<NodeId>,
-        _: BTreeSet<NodeId>,
-    ) -> Result<(), AdminError> {
-        self.set_draining(cluster_id, drain).await
-    }
-
-    async fn remove_member(&self, _: ClusterId, node: NodeId) -> Result<(), AdminError> {
-        Err(AdminError::Refused(format!("node {node} holds 5 replicas")))
-    }
-
-    async fn configure(&self, _: ClusterId, update: ConfigUpdate) -> Result<(), AdminError> {
-        *self.configured.lock().unwrap() = update;
-        Ok(())
     }
 
     async fn recover(
