@@ -14,7 +14,6 @@ use flin_storage::ids::NodeId;
 use serde::Deserialize;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
-use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::settings::Settings;
@@ -106,25 +105,21 @@ pub(crate) async fn advertise(
     description: AdvertisedMember,
     cluster_view: Arc<ClusterView>,
     router: Router,
-    stop: CancellationToken,
 ) {
-    let work = async {
-        let mut states = cluster_view.cluster();
-        let mut last_error = None;
-        loop {
-            let Ok(Some(state)) = states.wait_for(Option::is_some).await.map(|state| state.clone())
-            else {
-                return;
-            };
-            let error = description.update(&state, cluster_view.node(), &router).await.err();
-            if let Some(error) = error.as_ref().filter(|_| error != last_error) {
-                warn!(%error, "cannot update the addresses of this node in the cluster state");
-            }
-            last_error = error;
-            tokio::time::sleep(INTERVAL).await;
+    let mut states = cluster_view.cluster();
+    let mut last_error = None;
+    loop {
+        let Ok(Some(state)) = states.wait_for(Option::is_some).await.map(|state| state.clone())
+        else {
+            return;
+        };
+        let error = description.update(&state, cluster_view.node(), &router).await.err();
+        if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+            warn!(%error, "cannot update the addresses of this node in the cluster state");
         }
-    };
-    let _ = stop.run_until_cancelled(work).await;
+        last_error = error;
+        tokio::time::sleep(INTERVAL).await;
+    }
 }
 
 #[cfg(test)]

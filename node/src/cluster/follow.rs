@@ -14,7 +14,6 @@ use flin_meta::{ClusterState, Genesis, MemberState};
 use flin_proto::peer::WatchClusterRequest;
 use flin_storage::ids::{GroupId, NodeId};
 use futures::StreamExt as _;
-use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tracing::debug;
 
@@ -28,21 +27,17 @@ use crate::transport::peers::Peers;
 /// How often another node is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keeps the cluster state of this node up to date until told to stop.
+/// Keeps the cluster state of this node up to date.
 pub(crate) async fn follow(
     genesis: Genesis,
     join_address: Option<String>,
     cluster_view: Arc<ClusterView>,
     peers: Arc<Peers>,
-    stop: CancellationToken,
 ) {
-    let work = async {
-        tokio::join!(
-            watch_meta_nodes(&genesis, &cluster_view, &peers),
-            poll(&genesis, join_address.as_deref(), &cluster_view, &peers)
-        )
-    };
-    let _ = stop.run_until_cancelled(work).await;
+    tokio::join!(
+        watch_meta_nodes(&genesis, &cluster_view, &peers),
+        poll(&genesis, join_address.as_deref(), &cluster_view, &peers)
+    );
 }
 
 /// Watches any node that replicates the meta group, for as long as it does. A node with a replica of its own does so too, for

@@ -16,7 +16,6 @@ use flin_groups::routing::cluster_view::{ClusterView, DiskSpace};
 use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, PartitionId};
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::idle_garbage::IdleGarbage;
@@ -33,68 +32,56 @@ const RESERVE_BYTES: RangeInclusive<u64> = 512 << 20..=1 << 30;
 /// More than a frame of a snapshot and the buffer of its file.
 const STAGING_MARGIN_BYTES_MIN: u64 = 2 << 20;
 
-/// Publishes the free space of this node's volume until told to stop.
+/// Publishes the free space of this node's volume.
 pub(super) async fn watch_disk(
     path: PathBuf,
     reserve_bytes: Option<u64>,
     cluster_view: Arc<ClusterView>,
-    stop: CancellationToken,
 ) {
-    let work = async {
-        loop {
-            let (path, before) = (path.clone(), cluster_view.disk(cluster_view.node()));
-            let look = move || {
-                measure(&path).map(|disk| check_reserve(disk, reserve_bytes, before.is_short))
-            };
-            match tokio::task::spawn_blocking(look).await {
-                Ok(Ok(disk)) => {
-                    log_change(before, disk);
-                    cluster_view.set_own_disk(disk);
-                }
-                Ok(Err(error)) => warn!(%error, "cannot measure the free space of the data volume"),
-                Err(_) => return,
+    loop {
+        let (path, before) = (path.clone(), cluster_view.disk(cluster_view.node()));
+        let look =
+            move || measure(&path).map(|disk| check_reserve(disk, reserve_bytes, before.is_short));
+        match tokio::task::spawn_blocking(look).await {
+            Ok(Ok(disk)) => {
+                log_change(before, disk);
+                cluster_view.set_own_disk(disk);
             }
-            tokio::time::sleep(INTERVAL).await;
+            Ok(Err(error)) => warn!(%error, "cannot measure the free space of the data volume"),
+            Err(_) => return,
         }
-    };
-    let _ = stop.run_until_cancelled(work).await;
+        tokio::time::sleep(INTERVAL).await;
+    }
 }
 
 /// Tells the engine how much space is free. Reclaims that of deleted keys, one partition after the other: while space is short, when
 /// the engine asks for it, and when an idle node has [mostly dead files](IdleGarbage).
-pub(super) async fn reclaim_space(
-    engine: Arc<dyn Engine>,
-    cluster_view: Arc<ClusterView>,
-    stop: CancellationToken,
-) {
+pub(super) async fn reclaim_space(engine: Arc<dyn Engine>, cluster_view: Arc<ClusterView>) {
     let disk = || cluster_view.disk(cluster_view.node());
-    let work = async {
-        let mut garbage = IdleGarbage::default();
-        loop {
-            let count = cluster_view.topology().groups.len();
-            let partitions = move || (0..).map(PartitionId).take(count);
-            let looks = garbage.looks_now();
-            let ask = move |engine: &dyn Engine| {
-                let held = || partitions().filter(|partition| is_held(engine, *partition));
-                let ranges = looks.then(|| Vec::from_iter(held().map(partition_range)));
-                let usage = ranges.and_then(|ranges| DiskUsage::of(engine, engine, &ranges).ok());
-                (engine.take_reclaim_request(), usage)
-            };
-            let Ok((is_asked, usage)) = with_engine(&engine, disk(), ask).await else { return };
-            let is_requested = usage.is_some_and(|usage| garbage.is_due(usage)) || is_asked;
+    let mut garbage = IdleGarbage::default();
+    loop {
+        let count = cluster_view.topology().groups.len();
+        let partitions = move || (0..).map(PartitionId).take(count);
+        let looks = garbage.looks_now();
+        let ask = move |engine: &dyn Engine| {
+            let held = || partitions().filter(|partition| is_held(engine, *partition));
+            let ranges = looks.then(|| Vec::from_iter(held().map(partition_range)));
+            let usage = ranges.and_then(|ranges| DiskUsage::of(engine, engine, &ranges).ok());
+            (engine.take_reclaim_request(), usage)
+        };
+        let Ok((is_asked, usage)) = with_engine(&engine, disk(), ask).await else { return };
+        let is_requested = usage.is_some_and(|usage| garbage.is_due(usage)) || is_asked;
 
-            if is_requested {
-                // An old version of a large cluster state would keep all newer blob files.
-                let (from, to) = group_range(GroupId::META);
-                let _ = with_engine(&engine, disk(), move |it| it.reclaim(&from, &to)).await;
-            }
-            for partition in partitions().take_while(|_| is_requested || disk().is_short) {
-                let _ = with_engine(&engine, disk(), move |it| reclaim(it, partition)).await;
-            }
-            tokio::time::sleep(RECLAIM_PAUSE).await;
+        if is_requested {
+            // An old version of a large cluster state would keep all newer blob files.
+            let (from, to) = group_range(GroupId::META);
+            let _ = with_engine(&engine, disk(), move |it| it.reclaim(&from, &to)).await;
         }
-    };
-    let _ = stop.run_until_cancelled(work).await;
+        for partition in partitions().take_while(|_| is_requested || disk().is_short) {
+            let _ = with_engine(&engine, disk(), move |it| reclaim(it, partition)).await;
+        }
+        tokio::time::sleep(RECLAIM_PAUSE).await;
+    }
 }
 
 /// Tells the engine the free space of the `disk`, and does `work` with it.

@@ -9,7 +9,6 @@ use flin_groups::routing::cluster_view::ClusterView;
 use flin_meta::ClusterState;
 use flin_storage::ids::{NodeId, PartitionId};
 use prometheus_client::metrics::gauge::Gauge;
-use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::readiness::Readiness;
@@ -27,52 +26,48 @@ const CUT_OFF_CHECKS: u32 = 5;
 /// How many partitions a message names.
 const NAMED_MAX: usize = 8;
 
-/// Reports partitions without a leader to the log, `readiness` and `gauge` until told to stop.
+/// Reports partitions without a leader to the log, `readiness` and `gauge`.
 pub(super) async fn watch(
     cluster_view: Arc<ClusterView>,
     peers: Arc<Peers>,
     clock: Arc<dyn Clock>,
     readiness: Arc<Readiness>,
     gauge: Gauge,
-    stop: CancellationToken,
 ) {
-    let work = async {
-        let (mut outage, mut cut_off_checks) = (Outage::default(), 0_u32);
-        loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            let state = cluster_view.topology().cluster.clone();
-            let Some(state) = state.filter(|state| state.formed) else { continue };
-            let now_ms = clock.monotonic_ms();
-            let leaderless = leaderless(&cluster_view, &state, now_ms);
-            let report = outage.update(now_ms, !leaderless.is_empty());
-            let silent = || silent_nodes(&cluster_view, &state, now_ms);
-            match report {
-                Report::Nothing => {}
-                Report::Lasts => warn!(
-                    leaderless = leaderless.len(),
-                    partitions = state.partitions,
-                    which = named(&leaderless),
-                    not_heard_of = silent(),
-                    "partitions have no leader, their keys are not served; bring the missing nodes back"
-                ),
-                Report::Over => info!("every partition has a leader again"),
-            }
-            let count = if outage.is_reported() { leaderless.len() } else { 0 };
-            gauge.set(count as i64);
-            readiness.set_leaderless(count, state.partitions.into());
-
-            let can_reach = |node| node == cluster_view.node() || peers.can_forward(node);
-            let is_cut_off = is_cut_off(&leaders(&cluster_view, &state, now_ms), can_reach);
-            cut_off_checks = if is_cut_off { cut_off_checks.saturating_add(1) } else { 0 };
-            if cut_off_checks == CUT_OFF_CHECKS {
-                warn!(
-                    "this node cannot connect to any leader; check the rules for its outgoing traffic"
-                );
-            }
-            readiness.set_cut_off(cut_off_checks >= CUT_OFF_CHECKS);
+    let (mut outage, mut cut_off_checks) = (Outage::default(), 0_u32);
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let state = cluster_view.topology().cluster.clone();
+        let Some(state) = state.filter(|state| state.formed) else { continue };
+        let now_ms = clock.monotonic_ms();
+        let leaderless = leaderless(&cluster_view, &state, now_ms);
+        let report = outage.update(now_ms, !leaderless.is_empty());
+        let silent = || silent_nodes(&cluster_view, &state, now_ms);
+        match report {
+            Report::Nothing => {}
+            Report::Lasts => warn!(
+                leaderless = leaderless.len(),
+                partitions = state.partitions,
+                which = named(&leaderless),
+                not_heard_of = silent(),
+                "partitions have no leader, their keys are not served; bring the missing nodes back"
+            ),
+            Report::Over => info!("every partition has a leader again"),
         }
-    };
-    let _ = stop.run_until_cancelled(work).await;
+        let count = if outage.is_reported() { leaderless.len() } else { 0 };
+        gauge.set(count as i64);
+        readiness.set_leaderless(count, state.partitions.into());
+
+        let can_reach = |node| node == cluster_view.node() || peers.can_forward(node);
+        let is_cut_off = is_cut_off(&leaders(&cluster_view, &state, now_ms), can_reach);
+        cut_off_checks = if is_cut_off { cut_off_checks.saturating_add(1) } else { 0 };
+        if cut_off_checks == CUT_OFF_CHECKS {
+            warn!(
+                "this node cannot connect to any leader; check the rules for its outgoing traffic"
+            );
+        }
+        readiness.set_cut_off(cut_off_checks >= CUT_OFF_CHECKS);
+    }
 }
 
 /// The partitions of which no leader was heard lately.

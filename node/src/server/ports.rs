@@ -101,8 +101,7 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
     node.tasks.spawn(serve_peers(node, peer, replicas.clone(), services.clone()));
     follow_users(node);
     let (broker, followed) = (node.peers.broker.clone(), services.clone());
-    let follow_setting = async move { broker.event_setting.follow(followed).await };
-    node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(follow_setting));
+    node.spawn(async move { broker.event_setting.follow(followed).await });
 
     let mut servers = JoinSet::new();
     let stop_clients = &node.stop_clients;
@@ -145,8 +144,7 @@ pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports
 
 /// It runs also where the web console is off, for `flin top`.
 fn start_console(node: &Node, admin: Arc<AdminHandler>, services: Arc<Services>) -> Arc<Console> {
-    let load = metrics::load::measure(node.metrics.resp.clone(), node.cluster_view.clone());
-    node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(load));
+    node.spawn(metrics::load::measure(node.metrics.resp.clone(), node.cluster_view.clone()));
     Console::start(console::Dependencies {
         admin,
         services,
@@ -167,8 +165,7 @@ fn follow_users(node: &Node) {
         peers: node.peers.clone(),
         clock: node.clock.clone(),
     };
-    let follow = auth::follow(node.auth.clone(), store);
-    node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(follow));
+    node.spawn(auth::follow(node.auth.clone(), store));
 }
 
 async fn listen(

@@ -12,6 +12,11 @@ use crate::cluster::{self, AdvertisedMember};
 use crate::self_repair::{Scrubber, save_marks};
 
 impl Node {
+    /// Runs `task` in the background until the node stops.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(task));
+    }
+
     /// Starts the tasks that follow the state of the cluster and report this node's own.
     pub(super) fn spawn_cluster_tasks(&self, removal_reasons: mpsc::Sender<RemovalReason>) {
         let genesis = || self.bootstrap.genesis.clone();
@@ -27,16 +32,11 @@ impl Node {
             stop(),
         ));
         let (join_address, peers) = (self.settings.join_address.clone(), self.peers.clone());
-        self.tasks.spawn(cluster::follow(genesis(), join_address, cluster_view(), peers, stop()));
+        self.spawn(cluster::follow(genesis(), join_address, cluster_view(), peers));
         let clock = || self.clock.clone();
         self.tasks.spawn(form(genesis(), self.groups.clone(), cluster_view(), clock(), stop()));
         let description = AdvertisedMember::of(&self.settings);
-        self.tasks.spawn(cluster::advertise(
-            description,
-            cluster_view(),
-            self.router.clone(),
-            stop(),
-        ));
+        self.spawn(cluster::advertise(description, cluster_view(), self.router.clone()));
         self.tasks.spawn(rebalance(
             cluster_view(),
             self.router.clone(),
@@ -47,20 +47,16 @@ impl Node {
         self.tasks.spawn(resolve_abandoned(self.router.clone(), clock(), stop()));
         let (readiness, gauge) = (self.readiness.clone(), self.metrics.leaderless.clone());
         let peers = self.peers.clone();
-        self.tasks.spawn(leaders::watch(cluster_view(), peers, clock(), readiness, gauge, stop()));
+        self.spawn(leaders::watch(cluster_view(), peers, clock(), readiness, gauge));
     }
 
     /// Starts the tasks that look after the data volume and its files.
     pub(super) fn spawn_disk_tasks(&self) {
-        let (cluster_view, stop) = (|| self.cluster_view.clone(), || self.stop.clone());
+        let cluster_view = || self.cluster_view.clone();
         let (data_dir, reserve) =
             (self.settings.data_dir.clone(), self.settings.disk_reserve_bytes);
-        self.tasks.spawn(disk_space::watch_disk(data_dir, reserve, cluster_view(), stop()));
-        self.tasks.spawn(disk_space::reclaim_space(
-            self.data.engine.clone(),
-            cluster_view(),
-            stop(),
-        ));
+        self.spawn(disk_space::watch_disk(data_dir, reserve, cluster_view()));
+        self.spawn(disk_space::reclaim_space(self.data.engine.clone(), cluster_view()));
 
         let scrubber = Scrubber {
             engine: self.data.engine.clone(),
@@ -69,9 +65,8 @@ impl Node {
             cluster_view: cluster_view(),
             passes: self.metrics.scrubs.clone(),
         };
-        self.tasks.spawn(stop().run_until_cancelled_owned(scrubber.run()));
-        let marks = save_marks(self.data.directory.clone(), cluster_view());
-        self.tasks.spawn(stop().run_until_cancelled_owned(marks));
-        self.tasks.spawn(stop().run_until_cancelled_owned(mark_log_end(self.data.log.clone())));
+        self.spawn(scrubber.run());
+        self.spawn(save_marks(self.data.directory.clone(), cluster_view()));
+        self.spawn(mark_log_end(self.data.log.clone()));
     }
 }
