@@ -17,7 +17,6 @@ use kube::runtime::controller::{self, Action, Config, Controller};
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
-use serde::de::DeserializeOwned;
 use tracing::{debug, warn};
 
 use crate::concurrency;
@@ -45,14 +44,10 @@ pub struct ControllerOptions {
 
 impl ControllerOptions {
     /// Watches the resources of a kind that this operator manages. The stream updates the store.
-    pub(crate) fn watch<K>(
+    pub(crate) fn watch<K: Namespaced + Send + Sync + 'static>(
         &self,
         client: &Client,
-    ) -> (Store<K>, BoxStream<'static, Result<K, watcher::Error>>)
-    where
-        K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
-        K: Clone + std::fmt::Debug + DeserializeOwned + Send + Sync + 'static,
-    {
+    ) -> (Store<K>, BoxStream<'static, Result<K, watcher::Error>>) {
         let config = watcher_config().labels(&match &self.class {
             Some(class) => format!("{}={class}", names::LABEL_OPERATOR_CLASS),
             None => format!("!{}", names::LABEL_OPERATOR_CLASS),

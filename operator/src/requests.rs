@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// An object in a namespace.
-pub(crate) trait Namespaced:
+pub trait Namespaced:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone
     + Debug

@@ -7,20 +7,15 @@ mod normalization;
 
 pub use normalization::NormalizationCache;
 
-use std::fmt::Debug;
-
 use k8s_openapi::api::core::v1::{Secret, Service};
 use kube::api::{Patch, PatchParams};
-use kube::core::NamespaceResourceScope;
-use kube::{Api, Client, Resource};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use kube::{Api, Client};
 use tracing::info;
 
 use crate::desired::{DesiredObjects, SerializeError};
 use crate::metrics::Metrics;
 use crate::observe::Observed;
-use crate::requests::{kind_of, post_params, refusal};
+use crate::requests::{Namespaced, kind_of, post_params, refusal};
 
 use flin_crds::names::OPERATOR;
 
@@ -127,14 +122,11 @@ impl Applier<'_> {
     }
 
     /// Writes an object if it differs from the desired one. Returns whether it was written.
-    pub(crate) async fn apply<K>(&self, desired: &K, observed: Option<&K>) -> Result<bool, Error>
-    where
-        K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-            + Clone
-            + Debug
-            + DeserializeOwned
-            + Serialize,
-    {
+    pub(crate) async fn apply<K: Namespaced>(
+        &self,
+        desired: &K,
+        observed: Option<&K>,
+    ) -> Result<bool, Error> {
         let kind = kind_of::<K>();
         let name = desired.meta().name.clone().unwrap_or_default();
         let namespace = desired.meta().namespace.clone().unwrap_or_default();

@@ -2,17 +2,14 @@
 //! collections with the deletion policy `Delete` have it, so that others can be deleted without an
 //! operator.
 
-use std::fmt::Debug;
-
 use flin_crds::names::FINALIZER;
 use kube::api::Patch;
-use kube::core::{NamespaceResourceScope, ObjectMeta};
-use kube::{Api, Client, Resource, ResourceExt};
-use serde::de::DeserializeOwned;
+use kube::core::ObjectMeta;
+use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 
 use crate::reconcile::{Error, write_error};
-use crate::requests::patch_params;
+use crate::requests::{Namespaced, patch_params};
 
 /// Whether the resource has the finalizer.
 pub(crate) fn has_finalizer(meta: &ObjectMeta) -> bool {
@@ -23,17 +20,11 @@ pub(crate) fn has_finalizer(meta: &ObjectMeta) -> bool {
 ///
 /// # Errors
 /// [`Error::Conflict`] if the resource was changed since it was read.
-pub(crate) async fn set_finalizer<K>(
+pub(crate) async fn set_finalizer<K: Namespaced>(
     client: &Client,
     resource: &K,
     is_desired: bool,
-) -> Result<K, Error>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned,
-{
+) -> Result<K, Error> {
     let meta = resource.meta();
     if has_finalizer(meta) == is_desired {
         return Ok(resource.clone());

@@ -28,28 +28,17 @@ pub use topic::{Topic, TopicChange};
 use std::fmt::Debug;
 
 use flin_crds::CollectionStatus;
-use kube::Resource;
-use kube::core::NamespaceResourceScope;
 use kube::core::object::HasStatus;
 use kube::runtime::reflector::Store;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::metrics::Metrics;
 use crate::nodes::NodeError;
 use crate::observe::ClusterEndpoint;
+use crate::requests::Namespaced;
 
 /// A resource that manages a collection.
 pub trait Collection:
-    Resource<DynamicType = (), Scope = NamespaceResourceScope>
-    + HasStatus<Status: Clone + Default + PartialEq + Send + Sync>
-    + Clone
-    + Debug
-    + DeserializeOwned
-    + Serialize
-    + Send
-    + Sync
-    + 'static
+    Namespaced + HasStatus<Status: Clone + Default + PartialEq + Send + Sync> + Send + Sync + 'static
 {
     /// The state of the collection in its cluster.
     type Observed: Send + Sync;

@@ -39,11 +39,11 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServiceAccount};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
-use kube::core::NamespaceResourceScope;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
 use crate::nodes::{Nodes, Report};
+use crate::requests::Namespaced;
 use crate::validate::ValidatedCluster;
 
 /// The current state of a cluster.
@@ -215,33 +215,21 @@ impl Observed {
 /// The client and the namespace to read from.
 pub(crate) type Source<'a> = (&'a Client, &'a str);
 
-pub(crate) async fn read<K>(
+pub(crate) async fn read<K: Namespaced>(
     (client, namespace): Source<'_>,
     kind: &'static str,
     name: String,
-) -> Result<Option<K>, Error>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned,
-{
+) -> Result<Option<K>, Error> {
     let api = Api::<K>::namespaced(client.clone(), namespace);
     api.get_opt(&name).await.map_err(|source| Error { kind, name, source })
 }
 
 /// Lists the objects with the label of `cluster`, or all of the namespace.
-pub(crate) async fn list<K>(
+pub(crate) async fn list<K: Namespaced>(
     (client, namespace): Source<'_>,
     kind: &'static str,
     cluster: Option<&str>,
-) -> Result<Vec<K>, Error>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned,
-{
+) -> Result<Vec<K>, Error> {
     let label_selector = cluster.map(|cluster| format!("{}={cluster}", names::LABEL_CLUSTER));
     let parameters = ListParams { label_selector, ..ListParams::default() };
     let all = Api::<K>::namespaced(client.clone(), namespace).list(&parameters).await;

@@ -1,20 +1,15 @@
 //! Writes the status and publishes events. A write is a compare-and-set on the resource version
 //! that the pass started with, so that a pass with a stale object changes nothing.
 
-use std::fmt::Debug;
-
 use flin_crds::{Bootstrap, FlinCluster, FlinClusterStatus};
 use k8s_openapi::api::core::v1::ObjectReference;
-use kube::core::NamespaceResourceScope;
 use kube::runtime::events::{Event, EventType};
 use kube::{Api, Client, Resource, ResourceExt};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tracing::warn;
 
 use super::{Context, Error};
 use crate::error_chain::error_chain;
-use crate::requests::post_params;
+use crate::requests::{Namespaced, post_params};
 use crate::status::{self, ClusterEvent};
 
 /// Records the bootstrap, and returns the updated cluster.
@@ -59,14 +54,10 @@ async fn replace(
 ///
 /// # Errors
 /// [`Error::Conflict`] if the object was changed since it was read.
-pub(crate) async fn replace_status<K>(client: &Client, mut object: K) -> Result<K, Error>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned
-        + Serialize,
-{
+pub(crate) async fn replace_status<K: Namespaced>(
+    client: &Client,
+    mut object: K,
+) -> Result<K, Error> {
     object.meta_mut().managed_fields = None;
     let namespace = object.namespace().unwrap_or_default();
     let api = Api::<K>::namespaced(client.clone(), &namespace);
