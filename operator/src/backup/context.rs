@@ -46,8 +46,8 @@ impl Context {
         name: &str,
     ) -> Result<Result<PodBuilder, String>, Error> {
         let at = (&self.operator.client, namespace);
-        let cluster = read::<FlinCluster>(at, "FlinCluster", name.to_owned()).await?;
-        let nodes = read::<StatefulSet>(at, "StatefulSet", names::statefulset(name)).await?;
+        let cluster = read::<FlinCluster>(at, name.to_owned()).await?;
+        let nodes = read::<StatefulSet>(at, names::statefulset(name)).await?;
         let builder = cluster.ok_or("does not exist in this namespace").and_then(|cluster| {
             check_cluster(&cluster)?;
             nodes.and_then(|nodes| PodBuilder::new(&cluster, &nodes)).ok_or("has no nodes")

@@ -119,13 +119,13 @@ async fn config_map(
     backup: &FlinBackup,
 ) -> Result<Option<ConfigMap>, observe::Error> {
     let namespace = backup.namespace().unwrap_or_default();
-    read((client, &namespace), "ConfigMap", names::backup_history(&backup.spec.cluster)).await
+    read((client, &namespace), names::backup_history(&backup.spec.cluster)).await
 }
 
 async fn add_entry(applier: Applier<'_>, backup: &FlinBackup) -> Result<(), Error> {
     let (namespace, cluster) = (backup.namespace().unwrap_or_default(), &backup.spec.cluster);
     let at = (applier.client, namespace.as_str());
-    let Some(owner) = read::<FlinCluster>(at, "FlinCluster", cluster.clone()).await? else {
+    let Some(owner) = read::<FlinCluster>(at, cluster.clone()).await? else {
         return Ok(());
     };
     let metadata = owned_by(&owner, &names::backup_history(cluster));

@@ -117,7 +117,7 @@ pub(super) async fn remove_lingering(
 ) -> Result<(), Error> {
     if status.phase == TransferPhase::Succeeded
         && status.problem.is_some()
-        && let Some(job) = read::<Job>((applier.client, namespace), "Job", name).await?
+        && let Some(job) = read::<Job>((applier.client, namespace), name).await?
     {
         applier.delete_observed::<Job>(&job.metadata).await?;
     }

@@ -85,7 +85,7 @@ async fn advance(
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), job_name(cluster));
     let source = short_hash(&json!(from).to_string());
     let replacing = TransferStatus::new(Pending, "waiting until the previous Job has stopped");
-    if let Some(job) = read::<Job>((applier.client, &namespace), "Job", name.clone()).await? {
+    if let Some(job) = read::<Job>((applier.client, &namespace), name.clone()).await? {
         let prior = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
         let mut status = job::track(applier, &job, prior).await?;
         let is_outdated = job.annotations().get(ANNOTATION_SOURCE) != Some(&source);

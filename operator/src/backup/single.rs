@@ -97,8 +97,7 @@ async fn advance(
     let deadline_seconds = job::deadline_seconds(backup.spec.deadline_seconds);
     let created = backup.creation_timestamp().map_or(now, |time| time.0);
     let is_overdue = now.as_second() - created.as_second() > deadline_seconds;
-    let Some(job) = read::<Job>((applier.client, &namespace), "Job", job_name(backup)).await?
-    else {
+    let Some(job) = read::<Job>((applier.client, &namespace), job_name(backup)).await? else {
         return match status_of_copy(backup) {
             Some(status) => Ok(status),
             None if is_overdue && prior.phase == Pending && !prior.message.is_empty() => {

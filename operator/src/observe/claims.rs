@@ -56,7 +56,7 @@ pub(super) async fn read(
     for pod in pods {
         let name = names::volume_claim(&cluster.name, pod.ordinal);
         if !all.iter().any(|claim| claim.metadata.name.as_ref() == Some(&name)) {
-            all.extend(read_object(at, "PersistentVolumeClaim", name).await?);
+            all.extend(read_object(at, name).await?);
         }
     }
     let mut claims: Vec<_> =
@@ -75,7 +75,7 @@ pub(super) async fn read_fixed_size_class(
     let mut classes: Vec<_> = small.filter_map(|claim| claim.class.as_deref()).collect();
     classes.dedup();
     for name in classes {
-        let class = read_if_allowed::<StorageClass>(client, "StorageClass", name).await?;
+        let class = read_if_allowed::<StorageClass>(client, name).await?;
         if class.is_some_and(|class| class.allow_volume_expansion != Some(true)) {
             return Ok(Some(name.to_owned()));
         }

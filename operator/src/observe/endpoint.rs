@@ -78,7 +78,7 @@ pub async fn find_cluster(
     name: &str,
 ) -> Result<ClusterAccess, Error> {
     let at = (client, namespace);
-    let found = read::<FlinCluster>(at, "FlinCluster", name.to_owned()).await?;
+    let found = read::<FlinCluster>(at, name.to_owned()).await?;
     let Some(cluster) = found.filter(|cluster| cluster.metadata.deletion_timestamp.is_none())
     else {
         return Ok(ClusterAccess::NotFound);
@@ -89,10 +89,8 @@ pub async fn find_cluster(
     };
     let cluster_id = bootstrap.cluster_id;
     let secret = PasswordSource::of(name, cluster.spec.auth.as_ref());
-    let (service, (passwords, _)) = try_join!(
-        read::<Service>(at, "Service", name.to_owned()),
-        passwords::read(at, name, &secret),
-    )?;
+    let (service, (passwords, _)) =
+        try_join!(read::<Service>(at, name.to_owned()), passwords::read(at, name, &secret),)?;
     // A Service that the operator did not create may lead anywhere.
     let ip = service
         .filter(|service| {

@@ -31,7 +31,7 @@ pub(super) async fn read(
         .is_some_and(|access| access.type_ == ServiceType::NodePort && access.host.is_none());
     let needed = pods.iter().filter(|pod| needs_address || !pod.has_zone);
     let needed: BTreeSet<_> = needed.filter_map(|pod| pod.machine.as_deref()).collect();
-    let reads = needed.into_iter().map(|name| read_if_allowed::<Node>(client, "Node", name));
+    let reads = needed.into_iter().map(|name| read_if_allowed::<Node>(client, name));
     let machines = try_join_all(reads).await?.into_iter().flatten();
     Ok(machines.map(|machine| (machine.name_any(), parse(machine))).collect())
 }

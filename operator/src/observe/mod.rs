@@ -43,7 +43,7 @@ use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
 use crate::nodes::{Nodes, Report};
-use crate::requests::Namespaced;
+use crate::requests::{Namespaced, kind_of};
 use crate::validate::ValidatedCluster;
 
 /// The current state of a cluster.
@@ -111,15 +111,15 @@ pub async fn observe(
     let at = (client, cluster.namespace.as_str());
     let name = &cluster.name;
     let (service_account, headless_service, client_service) = try_join!(
-        read::<ServiceAccount>(at, "ServiceAccount", name.clone()),
-        read::<Service>(at, "Service", names::headless_service(name)),
-        read::<Service>(at, "Service", name.clone()),
+        read::<ServiceAccount>(at, name.clone()),
+        read::<Service>(at, names::headless_service(name)),
+        read::<Service>(at, name.clone()),
     )?;
     let (bootstrap_config, config, disruption_budget, statefulset) = try_join!(
-        read::<ConfigMap>(at, "ConfigMap", names::bootstrap_config_map(name)),
-        read::<ConfigMap>(at, "ConfigMap", names::config_map(name)),
-        read::<PodDisruptionBudget>(at, "PodDisruptionBudget", name.clone()),
-        read::<StatefulSet>(at, "StatefulSet", names::statefulset(name)),
+        read::<ConfigMap>(at, names::bootstrap_config_map(name)),
+        read::<ConfigMap>(at, names::config_map(name)),
+        read::<PodDisruptionBudget>(at, name.clone()),
+        read::<StatefulSet>(at, names::statefulset(name)),
     )?;
     let ((passwords, internal_secret), mut pods) = try_join!(
         passwords::read(at, name, &cluster.passwords),
@@ -172,21 +172,18 @@ pub async fn observe(
 impl Observed {
     /// The existing objects, each with its kind.
     pub fn objects(&self) -> impl Iterator<Item = (&'static str, &ObjectMeta)> {
-        fn of<'a, K: Resource>(
-            kind: &'static str,
-            object: Option<&'a K>,
-        ) -> Option<(&'static str, &'a ObjectMeta)> {
-            object.map(|object| (kind, object.meta()))
+        fn of<K: Namespaced>(object: Option<&K>) -> Option<(&'static str, &ObjectMeta)> {
+            object.map(|object| (kind_of::<K>(), object.meta()))
         }
         [
-            of("StatefulSet", self.statefulset.as_ref()),
-            of("Service", self.client_service.as_ref()),
-            of("Service", self.headless_service.as_ref()),
-            of("Service", self.leader_service.as_ref()),
-            of("ConfigMap", self.bootstrap_config.as_ref()),
-            of("ConfigMap", self.config.as_ref()),
-            of("PodDisruptionBudget", self.disruption_budget.as_ref()),
-            of("ServiceAccount", self.service_account.as_ref()),
+            of(self.statefulset.as_ref()),
+            of(self.client_service.as_ref()),
+            of(self.headless_service.as_ref()),
+            of(self.leader_service.as_ref()),
+            of(self.bootstrap_config.as_ref()),
+            of(self.config.as_ref()),
+            of(self.disruption_budget.as_ref()),
+            of(self.service_account.as_ref()),
         ]
         .into_iter()
         .flatten()
@@ -217,11 +214,10 @@ pub(crate) type Source<'a> = (&'a Client, &'a str);
 
 pub(crate) async fn read<K: Namespaced>(
     (client, namespace): Source<'_>,
-    kind: &'static str,
     name: String,
 ) -> Result<Option<K>, Error> {
     let api = Api::<K>::namespaced(client.clone(), namespace);
-    api.get_opt(&name).await.map_err(|source| Error { kind, name, source })
+    api.get_opt(&name).await.map_err(|source| Error { kind: kind_of::<K>(), name, source })
 }
 
 /// Lists the objects with the label of `cluster`, or all of the namespace.
@@ -238,16 +234,14 @@ pub(crate) async fn list<K: Namespaced>(
 }
 
 /// Reads an object outside of namespaces. An operator with rights in namespaces only gets `None`.
-async fn read_if_allowed<K>(
-    client: &Client,
-    kind: &'static str,
-    name: &str,
-) -> Result<Option<K>, Error>
+async fn read_if_allowed<K>(client: &Client, name: &str) -> Result<Option<K>, Error>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
 {
     match Api::<K>::all(client.clone()).get_opt(name).await {
         Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(None),
-        result => result.map_err(|source| Error { kind, name: name.to_owned(), source }),
+        result => {
+            result.map_err(|source| Error { kind: kind_of::<K>(), name: name.to_owned(), source })
+        }
     }
 }

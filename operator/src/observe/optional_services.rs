@@ -32,7 +32,7 @@ async fn read_leader(
             && service.owner_references().iter().any(|owner| owner.uid == cluster.owner.uid)
     };
     match labelled.iter().find(is_ours) {
-        None if cluster.service.leader => read_object(at, "Service", name).await,
+        None if cluster.service.leader => read_object(at, name).await,
         ours => Ok(ours.cloned()),
     }
 }
@@ -52,7 +52,7 @@ async fn read_external(
     for ordinal in 0..cluster.replicas.max(cluster.recorded.replicas) {
         if !services.contains_key(&ordinal) {
             let name = names::external_service(&cluster.name, ordinal);
-            let found = read_object(at, "Service", name).await?;
+            let found = read_object(at, name).await?;
             services.extend(found.map(|service| (ordinal, service)));
         }
     }

@@ -63,8 +63,8 @@ pub(super) async fn read(
     passwords: &PasswordSource,
 ) -> Result<(ObservedPasswords, Option<Secret>), Error> {
     let (secret, internal) = try_join!(
-        read_object::<Secret>(at, "Secret", passwords.secret_name().to_owned()),
-        read_object::<Secret>(at, "Secret", names::internal_secret(cluster)),
+        read_object::<Secret>(at, passwords.secret_name().to_owned()),
+        read_object::<Secret>(at, names::internal_secret(cluster)),
     )?;
     Ok((observed(secret, internal.as_ref(), names::service_host(cluster, at.1)), internal))
 }

@@ -32,7 +32,7 @@ pub(super) async fn select_all_pods(
 ) -> Result<(), Error> {
     let namespace = cluster.namespace().unwrap_or_default();
     let name = names::leader_service(&cluster.name_any());
-    let service = observe::read::<Service>((applier.client, &namespace), "Service", name).await?;
+    let service = observe::read::<Service>((applier.client, &namespace), name).await?;
     let Some(service) = service else { return Ok(()) };
     let is_ours = service
         .owner_references()

@@ -36,7 +36,7 @@ async fn apply(
     desired: &PodMonitor,
 ) -> Result<(), Error> {
     let at = (&context.client, cluster.namespace.as_str());
-    let observed = observe::read::<PodMonitor>(at, "PodMonitor", desired.name_any()).await?;
+    let observed = observe::read::<PodMonitor>(at, desired.name_any()).await?;
     let manager = |monitor: &PodMonitor| monitor.labels().get(names::LABEL_MANAGED_BY).cloned();
     if observed.as_ref().is_none_or(|observed| manager(observed) == manager(desired)) {
         context.applier().apply(desired, observed.as_ref()).await?;

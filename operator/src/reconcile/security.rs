@@ -186,7 +186,7 @@ impl Security<'_> {
             return Ok(None);
         };
         let at = (&self.context.client, self.cluster.namespace.as_str());
-        let given = match observe::read::<Secret>(at, "Secret", name.clone()).await? {
+        let given = match observe::read::<Secret>(at, name.clone()).await? {
             Some(secret) => tls::given_certificate(&secret, self.cluster, Timestamp::now()),
             None => Err("it does not exist: create it".to_owned()),
         };
@@ -214,10 +214,7 @@ impl Security<'_> {
     /// Creates the Service for metrics. An existing one is left alone: it may be the user's own.
     async fn create_metrics_service(&self) -> Result<(), Error> {
         let at = (&self.context.client, self.cluster.namespace.as_str());
-        if observe::read::<Service>(at, "Service", names::metrics(&self.cluster.name))
-            .await?
-            .is_none()
-        {
+        if observe::read::<Service>(at, names::metrics(&self.cluster.name)).await?.is_none() {
             self.context.applier().apply(&metrics_service(self.cluster), None).await?;
         }
         Ok(())

@@ -57,7 +57,7 @@ pub(super) async fn given_password(
         let message = format!("Secret {name}, named by spec.password.secretKeyRef, {what}");
         NotReady { reason, message }
     };
-    let secret = observe::read::<Secret>((client, namespace), "Secret", name.clone()).await?;
+    let secret = observe::read::<Secret>((client, namespace), name.clone()).await?;
     let secret = secret
         .ok_or_else(|| problem(reason::SECRET_MISSING, "does not exist: create it".to_owned()))?;
     let password = text(&secret, key).ok_or_else(|| {

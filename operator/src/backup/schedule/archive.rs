@@ -55,7 +55,7 @@ pub(super) async fn reconcile(
 ) -> Result<ArchiveHealth, Error> {
     let (client, namespace) = (applier.client, schedule.namespace().unwrap_or_default());
     let name = unique_name(schedule, "-archive");
-    let observed = read::<Deployment>((client, &namespace), "Deployment", name.clone()).await?;
+    let observed = read::<Deployment>((client, &namespace), name.clone()).await?;
     let settings = match (goal, &observed) {
         (ArchiveGoal::Run(settings), _) => settings,
         (ArchiveGoal::Stop, Some(deployment)) => {

@@ -25,8 +25,7 @@ pub(super) async fn fingerprint(
 ) -> Result<Option<String>, Error> {
     let namespace = cluster.namespace().unwrap_or_default();
     let at = (client, namespace.as_str());
-    let internal =
-        read::<Secret>(at, "Secret", names::internal_secret(&cluster.name_any())).await?;
+    let internal = read::<Secret>(at, names::internal_secret(&cluster.name_any())).await?;
     let Some(key) = internal.as_ref().and_then(|one| text(one, names::SECRET_OPERATOR_PASSWORD))
     else {
         return Ok(None);
@@ -50,13 +49,13 @@ pub(super) async fn fingerprint(
 async fn claim_uid(at: (&Client, &str), store: &BackupStore) -> Result<Value, Error> {
     let Some(volume) = &store.volume else { return Ok(Value::Null) };
     let name = volume.claim_name.clone();
-    let claim = read::<PersistentVolumeClaim>(at, "PersistentVolumeClaim", name).await?;
+    let claim = read::<PersistentVolumeClaim>(at, name).await?;
     Ok(json!([volume.claim_name, claim.and_then(|claim| claim.metadata.uid)]))
 }
 
 /// The values of `keys`, with null for each that is missing.
 async fn values(at: (&Client, &str), name: Option<&String>, keys: &[&str]) -> Result<Value, Error> {
     let Some(name) = name else { return Ok(Value::Null) };
-    let secret = read::<Secret>(at, "Secret", name.clone()).await?;
+    let secret = read::<Secret>(at, name.clone()).await?;
     Ok(keys.iter().map(|key| json!(secret.as_ref().and_then(|one| text(one, key)))).collect())
 }

@@ -32,7 +32,7 @@ pub(super) async fn reconcile(
 ) -> Result<bool, Error> {
     let (client, namespace) = (applier.client, schedule.namespace().unwrap_or_default());
     let name = unique_name(schedule, "-watch");
-    let observed = read::<Deployment>((client, &namespace), "Deployment", name.clone()).await?;
+    let observed = read::<Deployment>((client, &namespace), name.clone()).await?;
     let Some((backup, settings)) = goal.filter(|(_, settings)| can_watch(settings)) else {
         if let Some(deployment) = observed {
             applier.delete_observed::<Deployment>(&deployment.metadata).await?;
