@@ -187,7 +187,7 @@ impl Error {
 /// Reconciles a cluster within a deadline. Returns when to do it again.
 ///
 /// # Errors
-/// [`Error`]; [`error_policy`] schedules the next attempt.
+/// [`Error`]; the controller schedules the next attempt.
 pub async fn reconcile(cluster: Arc<FlinCluster>, context: Arc<Context>) -> Result<Action, Error> {
     run_with_deadline(
         &*cluster,
@@ -216,11 +216,6 @@ pub async fn reconcile_watched(
         Box::pin(pass(&cluster, &Context { client, ..Context::clone(&context) })).await
     };
     run_with_deadline(&*cluster, &context.metrics, &context.failures, passes).await
-}
-
-/// Schedules the next attempt after a failed pass, with exponential back-off.
-pub fn error_policy(cluster: Arc<FlinCluster>, error: &Error, context: Arc<Context>) -> Action {
-    requeue_after_error(&*cluster, error, &context.failures)
 }
 
 async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action, Error> {
