@@ -239,14 +239,13 @@ impl TlsProgress {
             }
             None => return,
         };
-        let prior = input.prior.map(|prior| prior.conditions.as_slice()).unwrap_or_default();
-        let ready = state.condition(condition::TLS_READY, prior, input.generation, input.now);
+        let ready = input.condition(condition::TLS_READY, &state);
         let mut true_ones = status.conditions.iter_mut().filter(|one| one.status == "True");
         // Until a new CA is used, days later, the cluster works as its spec says.
         if self.waiting.as_ref().is_some_and(|waiting| waiting.reason != reason::NEW_CA_PUBLISHED)
             && let Some(summary) = true_ones.find(|one| one.type_ == condition::READY)
         {
-            *summary = state.condition(condition::READY, prior, input.generation, input.now);
+            *summary = input.condition(condition::READY, &state);
         }
         status.conditions.push(ready);
         status.tls = Some(self.state.status());

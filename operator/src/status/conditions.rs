@@ -119,18 +119,9 @@ impl ConditionStates {
     }
 }
 
-/// Builds the conditions of a FlinCluster.
-pub(super) struct ConditionBuilder<'a> {
-    input: StatusInput<'a>,
-}
-
-impl<'a> ConditionBuilder<'a> {
-    pub(super) fn new(input: StatusInput<'a>) -> Self {
-        Self { input }
-    }
-
+impl StatusInput<'_> {
     /// The conditions that a cluster always has, and those about its surroundings.
-    pub(super) fn build(
+    pub(super) fn conditions(
         &self,
         conditions: &ConditionStates,
         observed: &Observed,
@@ -159,7 +150,7 @@ impl<'a> ConditionBuilder<'a> {
     /// The kubelet words a failed pull in two ways, in turns. The first one stays, or the status would
     /// change with each attempt.
     fn nodes_blocked(&self, obstacle: &Obstacle) -> ConditionState {
-        let prior = self.input.prior.and_then(|prior| find(prior, condition::NODES_BLOCKED));
+        let prior = self.prior.and_then(|prior| find(prior, condition::NODES_BLOCKED));
         let is_pull = obstacle.summary.ends_with("ImagePullBackOff");
         let kept = prior.filter(|prior| is_pull && prior.message.starts_with(&obstacle.summary));
         let message = kept.map_or_else(|| obstacle.message(), |prior| prior.message.clone());
@@ -168,10 +159,14 @@ impl<'a> ConditionBuilder<'a> {
 
     /// The conditions if nothing was changed, for this reason. An existing cluster only gets a new
     /// condition Progressing, because the others are about the nodes that run.
-    pub(super) fn unchanged(&self, reason: &'static str, message: &str) -> Vec<Condition> {
+    pub(super) fn unchanged_conditions(
+        &self,
+        reason: &'static str,
+        message: &str,
+    ) -> Vec<Condition> {
         let state = ConditionState::new(ConditionStatus::False, reason, message);
-        let exists = self.input.prior.is_some_and(|prior| prior.bootstrap.is_some());
-        let prior = |type_| self.input.prior.and_then(|prior| find(prior, type_)).cloned();
+        let exists = self.prior.is_some_and(|prior| prior.bootstrap.is_some());
+        let prior = |type_| self.prior.and_then(|prior| find(prior, type_)).cloned();
         let kept = |type_| prior(type_).filter(|_| exists);
         let not_created =
             ConditionState::new(ConditionStatus::False, reason, "nothing was created yet");
@@ -185,8 +180,8 @@ impl<'a> ConditionBuilder<'a> {
         ])
     }
 
-    fn condition(&self, type_: &str, state: &ConditionState) -> Condition {
-        let StatusInput { prior, generation, now } = self.input;
+    pub(crate) fn condition(&self, type_: &str, state: &ConditionState) -> Condition {
+        let StatusInput { prior, generation, now } = *self;
         let prior = prior.map(|prior| prior.conditions.as_slice()).unwrap_or_default();
         state.condition(type_, prior, generation, now)
     }

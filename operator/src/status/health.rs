@@ -3,7 +3,8 @@
 use flin_crds::{BootstrapPhase, Phase, RolloutPhase, RolloutStep, ScalePhase, reason};
 
 use super::ServiceHistory;
-use super::conditions::{ConditionState, ConditionStates, ConditionStatus};
+use super::conditions::ConditionStatus::{False, True, Unknown};
+use super::conditions::{ConditionState, ConditionStates};
 use super::defects;
 use super::rebalancing::{self, with_transfer_problem};
 use crate::nodes::Report;
@@ -77,7 +78,7 @@ impl<'a> Health<'a> {
     }
 
     pub(super) fn phase(&self) -> Phase {
-        let is_degraded = self.degraded().status == ConditionStatus::True;
+        let is_degraded = self.degraded().status == True;
         let rollout = &self.state.rollout;
         if self.state.mode == Mode::Hibernated {
             Phase::Hibernated
@@ -87,7 +88,7 @@ impl<'a> Health<'a> {
             Phase::Pending
         } else if self.is_forming() {
             Phase::Forming
-        } else if self.available().status != ConditionStatus::True {
+        } else if self.available().status != True {
             Phase::Unavailable
         } else if self.is_starting() {
             Phase::Forming
@@ -131,8 +132,7 @@ impl<'a> Health<'a> {
     }
 
     fn available(&self) -> ConditionState {
-        let unavailable =
-            |reason, message: String| ConditionState::new(ConditionStatus::False, reason, message);
+        let unavailable = |reason, message: String| ConditionState::new(False, reason, message);
         if self.all_data_is_lost() {
             return unavailable(reason::DATA_LOST, self.data_lost());
         }
@@ -149,7 +149,7 @@ impl<'a> Health<'a> {
                 unavailable(reason::NO_NODE_READY, "no node is ready".to_owned())
             } else {
                 let message = "nodes are ready, but none of them answered the operator";
-                ConditionState::new(ConditionStatus::Unknown, reason::NODES_UNREACHABLE, message)
+                ConditionState::new(Unknown, reason::NODES_UNREACHABLE, message)
             };
         };
         let total = self.state.bootstrap.partitions;
@@ -161,7 +161,7 @@ impl<'a> Health<'a> {
             return unavailable(reason::NO_NODE_READY, message.to_owned());
         }
         let message = format!("all {total} partitions have a leader");
-        ConditionState::new(ConditionStatus::True, reason::ALL_PARTITIONS_LED, message)
+        ConditionState::new(True, reason::ALL_PARTITIONS_LED, message)
     }
 
     fn progressing(&self) -> ConditionState {
@@ -170,53 +170,33 @@ impl<'a> Health<'a> {
             for rejection in rejections {
                 message = format!("{message}. Besides, {rejection}");
             }
-            return ConditionState::new(ConditionStatus::True, reason, message);
+            return ConditionState::new(True, reason, message);
         }
         if let Some(first) = self.state.rejections.first() {
-            return ConditionState::new(
-                ConditionStatus::False,
-                first.reason(),
-                rejections.join(". "),
-            );
+            return ConditionState::new(False, first.reason(), rejections.join(". "));
         }
         if let Some(problem) = &self.state.passwords_problem {
-            return ConditionState::new(
-                ConditionStatus::False,
-                problem.reason,
-                problem.message.clone(),
-            );
+            return ConditionState::new(False, problem.reason, problem.message.clone());
         }
         if self.all_data_is_lost() {
-            return ConditionState::new(
-                ConditionStatus::False,
-                reason::DATA_LOST,
-                self.data_lost(),
-            );
+            return ConditionState::new(False, reason::DATA_LOST, self.data_lost());
         }
         if self.is_forming() {
-            return ConditionState::new(ConditionStatus::True, reason::FORMING, self.forming());
+            return ConditionState::new(True, reason::FORMING, self.forming());
         }
         if self.is_starting() {
-            return ConditionState::new(
-                ConditionStatus::True,
-                reason::NODES_STARTING,
-                self.named_missing(),
-            );
+            return ConditionState::new(True, reason::NODES_STARTING, self.named_missing());
         }
         let rollout = &self.state.rollout.status;
         if rollout.phase == RolloutPhase::Blocked {
             let message = rollout.message.clone().unwrap_or_default();
             let message = with_transfer_problem(message, self.report);
-            return ConditionState::new(ConditionStatus::False, reason::ROLLOUT_BLOCKED, message);
+            return ConditionState::new(False, reason::ROLLOUT_BLOCKED, message);
         }
         if let Some(message) = self.state.scale.waiting_reason() {
-            return ConditionState::new(ConditionStatus::True, reason::SCALE_WAITING, message);
+            return ConditionState::new(True, reason::SCALE_WAITING, message);
         }
-        ConditionState::new(
-            ConditionStatus::False,
-            reason::SETTLED,
-            "the cluster is as the spec says",
-        )
+        ConditionState::new(False, reason::SETTLED, "the cluster is as the spec says")
     }
 
     /// The change that is in progress, if there is one.
@@ -267,25 +247,16 @@ impl<'a> Health<'a> {
     fn rebalancing(&self) -> ConditionState {
         let Some(report) = self.report else {
             let message = "no node answered the operator";
-            return ConditionState::new(
-                ConditionStatus::Unknown,
-                reason::NODES_UNREACHABLE,
-                message,
-            );
+            return ConditionState::new(Unknown, reason::NODES_UNREACHABLE, message);
         };
         if self.is_forming() {
-            return ConditionState::new(
-                ConditionStatus::False,
-                reason::FORMING,
-                "the cluster is being formed",
-            );
+            return ConditionState::new(False, reason::FORMING, "the cluster is being formed");
         }
         rebalancing::assess(report, self.state.scale.shared_zones.as_ref())
     }
 
     fn degraded(&self) -> ConditionState {
-        let degraded =
-            |reason, message: String| ConditionState::new(ConditionStatus::True, reason, message);
+        let degraded = |reason, message: String| ConditionState::new(True, reason, message);
         if self.all_data_is_lost() {
             return degraded(reason::DATA_LOST, self.data_lost());
         }
@@ -307,18 +278,10 @@ impl<'a> Health<'a> {
             return degraded(problem.reason, problem.message.clone());
         }
         if self.is_forming() {
-            return ConditionState::new(
-                ConditionStatus::False,
-                reason::FORMING,
-                "the cluster is being formed",
-            );
+            return ConditionState::new(False, reason::FORMING, "the cluster is being formed");
         }
         if self.is_starting() {
-            return ConditionState::new(
-                ConditionStatus::False,
-                reason::NODES_STARTING,
-                self.named_missing(),
-            );
+            return ConditionState::new(False, reason::NODES_STARTING, self.named_missing());
         }
         if !self.missing.is_empty() {
             let message = with_transfer_problem(self.named_missing(), self.report);
@@ -326,11 +289,7 @@ impl<'a> Health<'a> {
         }
         let Some(report) = self.report else {
             let message = "no node answered the operator";
-            return ConditionState::new(
-                ConditionStatus::Unknown,
-                reason::NODES_UNREACHABLE,
-                message,
-            );
+            return ConditionState::new(Unknown, reason::NODES_UNREACHABLE, message);
         };
         let total = self.state.bootstrap.partitions;
         if report.leaderless > 0 {
@@ -372,7 +331,7 @@ impl<'a> Health<'a> {
             return degraded(reason, with_transfer_problem(message, self.report));
         }
         defects::other(report).unwrap_or_else(|| {
-            ConditionState::new(ConditionStatus::False, reason::ALL_NODES_HEALTHY, self.healthy())
+            ConditionState::new(False, reason::ALL_NODES_HEALTHY, self.healthy())
         })
     }
 

@@ -26,7 +26,6 @@ use k8s_openapi::jiff::Timestamp;
 use crate::observe::Observed;
 use crate::plan::{Blocker, DesiredState, Rejection};
 use crate::validate::ValidatedCluster;
-use conditions::ConditionBuilder;
 use health::Health;
 
 /// After a new cluster becomes available, nodes that have never been ready count as starting for
@@ -52,8 +51,7 @@ pub fn rejected(input: StatusInput<'_>, rejection: &Rejection) -> FlinClusterSta
     if status.bootstrap.is_none() {
         status.phase = Some(Phase::Pending);
     }
-    status.conditions =
-        ConditionBuilder::new(input).unchanged(rejection.reason(), &rejection.message());
+    status.conditions = input.unchanged_conditions(rejection.reason(), &rejection.message());
     status
 }
 
@@ -71,7 +69,7 @@ pub fn blocked(
         status.phase = Some(blocker.phase);
         status.ready = Some(format!("0/{}", cluster.replicas));
     }
-    status.conditions = ConditionBuilder::new(input).unchanged(blocker.reason, &blocker.message);
+    status.conditions = input.unchanged_conditions(blocker.reason, &blocker.message);
     status
 }
 
@@ -100,7 +98,7 @@ pub fn applied(
         ready_replicas: count(observed.ready()),
         selector: Some(names::selector_string(&cluster.name)),
         version: version(input, observed),
-        conditions: ConditionBuilder::new(input).build(
+        conditions: input.conditions(
             &operations::amend(restore::amend(conditions, state), state, observed),
             observed,
         ),
