@@ -21,8 +21,6 @@ use crate::tls::{MetricsEndpoint, Tls};
     group = "flin.io",
     version = "v1alpha1",
     kind = "FlinCluster",
-    plural = "flinclusters",
-    singular = "flincluster",
     shortname = "flin",
     namespaced,
     status = "FlinClusterStatus",

@@ -14,8 +14,6 @@ use crate::spec::RetainPolicy;
     group = "flin.io",
     version = "v1alpha1",
     kind = "FlinQueue",
-    plural = "flinqueues",
-    singular = "flinqueue",
     shortname = "fq",
     namespaced,
     status = "FlinQueueStatus",

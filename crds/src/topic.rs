@@ -14,8 +14,6 @@ use crate::spec::RetainPolicy;
     group = "flin.io",
     version = "v1alpha1",
     kind = "FlinTopic",
-    plural = "flintopics",
-    singular = "flintopic",
     shortname = "ft",
     namespaced,
     status = "FlinTopicStatus",

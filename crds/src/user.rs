@@ -12,8 +12,6 @@ use serde::{Deserialize, Serialize};
     group = "flin.io",
     version = "v1alpha1",
     kind = "FlinUser",
-    plural = "flinusers",
-    singular = "flinuser",
     namespaced,
     status = "FlinUserStatus",
     derive = "PartialEq",

@@ -15,8 +15,6 @@ use crate::spec::PodTemplate;
     group = "flin.io",
     version = "v1alpha1",
     kind = "FlinBackupSchedule",
-    plural = "flinbackupschedules",
-    singular = "flinbackupschedule",
     shortname = "fbs",
     namespaced,
     status = "FlinBackupScheduleStatus",

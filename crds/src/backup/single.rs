@@ -15,8 +15,6 @@ use crate::spec::PodTemplate;
     group = "flin.io",
     version = "v1alpha1",
     kind = "FlinBackup",
-    plural = "flinbackups",
-    singular = "flinbackup",
     shortname = "fb",
     namespaced,
     status = "FlinBackupStatus",
