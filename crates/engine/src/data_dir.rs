@@ -31,6 +31,7 @@ use flin_storage::ids::{ClusterId, NodeId};
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 
+use crate::disk;
 pub use embedded::EmbeddedDir;
 pub use identity::Identity;
 use identity::{Owner, read_owner, write_identity_file};
@@ -48,7 +49,6 @@ pub const ROTATIONS_FILE: &str = "secrets.json";
 const JOINING: &str = "joining";
 const JOINING_UNFINISHED: &str = "joining.new";
 const RETIRED: &str = "retired";
-const RETIRED_UNFINISHED: &str = "retired.new";
 const LOCK: &str = "lock";
 const LOG: &str = "log";
 const STATE: &str = "state";
@@ -267,7 +267,7 @@ impl DataDir {
 
     /// Saves the nonce with which the node is about to ask to join its cluster. It is durable on return.
     pub fn save_nonce(&self, nonce: &str) -> Result<(), DataDirError> {
-        write_atomically(&self.path, JOINING_UNFINISHED, JOINING, nonce, "write the nonce in")
+        write_atomically(&self.path, JOINING, nonce, "write the nonce in")
     }
 
     /// Removes the nonce, after the node has an identity. It is no error if there is none.
@@ -284,7 +284,7 @@ impl DataDir {
     /// As [`Self::retire`], but the emptied directory has a `nonce`. So its node joins the cluster, and never forms one under its
     /// old id.
     pub fn retire_with_nonce(&self, nonce: &str) -> Result<(), DataDirError> {
-        write_atomically(&self.path, RETIRED_UNFINISHED, RETIRED, nonce, "write the mark in")
+        write_atomically(&self.path, RETIRED, nonce, "write the mark in")
     }
 
     /// Marks the directory, durably. `cause` is for people, and a crash or a full disk may lose it.
@@ -329,19 +329,11 @@ fn create_subdirs(path: &Path) -> Result<(), DataDirError> {
 /// Writes a file atomically: after a crash it is complete, or as it was.
 fn write_atomically(
     path: &Path,
-    unfinished: &str,
     name: &str,
     text: &str,
     act: &'static str,
 ) -> Result<(), DataDirError> {
-    let unfinished = path.join(unfinished);
-    let write = || {
-        let mut file = File::create(&unfinished)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&unfinished, path.join(name))
-    };
-    write().map_err(failed(act, path))?;
+    disk::replace_file(&path.join(name), text.as_bytes()).map_err(failed(act, path))?;
     sync_dir(path)
 }
 
@@ -374,7 +366,7 @@ fn empty_if_retired(path: &Path) -> Result<bool, DataDirError> {
     }
     let nonce = fs::read_to_string(&mark).map_err(failed("read", &mark))?;
     if !nonce.is_empty() {
-        write_atomically(path, JOINING_UNFINISHED, JOINING, &nonce, "write the nonce in")?;
+        write_atomically(path, JOINING, &nonce, "write the nonce in")?;
     }
     sync_dir(path)?;
     remove(&mark)?;
@@ -435,8 +427,7 @@ fn take_lock(path: &Path) -> Result<Lock, DataDirError> {
 }
 
 fn sync_dir(path: &Path) -> Result<(), DataDirError> {
-    let synced = File::open(path).and_then(|dir| dir.sync_all());
-    synced.map_err(failed("sync the data directory", path))
+    disk::sync_dir(path).map_err(failed("sync the data directory", path))
 }
 
 fn failed(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DataDirError {

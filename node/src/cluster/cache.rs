@@ -1,9 +1,9 @@
 //! A file with the last known cluster state, for a restart without a meta quorum.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::Path;
+use std::{fs, io};
 
+use flin_engine::disk::replace_file;
 use flin_meta::ClusterState;
 
 /// The state in `path`; `None` if there is no file or it is damaged, for it is only a hint.
@@ -13,9 +13,5 @@ pub(crate) fn load(path: &Path) -> Option<ClusterState> {
 
 /// Replaces the state in `path`; a crash leaves the old one or the new one.
 pub(crate) fn store(path: &Path, state: &ClusterState) -> io::Result<()> {
-    let fresh = path.with_extension("new");
-    let mut file = File::create(&fresh)?;
-    file.write_all(&serde_json::to_vec(state)?)?;
-    file.sync_data()?;
-    fs::rename(&fresh, path)
+    replace_file(path, &serde_json::to_vec(state)?)
 }

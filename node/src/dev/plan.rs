@@ -1,12 +1,13 @@
 //! The configuration of the nodes on one machine: ports, directories, bootstrap file and flags.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use flin_engine::disk::{replace_file, sync_dir};
 use flin_meta::{Genesis, GenesisMember};
 use flin_storage::ids::{ClusterId, NodeId};
 use flin_tls::{Authority, CA_FILE, Connector, Mode, valid_for};
@@ -156,15 +157,9 @@ impl Plan {
     /// Replaces the bootstrap file atomically and durably.
     pub(super) fn write_bootstrap(&self, phase: Phase) -> Result<(), DevError> {
         let path = bootstrap_path(&self.data);
-        let draft = path.with_extension("json.new");
-        let write = || {
-            let mut file = File::create(&draft)?;
-            file.write_all(bootstrap::to_json(&self.genesis, phase).as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&draft, &path)?;
-            File::open(&self.data)?.sync_all()
-        };
-        write().map_err(DevError::io(format!("write {}", path.display())))
+        let json = bootstrap::to_json(&self.genesis, phase);
+        let written = replace_file(&path, json.as_bytes()).and_then(|()| sync_dir(&self.data));
+        written.map_err(DevError::io(format!("write {}", path.display())))
     }
 
     /// The arguments that start `node`.

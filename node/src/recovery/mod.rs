@@ -11,11 +11,11 @@ mod force_recover;
 mod survey;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
 use std::path::Path;
+use std::{fs, io};
 
 use flin_engine::data_dir::RECOVERY_FILE;
+use flin_engine::disk::{replace_file, sync_dir};
 use flin_meta::ClusterState;
 use flin_storage::ids::{ClusterId, GroupId, LogIndex, NodeId, ReplicaId, Term};
 use serde::{Deserialize, Serialize};
@@ -60,17 +60,12 @@ fn load(directory: &Path) -> io::Result<Option<Order>> {
 
 /// Writes an order to disk. It is durable on return; a crash leaves all of it or none.
 fn store(directory: &Path, order: &Order) -> io::Result<()> {
-    let path = directory.join(RECOVERY_FILE);
-    let fresh = path.with_extension("new");
-    let mut file = File::create(&fresh)?;
-    file.write_all(&serde_json::to_vec(order)?)?;
-    file.sync_all()?;
-    fs::rename(&fresh, &path)?;
-    File::open(directory)?.sync_all()
+    replace_file(&directory.join(RECOVERY_FILE), &serde_json::to_vec(order)?)?;
+    sync_dir(directory)
 }
 
 /// Removes an order that was carried out.
 fn remove(directory: &Path) -> io::Result<()> {
     fs::remove_file(directory.join(RECOVERY_FILE))?;
-    File::open(directory)?.sync_all()
+    sync_dir(directory)
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use flin_engine::data_dir::{
     BOOTSTRAP_MARKER_FILE, CLUSTER_STATE_FILE, DataDir, DataDirError, Mark,
 };
-use flin_engine::disk::RealDisk;
+use flin_engine::disk::{RealDisk, sync_dir};
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::priority::{lower_rocksdb_priority, with_low_priority};
 use flin_engine::rocks::{RocksEngine, RocksOptions};
@@ -333,8 +333,5 @@ fn unmark(path: &Path) -> Result<(), DataError> {
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
-    match path.parent() {
-        Some(parent) => fs::File::open(parent)?.sync_all(),
-        None => Ok(()),
-    }
+    path.parent().map_or(Ok(()), sync_dir)
 }

@@ -6,8 +6,8 @@ use flin_storage::feature_level::FeatureLevel;
 
 use super::identity::EMBEDDED_LINE;
 use super::{
-    DataDirError, IDENTITY, IDENTITY_UNFINISHED, JOINING, LOG, Lock, Owner, RETIRED, STATE, TITLE,
-    create_and_lock, create_subdirs, failed, is_empty_dir, read_owner, write_atomically,
+    DataDirError, IDENTITY, JOINING, LOG, Lock, Owner, RETIRED, STATE, TITLE, create_and_lock,
+    create_subdirs, failed, is_empty_dir, read_owner, write_atomically,
 };
 
 /// The format of new directories: nothing that a later feature level added is stored in them.
@@ -81,5 +81,5 @@ impl EmbeddedDir {
 
 fn write_identity(path: &Path, format: FeatureLevel) -> Result<(), DataDirError> {
     let text = format!("{TITLE}\nformat = {format}\n{EMBEDDED_LINE}\n");
-    write_atomically(path, IDENTITY_UNFINISHED, IDENTITY, &text, "write the identity in")
+    write_atomically(path, IDENTITY, &text, "write the identity in")
 }

@@ -17,7 +17,7 @@ use std::path::Path;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
 
-use super::{DataDirError, IDENTITY, IDENTITY_UNFINISHED, TITLE, failed, write_atomically};
+use super::{DataDirError, IDENTITY, TITLE, failed, write_atomically};
 
 /// The third line of the identity of an embedded database. That of a node has its cluster there.
 pub(super) const EMBEDDED_LINE: &str = "embedded";
@@ -90,7 +90,7 @@ pub(super) fn write_identity_file(path: &Path, identity: Identity) -> Result<(),
     let Identity { cluster_id, node_id, format } = identity;
     let text = format!("{TITLE}\nformat = {format}\ncluster = {cluster_id}\nnode = {node_id}\n");
     let text = format!("{text}{CHECKSUM}{}\n", checksum(&text));
-    write_atomically(path, IDENTITY_UNFINISHED, IDENTITY, &text, "write the identity in")
+    write_atomically(path, IDENTITY, &text, "write the identity in")
 }
 
 fn checksum(text: &str) -> String {

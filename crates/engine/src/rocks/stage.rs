@@ -11,8 +11,8 @@
 //! RocksDB gets hard links, so the stage stays complete until it is known to be installed. An install
 //! that a crash interrupts is repeated when the engine is opened, which does no harm if it had been finished.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -23,6 +23,7 @@ use rocksdb::{Options, SstFileWriter};
 
 use super::flush::flush_despite_backlog;
 use super::{RocksEngine, RocksOptions, TABLE_FILE_BYTES, db_options};
+use crate::disk::{replace_file, sync_dir};
 
 /// What staged files are written with. Their format depends on no [`RocksOptions`].
 static FILE_OPTIONS: LazyLock<Options> =
@@ -227,11 +228,7 @@ fn stage_file(dir: &Path, number: u32) -> PathBuf {
 
 /// Writes a small file atomically.
 fn write_durably(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let unfinished = dir.join(format!("{name}.new"));
-    let mut file = File::create(&unfinished)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&unfinished, dir.join(name))?;
+    replace_file(&dir.join(name), bytes)?;
     sync_dir(dir)
 }
 
@@ -248,10 +245,6 @@ fn remove_if_exists(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         other => other,
     }
-}
-
-fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }
 
 /// Adds a checksum in front of the bytes. Persisted: keep stable.
