@@ -1,7 +1,7 @@
 //! The ConfigMap with the bootstrap file, which tells nodes to which cluster they belong, and with
 //! what they advertise. Pods mount it as a directory, so that they see a change without a restart.
 
-use flin_crds::{BootstrapPhase, names};
+use flin_crds::{BootstrapMember, BootstrapPhase, names};
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde::Serialize;
 
@@ -20,12 +20,9 @@ struct BootstrapFile<'a> {
 }
 
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 struct Member<'a> {
-    name: &'a str,
-    node_id: i64,
-    peer_address: &'a str,
-    client_address: &'a str,
+    #[serde(flatten)]
+    member: &'a BootstrapMember,
     /// Empty: the zone is not known before the pod runs. The node reports it itself.
     zone: &'static str,
 }
@@ -40,17 +37,7 @@ pub(super) fn bootstrap_config(
         partitions: bootstrap.partitions,
         replication_factor: bootstrap.replication_factor,
         phase: state.published_phase,
-        members: bootstrap
-            .members
-            .iter()
-            .map(|member| Member {
-                name: &member.name,
-                node_id: member.node_id,
-                peer_address: &member.peer_address,
-                client_address: &member.client_address,
-                zone: "",
-            })
-            .collect(),
+        members: bootstrap.members.iter().map(|member| Member { member, zone: "" }).collect(),
     };
     let json = serde_json::to_string_pretty(&file)
         .map_err(|source| SerializeError { what: "the bootstrap file", source })?;
