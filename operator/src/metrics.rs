@@ -12,7 +12,7 @@ use kube::Resource;
 use kube::runtime::reflector::Store;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -25,27 +25,20 @@ use backups::BackupCollector;
 /// Upper bounds of the histogram of reconcile durations, in seconds.
 const DURATION_BUCKETS: [f64; 8] = [0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0, 30.0];
 
+/// The name and value of the only label of a metric.
+type Label = [(&'static str, &'static str); 1];
+
 /// The metrics and their registry.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
-    reconciles: Family<Outcome, Counter>,
+    reconciles: Family<Label, Counter>,
     durations: Histogram,
-    writes: Family<Kind, Counter>,
+    writes: Family<Label, Counter>,
     leading: Gauge,
     clusters: Stores<FlinCluster>,
     queues: QueueCollector,
     pub(crate) backups: BackupCollector,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Outcome {
-    outcome: &'static str,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Kind {
-    kind: &'static str,
 }
 
 impl Default for Metrics {
@@ -76,13 +69,13 @@ impl Metrics {
     /// Counts a reconcile pass.
     pub fn observe_reconcile(&self, is_ok: bool, took: Duration) {
         let outcome = if is_ok { "ok" } else { "error" };
-        self.reconciles.get_or_create(&Outcome { outcome }).inc();
+        self.reconciles.get_or_create(&[("outcome", outcome)]).inc();
         self.durations.observe(took.as_secs_f64());
     }
 
     /// Counts a write to the API server.
     pub fn count_write(&self, kind: &'static str) {
-        self.writes.get_or_create(&Kind { kind }).inc();
+        self.writes.get_or_create(&[("kind", kind)]).inc();
     }
 
     /// Sets whether this operator holds the lease.
