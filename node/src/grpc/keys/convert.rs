@@ -3,9 +3,19 @@
 use flin_data::UnexpectedReply;
 use flin_data::operation::{Condition, Expiry, Reply, Write};
 pub(in crate::grpc) use flin_dispatch::keyspace::status::refusal;
+use flin_groups::routing::requests::Route;
 use flin_proto::keys::set_request::Condition as WireCondition;
-use flin_proto::keys::{GetResponse, SetRequest};
+use flin_proto::keys::{Consistency, GetResponse, SetRequest};
 use tonic::Status;
+
+/// The replicas that may execute reads with the `consistency` that a request asks for.
+pub(super) fn route(consistency: i32) -> Result<Route, Status> {
+    match Consistency::try_from(consistency) {
+        Ok(Consistency::BoundedStaleness) => Ok(Route::NEAREST),
+        Ok(Consistency::Linearizable) => Ok(Route::LEADER),
+        Err(_) => Err(Status::invalid_argument(format!("consistency {consistency} is not known"))),
+    }
+}
 
 /// The write that sets a key.
 pub(super) fn set(request: SetRequest) -> Result<Write, Status> {

@@ -1,7 +1,6 @@
 //! Keys over gRPC: every call becomes typed operations in a part.
 
 mod batch;
-mod consistency;
 pub(super) mod convert;
 mod scan;
 
@@ -63,8 +62,7 @@ impl Keys for KeysService {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let reservation = reservation_of(&request);
         let GetRequest { key, consistency } = authorized(request, "get", |it| &it.key)?;
-        let consistency = consistency::wanted(consistency)?;
-        let keyspace = Keyspace { route: consistency::route(consistency), ..self.keyspace()? };
+        let keyspace = Keyspace { route: convert::route(consistency)?, ..self.keyspace()? };
         let reply = keyspace.read(Read::GetWithTtl { key }).await?;
         let found = convert::found(reply)?;
         reserve(reservation.as_deref(), found.encoded_len())?;

@@ -10,13 +10,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use flin_data::operation::{PairPage, Read, Reply};
 use flin_dispatch::keyspace::Keyspace;
+use flin_groups::routing::requests::Route;
 use flin_proto::keys::scan_response::Pair;
-use flin_proto::keys::{Consistency, ScanRequest, ScanResponse};
+use flin_proto::keys::{ScanRequest, ScanResponse};
 use flin_storage::ids::PartitionId;
 use futures::{StreamExt, TryStreamExt};
 use tonic::Status;
 
-use super::{consistency, convert};
+use super::convert;
 use crate::auth::Login;
 
 /// Pairs of a page when nobody says.
@@ -35,7 +36,7 @@ pub(super) struct Range {
     from: Bytes,
     to: Option<Bytes>,
     limit: u32,
-    consistency: Consistency,
+    route: Route,
 }
 
 impl Range {
@@ -45,8 +46,8 @@ impl Range {
             return Err(Status::invalid_argument(format!("limit is {limit}, at most {LIMIT_MAX}")));
         }
         let limit = if limit == 0 { LIMIT_DEFAULT } else { limit };
-        let consistency = consistency::wanted(consistency)?;
-        let range = Range { from, to: Some(to).filter(|to| !to.is_empty()), limit, consistency };
+        let route = convert::route(consistency)?;
+        let range = Range { from, to: Some(to).filter(|to| !to.is_empty()), limit, route };
         range.read(range.to.clone()).check().map_err(convert::refusal)?;
         Ok(range)
     }
@@ -89,7 +90,7 @@ async fn page(keyspace: &Keyspace<'_>, range: &Range) -> Result<ScanResponse, St
     if range.to.as_ref().is_some_and(|to| *to <= range.from) {
         return Ok(page.into_response());
     }
-    let keyspace = &Keyspace { route: consistency::route(range.consistency), ..*keyspace };
+    let keyspace = &Keyspace { route: range.route, ..*keyspace };
     let all: Vec<PartitionId> = (0..keyspace.partitions).map(PartitionId).collect();
     for few in all.chunks(PARTITIONS_AT_ONCE) {
         let to = page.horizon.clone().or_else(|| range.to.clone());
