@@ -28,7 +28,7 @@ pub fn progress_timeout(stall: Duration) -> ProgressTimeout {
 }
 
 /// The memory that clients of this node may use, and how much of it they do.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ClientMemory {
     bytes_max: u64,
     reserved: AtomicU64,
@@ -48,13 +48,7 @@ pub struct Exhausted {
 impl ClientMemory {
     /// A limit of `bytes_max` with nothing reserved.
     pub fn new(bytes_max: u64) -> Arc<Self> {
-        Arc::new(ClientMemory {
-            bytes_max,
-            reserved: AtomicU64::new(0),
-            connections: AtomicU64::new(0),
-            refusals: AtomicU64::new(0),
-            slow_clients: AtomicU64::new(0),
-        })
+        Arc::new(ClientMemory { bytes_max, ..ClientMemory::default() })
     }
 
     /// An empty reservation, to be resized as needed.
