@@ -214,49 +214,38 @@ pub(crate) async fn run(
             Ok(())
         }
         Task::Push(push) => push.run(connection, format).await,
-        Task::Take(Take { selection, visible_ms, wait_ms }) => {
-            let request = TakeRequest {
-                queue: selection.queue.0.clone(),
-                count: selection.count,
-                visible_ms,
-                wait_ms,
-            };
+        Task::Take(Take { selection: Selection { queue, count }, visible_ms, wait_ms }) => {
+            let request = TakeRequest { queue: queue.0, count, visible_ms, wait_ms };
             let messages = connection.answer(queues.take(request).await)?.messages;
             print(&Messages::of(messages), format)
         }
         Task::Ack(Ack { queue, receipt }) => {
-            let request = AcknowledgeRequest { queue: queue.0.clone(), receipts: receipt };
+            let request = AcknowledgeRequest { queue: queue.0, receipts: receipt };
             let count = connection.answer(queues.acknowledge(request).await)?.good;
             tell(count, "removed")
         }
         Task::Nack(Nack { queue, receipt, delay_ms, reason }) => {
-            let request =
-                ReturnRequest { queue: queue.0.clone(), receipts: receipt, delay_ms, reason };
+            let request = ReturnRequest { queue: queue.0, receipts: receipt, delay_ms, reason };
             let count = connection.answer(queues.r#return(request).await)?.good;
             tell(count, "given back")
         }
         Task::Peek(selection) => print(&selection.peek(connection, false).await?, format),
         Task::Dead(selection) => print(&selection.peek(connection, true).await?, format),
         Task::Config(config) => {
-            let request = ConfigureQueueRequest {
-                queue: config.queue.0.clone(),
-                settings: config.settings(),
-            };
+            let request =
+                ConfigureQueueRequest { settings: config.settings(), queue: config.queue.0 };
             print(&connection.answer(queues.configure(request).await)?, format)
         }
         Task::Redrive(redrive) => tell(redrive.run(connection).await?, "ready again"),
         Task::Purge { queue, confirmation } => {
             confirmation.require(&format!("every message of `{queue}`"))?;
-            let count = connection
-                .answer(queues.purge(QueueRequest { queue: queue.0.clone() }).await)?
-                .count;
-            tell(count, "removed")
+            let purged = queues.purge(QueueRequest { queue: queue.0 }).await;
+            tell(connection.answer(purged)?.count, "removed")
         }
         Task::Delete { queue, confirmation } => {
             confirmation.require(&format!("the queue `{queue}` with all its messages"))?;
-            let count = connection
-                .answer(queues.delete(QueueRequest { queue: queue.0.clone() }).await)?
-                .count;
+            let count =
+                connection.answer(queues.delete(QueueRequest { queue: queue.0 }).await)?.count;
             print(&Count { count, thing: "queue", done: "deleted" }, format)
         }
     }
@@ -273,7 +262,7 @@ async fn exists(connection: &Connection, queue: &Data) -> Result<bool, Failure> 
 
 impl Selection {
     async fn peek(self, connection: &Connection, dead: bool) -> Result<Messages, Failure> {
-        let request = PeekRequest { queue: self.queue.0.clone(), count: self.count, dead };
+        let request = PeekRequest { queue: self.queue.0, count: self.count, dead };
         let messages = connection.answer(connection.queues().peek(request).await)?.messages;
         Ok(Messages::of(messages))
     }
