@@ -186,7 +186,7 @@ impl Security<'_> {
             return Ok(None);
         };
         let at = (&self.context.client, self.cluster.namespace.as_str());
-        let given = match observe::read::<Secret>(at, "Secret", name.clone()).await? {
+        let given = match observe::read::<Secret>(at, name.clone()).await? {
             Some(secret) => tls::given_certificate(&secret, self.cluster, Timestamp::now()),
             None => Err("it does not exist: create it".to_owned()),
         };
@@ -214,10 +214,7 @@ impl Security<'_> {
     /// Creates the Service for metrics. An existing one is left alone: it may be the user's own.
     async fn create_metrics_service(&self) -> Result<(), Error> {
         let at = (&self.context.client, self.cluster.namespace.as_str());
-        if observe::read::<Service>(at, "Service", names::metrics(&self.cluster.name))
-            .await?
-            .is_none()
-        {
+        if observe::read::<Service>(at, names::metrics(&self.cluster.name)).await?.is_none() {
             self.context.applier().apply(&metrics_service(self.cluster), None).await?;
         }
         Ok(())
@@ -242,14 +239,13 @@ impl TlsProgress {
             }
             None => return,
         };
-        let prior = input.prior.map(|prior| prior.conditions.as_slice()).unwrap_or_default();
-        let ready = state.condition(condition::TLS_READY, prior, input.generation, input.now);
+        let ready = input.condition(condition::TLS_READY, &state);
         let mut true_ones = status.conditions.iter_mut().filter(|one| one.status == "True");
         // Until a new CA is used, days later, the cluster works as its spec says.
         if self.waiting.as_ref().is_some_and(|waiting| waiting.reason != reason::NEW_CA_PUBLISHED)
             && let Some(summary) = true_ones.find(|one| one.type_ == condition::READY)
         {
-            *summary = state.condition(condition::READY, prior, input.generation, input.now);
+            *summary = input.condition(condition::READY, &state);
         }
         status.conditions.push(ready);
         status.tls = Some(self.state.status());
