@@ -100,7 +100,7 @@ fn operations_until_declined(operation: impl Fn(u32) -> Write) -> u32 {
     let (mut leader, mut done) = (Replica::new(), 0);
     let entry = leader.lead(1, |entry| {
         let ran = entry.run(1, PartitionId(0), &NoOtherPartition, &mut AdmitAll, |transaction| {
-            transaction.begin_slice(Slice::Long);
+            transaction.begin_slice(Slice::Bulk);
             assert_eq!(transaction.write(Write::set("first", "1"))?, Reply::Ok);
             while done < 2_000 {
                 transaction.write(operation(done))?;

@@ -211,7 +211,7 @@ impl<E: Engine> Reader for Table<E> {
 
 impl<E: Engine> Engine for Table<E> {
     fn write(&self, batch: WriteBatch) -> Result<()> {
-        self.write_on_loop(batch, |wait| wait())
+        self.write_on_loop(batch, Blocking::DIRECT)
     }
 
     fn write_on_loop(&self, batch: WriteBatch, blocking: Blocking) -> Result<()> {
