@@ -14,6 +14,8 @@ pub const MEMORY_BYTES_MAX: usize = 128 << 20;
 /// Few, because one instruction can copy megabytes.
 pub(crate) const INSTRUCTIONS_PER_CHECK: i32 = 200;
 const STEPS_PER_CHECK: usize = 4_096;
+/// All calls between two checks of the hook read shorter strings within a few milliseconds.
+const LONG_STRING_BYTES: usize = 64 << 10;
 /// Most strings that scripts build fit into this, so their buffer never grows.
 const BUFFER_BYTES: usize = 256;
 
@@ -71,6 +73,13 @@ impl Limits {
             Some(should_stop) if should_stop() => Err(self.stop(Stopped::ByHost)),
             _ => Ok(()),
         }
+    }
+
+    /// Precedes the reading of a string of so many `bytes`. Lua's hook counts that as one
+    /// instruction, however long it takes.
+    #[inline]
+    pub(crate) fn check_before_reading(&self, bytes: usize) -> Result<()> {
+        if bytes < LONG_STRING_BYTES { Ok(()) } else { self.check() }
     }
 
     /// Fails if the script has been stopped.

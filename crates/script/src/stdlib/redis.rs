@@ -67,6 +67,7 @@ fn sha1hex(lua: &Lua) -> Result<()> {
         return Err(errors::reply("ERR wrong number of arguments"));
     }
     let text = lua.coerce_string(lua.argument(1))?.unwrap_or_default();
+    lua.limits().check_before_reading(text.len())?;
     lua.push(Digest::of(&text).as_str())
 }
 

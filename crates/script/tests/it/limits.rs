@@ -29,6 +29,16 @@ fn endless_scripts_are_stopped() {
     }
 }
 
+/// The calls are too few for Lua's hook to run.
+#[test]
+fn functions_that_read_a_long_string_can_be_stopped() {
+    for call in ["redis.sha1hex(s)", "struct.size(s)", "struct.pack(s)", "pcall(cjson.decode, s)"] {
+        let mut host = FakeHost { stops_at_check: 5, ..FakeHost::default() };
+        let source = format!("local s = (' '):rep(1e5) for i = 1, 10 do {call} end");
+        assert_eq!(host.run(&source), Err(Stopped::ByHost), "{call}");
+    }
+}
+
 #[test]
 fn scripts_that_need_too_much_memory_are_stopped() {
     for script in [
