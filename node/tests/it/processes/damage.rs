@@ -39,6 +39,7 @@ const CURRENT: Kind = ("state/db", "CURRENT");
 const MANIFEST: Kind = ("state/db", "MANIFEST-");
 const TABLE: Kind = ("state/db", ".sst");
 const BLOBS: Kind = ("state/db", ".blob");
+const WITH_DATA: [Kind; 3] = [SEGMENT, TABLE, BLOBS];
 const KINDS: [Kind; 10] = [
     IDENTITY,
     ("", "cluster.json"),
@@ -82,7 +83,11 @@ fn damage(data: &Path, older: &Path, kind: Kind, how: Damage) {
             let name = last_file(older, kind).file_name().expect("a name").to_owned();
             return fs::rename(&file, file.with_file_name(name)).expect("it is renamed");
         }
-        Damage::Older => bytes = fs::read(last_file(older, kind)).expect("a file"),
+        Damage::Older => {
+            let earlier = fs::read(last_file(older, kind)).expect("a file");
+            assert!(earlier != bytes || !WITH_DATA.contains(&kind), "{file:?} has no new data");
+            bytes = earlier;
+        }
     }
     fs::write(file, bytes).expect("it is written");
 }
@@ -121,6 +126,13 @@ async fn write(cluster: &Cluster, node: usize, prefix: &str) {
     insist::<()>(cluster, node, redis::cmd("MSET").arg(pairs(prefix))).await;
 }
 
+/// Writes the keys again, which needs the node that will be damaged. That learns with them that the
+/// earlier ones are committed, and its orderly end writes those to tables. A read through it proves
+/// nothing, because the leader may answer.
+async fn until_applied(cluster: &Cluster, prefix: &str) {
+    write(cluster, DAMAGED, prefix).await;
+}
+
 async fn assert_all(cluster: &Cluster, node: usize, prefix: &str) {
     let (keys, values): (Vec<_>, Vec<_>) = pairs(prefix).into_iter().unzip();
     let found: Vec<Option<Vec<u8>>> = insist(cluster, node, redis::cmd("MGET").arg(keys)).await;
@@ -151,13 +163,13 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
     let (data, older) = (cluster.data(DAMAGED), cluster.data(DAMAGED).with_extension("older"));
     write(&cluster, INTACT, "old").await;
     cluster.kill(BEHIND);
-    // Once this is committed, the node has applied the keys before it. Its orderly end then writes them to tables.
-    write(&cluster, DAMAGED, "old").await;
+    until_applied(&cluster, "old").await;
     cluster.terminate(DAMAGED).await;
     assert!(Command::new("cp").arg("-r").args([&data, &older]).status().expect("cp").success());
 
     cluster.launch(DAMAGED);
     write(&cluster, DAMAGED, "new").await;
+    until_applied(&cluster, "new").await;
     assert_all(&cluster, DAMAGED, "new").await;
     cluster.kill(INTACT);
     cluster.terminate(DAMAGED).await;
@@ -227,7 +239,7 @@ async fn no_damage_of_one_file_loses_a_write_in_any_order_of_starts() {
         }
     }
     let unrepaired = run_trials(trials).await;
-    let has_data = |(kind, _): &&(Kind, Damage)| [SEGMENT, TABLE, BLOBS].contains(kind);
+    let has_data = |(kind, _): &&(Kind, Damage)| WITH_DATA.contains(kind);
     assert_eq!(unrepaired.iter().find(has_data), None);
 }
 
