@@ -8,6 +8,9 @@
 //! Numbers are little-endian. The frame's checksum also covers the segment's sequence number and
 //! the record's offset. So neither old records of a recycled file nor bytes that a client wrote
 //! into a value pass for a record. It is checked before the length is used.
+//!
+//! Every later format has to keep the header's length, its first 16 bytes and its checksum. Only
+//! that checksum tells a newer format from a damaged number.
 
 use flin_mutant::{Bug, is_active};
 
@@ -60,7 +63,7 @@ impl Header {
         bytes[24..32].copy_from_slice(&self.previous.to_le_bytes());
         bytes[32..36].copy_from_slice(&self.previous_end.to_le_bytes());
         bytes[36..40].copy_from_slice(&self.length.to_le_bytes());
-        let crc = crc32fast::hash(&bytes[16..]);
+        let crc = header_checksum(&bytes);
         bytes[12..16].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
@@ -69,15 +72,14 @@ impl Header {
         if &bytes[..8] != HEADER_MAGIC {
             return Err(BadHeader::Damaged("the file is not a segment of a Flin log"));
         }
-        // The format is checked first: a newer one may have another checksum.
-        match read_u32(bytes, 8) {
-            FORMAT => {}
-            0 => return Err(BadHeader::Damaged("the header has no format")),
-            newer => return Err(BadHeader::Newer(newer)),
-        }
-        if read_u32(bytes, 12) != crc32fast::hash(&bytes[16..]) {
+        if read_u32(bytes, 12) != header_checksum(bytes) {
             return Err(BadHeader::Damaged("the header's checksum does not match"));
         }
+        let format = read_u32(bytes, 8);
+        if format != FORMAT {
+            return Err(BadHeader::Newer(format));
+        }
+
         Ok(Header {
             sequence: read_u64(bytes, 16),
             previous: read_u64(bytes, 24),
@@ -85,6 +87,14 @@ impl Header {
             length: read_u32(bytes, 36),
         })
     }
+}
+
+/// The CRC-32 of what follows it in a header. It covers the format through its initial value, which
+/// is the usual one for format 1.
+fn header_checksum(bytes: &[u8; HEADER_BYTES]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new_with_initial(read_u32(bytes, 8).wrapping_sub(1));
+    hasher.update(&bytes[16..]);
+    hasher.finalize()
 }
 
 /// The frame of a record.
@@ -200,12 +210,12 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_of_a_header_is_noticed() {
+    fn every_flipped_bit_of_a_header_is_damage() {
         let good = Header { sequence: 7, previous: 5, previous_end: 4096, length: 8192 }.encode();
         for bit in 0..HEADER_BYTES * 8 {
             let mut bad = good;
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(Header::decode(&bad).is_err(), "bit {bit}");
+            assert!(matches!(Header::decode(&bad), Err(BadHeader::Damaged(_))), "bit {bit}");
         }
     }
 
@@ -213,7 +223,11 @@ mod tests {
     fn newer_format_is_not_reported_as_damage() {
         let mut bytes =
             Header { sequence: 7, previous: 5, previous_end: 4096, length: 8192 }.encode();
+        assert_eq!(read_u32(&bytes, 12), crc32fast::hash(&bytes[16..]), "as released");
+
         bytes[8] = 2;
+        let crc = header_checksum(&bytes);
+        bytes[12..16].copy_from_slice(&crc.to_le_bytes());
         assert_eq!(Header::decode(&bytes), Err(BadHeader::Newer(2)));
     }
 

@@ -120,9 +120,22 @@ fn damaged_entry_is_never_returned() {
 }
 
 #[test]
+fn damaged_number_of_the_format_is_corrupt() {
+    let (disk, _) = three_entries();
+    disk.damage(&path_of(1), |bytes| bytes[11] ^= 2);
+    let error = open(&disk).expect_err("the header is damaged");
+    assert!(matches!(error, LogError::Corrupt { .. }), "{error:?}");
+}
+
+#[test]
 fn error_names_a_log_of_a_newer_version() {
     let (disk, _) = three_entries();
-    disk.damage(&path_of(1), |bytes| bytes[8] = 2);
+    disk.damage(&path_of(1), |bytes| {
+        let mut checksum = crc32fast::Hasher::new_with_initial(1);
+        checksum.update(&bytes[16..64]);
+        bytes[8] = 2;
+        bytes[12..16].copy_from_slice(&checksum.finalize().to_le_bytes());
+    });
     let error = open(&disk).expect_err("format 2 is not known");
     let LogError::Disk { source, .. } = &error else { panic!("{error:?}") };
     assert!(source.to_string().contains("newer version of Flin"), "{source}");
