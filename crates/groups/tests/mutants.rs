@@ -8,6 +8,7 @@
 mod rare_faults;
 // It is public like a library, because these tests use only a part of it. In `it` it is private, so
 // the compiler still reports what no test uses.
+#[doc(hidden)]
 #[path = "it/test_cluster/mod.rs"]
 pub mod test_cluster;
 

@@ -18,7 +18,7 @@ use crate::test_cluster::regrouping::{OTHER, OTHER_GROUP, RETIRED_TICKS, Regroup
 pub fn hand_over_without_one_node_is_called_off_and_the_source_serves_again() {
     let mut test = Regrouping::start();
     let (id, _) = test.freeze_without_a_follower();
-    let groups = test.cluster.nodes[test.leader(OTHER_GROUP).unwrap()].groups.clone();
+    let groups = test.cluster.nodes[test.leader(OTHER_GROUP).expect("a leader")].groups.clone();
     // The first read may get the group a lease.
     for _ in 0..2 {
         let read = test.cluster.wait(groups.read(OTHER, vec![Read::Get { key: "n".into() }]));
@@ -35,8 +35,10 @@ pub fn groups_repeat_the_steps_that_a_recovery_has_taken_back() {
     let (id, _) = test.freeze_without_a_follower();
     // Only the meta state has kept the outcome.
     test.change(Change::FinishHandover { id, taken: true });
-    let leader = test.leader(GROUP).unwrap();
-    test.run_until(|test| test.cluster.nodes[leader].ownership(GROUP).unwrap().lists(OTHER));
+    let leader = test.leader(GROUP).expect("a leader");
+    test.run_until(|test| {
+        test.cluster.nodes[leader].ownership(GROUP).expect("a replica").lists(OTHER)
+    });
     assert_eq!(test.increment(OTHER), 2);
 }
 
@@ -59,14 +61,15 @@ pub fn snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed()
     let mut report = test.cluster.nodes[node].report();
     report.confirmations =
         vec![FreezeConfirmation { handover: id.0, source_replica, target_replica }];
-    test.cluster.nodes[test.leader(GROUP).unwrap()].apply_report(&report);
+    test.cluster.nodes[test.leader(GROUP).expect("a leader")].apply_report(&report);
     assert!(test.finish(id));
     assert_eq!(test.increment(OTHER), 2);
 
     test.cluster.isolated = None;
     test.send_snapshot(node);
-    let serves =
-        |group| test.cluster.nodes[node].ownership(group).unwrap().partitions.contains(&OTHER);
+    let serves = |group| {
+        test.cluster.nodes[node].ownership(group).expect("a replica").partitions.contains(&OTHER)
+    };
     assert_eq!([OTHER_GROUP, GROUP].map(serves), [true, false], "the partition has two owners");
 
     test.cluster.nodes[node].set_cluster(&test.state);
