@@ -15,7 +15,7 @@
 
 use std::collections::BTreeSet;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut};
 use flin_storage::ids::{NodeId, ReplicaId};
 use flin_storage::membership::ConfigurationChange;
 use prost::Message as _;
@@ -28,18 +28,13 @@ const ADD_LEARNER: u8 = 1;
 const REMOVE_LEARNER: u8 = 2;
 const EXCHANGE: u8 = 3;
 const LEAVE_JOINT: u8 = 4;
-const NUMBER_BYTES: usize = 8;
 
 /// Decodes the data of an entry of kind [`flin_storage::log::EntryKind::Configuration`].
 ///
 /// # Errors
 /// [`Malformed::Change`] for an unknown version or kind, and if raft would understand the entry differently.
 /// The node must not skip such an entry.
-pub fn configuration_change(data: &Bytes) -> Result<ConfigurationChange, Malformed> {
-    decode(data)
-}
-
-pub(crate) fn decode(data: &[u8]) -> Result<ConfigurationChange, Malformed> {
+pub fn configuration_change(data: &[u8]) -> Result<ConfigurationChange, Malformed> {
     let raft = ConfChangeV2::decode(data).map_err(|error| Malformed::Change(error.to_string()))?;
     let change =
         decode_context(&raft.context).map_err(|what| Malformed::Change(what.to_owned()))?;
@@ -100,9 +95,8 @@ fn encode_context(change: &ConfigurationChange) -> Vec<u8> {
 }
 
 fn decode_context(mut bytes: &[u8]) -> Result<ConfigurationChange, &'static str> {
-    match byte(&mut bytes)? {
-        VERSION => {}
-        _ => return Err("it is of a version that this node does not know"),
+    if byte(&mut bytes)? != VERSION {
+        return Err("it is of a version that this node does not know");
     }
     let change = match byte(&mut bytes)? {
         ADD_LEARNER => {
@@ -123,11 +117,11 @@ fn decode_context(mut bytes: &[u8]) -> Result<ConfigurationChange, &'static str>
 }
 
 fn byte(bytes: &mut &[u8]) -> Result<u8, &'static str> {
-    if bytes.is_empty() { Err("it ends too early") } else { Ok(bytes.get_u8()) }
+    bytes.try_get_u8().map_err(|_| "it ends too early")
 }
 
 fn number(bytes: &mut &[u8]) -> Result<u64, &'static str> {
-    if bytes.len() < NUMBER_BYTES { Err("it ends too early") } else { Ok(bytes.get_u64()) }
+    bytes.try_get_u64().map_err(|_| "it ends too early")
 }
 
 fn replicas(bytes: &mut &[u8]) -> Result<BTreeSet<ReplicaId>, &'static str> {
@@ -165,7 +159,7 @@ mod tests {
     #[test]
     fn every_change_is_decoded_as_it_was_encoded() {
         for change in every_kind() {
-            let data = Bytes::from(to_raft(&change).encode_to_vec());
+            let data = to_raft(&change).encode_to_vec();
             assert_eq!(configuration_change(&data), Ok(change));
         }
     }
@@ -194,7 +188,7 @@ mod tests {
         for change in every_kind() {
             for other in every_kind() {
                 let mixed = ConfChangeV2 { context: encode_context(&other), ..to_raft(&change) };
-                let read = decode(&mixed.encode_to_vec());
+                let read = configuration_change(&mixed.encode_to_vec());
                 assert_eq!(read.is_ok(), change == other, "{change:?} with {other:?}");
             }
         }

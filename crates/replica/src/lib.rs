@@ -25,9 +25,8 @@
 //! - After stepping a snapshot message, run the loop before stepping anything else. The staged state belongs to
 //!   that message, and [`Ready::snapshot`] tells whether raft has accepted it.
 //! - One round may serve many replicas: collect the edits of all, write and sync once, then advance each.
-//! - Between [`Replica::ready`] and [`Replica::advance`] only [`Replica::apply_configuration`],
-//!   [`Replica::applied`] and the getters may be called. The replica asserts that, because raft-rs would fail
-//!   later and less clearly.
+//! - Between [`Replica::ready`] and [`Replica::advance`] only the getters may be called. The
+//!   replica asserts that, because raft-rs would fail later and less clearly.
 //! - An asynchronous log writer would fit behind the same calls: `advance(number)` already means that
 //!   everything up to ready `number` is durable.
 //!

@@ -76,7 +76,7 @@ impl Message {
         if message.msg_type != MessageType::MsgSnapshot as i32 {
             return Err(Malformed::Impossible("no snapshot where one was expected"));
         }
-        read_head(&message)
+        read_head(message.snapshot.as_ref(), message.term)
     }
 }
 
@@ -139,15 +139,18 @@ pub(crate) fn write_head(head: &SnapshotHead) -> eraftpb::Snapshot {
     eraftpb::Snapshot { data, metadata: Some(metadata) }
 }
 
-/// Decodes and checks the head in a snapshot message.
-pub(crate) fn read_head(message: &eraftpb::Message) -> Result<SnapshotHead, Malformed> {
-    let Some(snapshot) = &message.snapshot else {
+/// Decodes and checks the head in the `snapshot` of a message that was sent in `term`.
+pub(crate) fn read_head(
+    snapshot: Option<&eraftpb::Snapshot>,
+    term: u64,
+) -> Result<SnapshotHead, Malformed> {
+    let Some(snapshot) = snapshot else {
         return Err(Malformed::Impossible("a snapshot message without a snapshot"));
     };
     let Some(metadata) = &snapshot.metadata else {
         return Err(Malformed::Impossible("a snapshot without a head"));
     };
-    if metadata.index == 0 || metadata.term == 0 || metadata.term > message.term {
+    if metadata.index == 0 || metadata.term == 0 || metadata.term > term {
         return Err(Malformed::Impossible("a snapshot of no state"));
     }
     let configuration: Configuration = serde_json::from_slice(&snapshot.data)

@@ -193,7 +193,6 @@ mod tests {
             commit: LogIndex(9),
             last: LogIndex(9),
             applied_to: LogIndex(9),
-            committed_in_term: true,
             configuration_settled: true,
             transferring_to: None,
             peers: peers.map(peer).collect(),

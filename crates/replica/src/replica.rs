@@ -26,14 +26,13 @@ use crate::message::{Message, SnapshotHead};
 use crate::options::{Options, READS_PENDING_MAX};
 use crate::restore;
 use crate::storage::GroupLog;
-use crate::timeout::Timeouts;
+use crate::timeout::election_timeout;
 use crate::validation;
 
 /// One replica of one raft group. The crate's documentation shows how to drive it.
 pub struct Replica {
     raft: RawNode<GroupLog>,
     options: Options,
-    timeouts: Timeouts,
     read_contexts: ReadContexts,
     /// The hard state in the log, to tell whether term or vote changed since.
     persisted: HardState,
@@ -63,11 +62,6 @@ pub struct Replica {
 struct PendingReady {
     ready: raft::Ready,
     snapshot: Option<SnapshotHead>,
-    /// The commit index in the log once the ready is durable.
-    commit: LogIndex,
-    /// What the caller reported as applied meanwhile; raft is told after the advance.
-    configurations: Vec<(LogIndex, Configuration)>,
-    applied: LogIndex,
 }
 
 impl Replica {
@@ -98,16 +92,10 @@ impl Replica {
         let storage = GroupLog::new(&options, log, state, applied, configuration);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raft = RawNode::new(&config, storage, &logger).map_err(impossible)?;
-        let timeouts = Timeouts {
-            seed: options.seed,
-            replica: options.replica.0,
-            election_ticks: options.election_ticks,
-        };
         let mut replica = Replica {
             raft,
             read_contexts: ReadContexts::new(options.replica, options.seed),
             options,
-            timeouts,
             persisted,
             required_commit: LogIndex(0),
             pending: None,
@@ -135,7 +123,7 @@ impl Replica {
         if !self.begin_call() {
             return Err(StepError::Stopped);
         }
-        let inner = validation::validate(&message, &self.receiver(message.from))?;
+        let inner = validation::validate(&message, &self.raft.raft, self.newest_replica)?;
         if self.is_premature_vote_request(&inner) {
             return Err(StepError::LeaderAlive);
         }
@@ -341,7 +329,7 @@ impl Replica {
 
     /// Has to follow every call in which raft-rs may have drawn a new timeout, see [`crate::timeout`].
     fn reset_election_timeout(&mut self) {
-        let ticks = self.timeouts.ticks(self.raft.raft.term, self.elections);
+        let ticks = election_timeout(&self.options, self.raft.raft.term, self.elections);
         self.raft.raft.set_randomized_election_timeout(ticks);
     }
 
@@ -363,12 +351,16 @@ impl Replica {
         }
     }
 
+    fn assert_advanced(&self) {
+        assert!(self.pending.is_none(), "the last ready must be advanced first");
+    }
+
     /// Has to precede every call that may change raft. Returns false if the log has failed.
     ///
     /// The caller compacts only what is applied, but may do so before it reports that. raft-rs panics if
     /// entries are missing that it considers unapplied, so what is compacted counts as applied here.
     fn begin_call(&mut self) -> bool {
-        assert!(self.pending.is_none(), "the last ready must be advanced first");
+        self.assert_advanced();
         if self.stopped() {
             return false;
         }

@@ -55,8 +55,6 @@ pub struct Status {
     pub last: LogIndex,
     /// The last index that the caller has reported as applied.
     pub applied_to: LogIndex,
-    /// Whether an entry of the current term is committed. Only then a leader can confirm a read index.
-    pub committed_in_term: bool,
     /// Whether this leader may propose the next configuration change. It has applied the last one, and a
     /// majority of the voters (in a joint configuration of both the old and the new ones) have durably recorded
     /// that it is committed.

@@ -5,23 +5,16 @@
 //! have changed. The value is a function of seed, replica, term and the number of elections, and not the next
 //! one of a random sequence, because it cannot be seen from outside whether raft has reset itself.
 
-/// The election timeouts of a replica.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Timeouts {
-    pub seed: u64,
-    pub replica: u64,
-    pub election_ticks: u32,
-}
+use crate::options::Options;
 
-impl Timeouts {
-    /// The timeout in `term`, after the replica has begun `elections`, in ticks of `election_ticks..2 *
-    /// election_ticks`. Two replicas with the same timeout get different ones for the next election.
-    pub fn ticks(&self, term: u64, elections: u64) -> usize {
-        let mut hash = mix(self.seed ^ mix(self.replica));
-        hash = mix(hash ^ term);
-        hash = mix(hash ^ elections);
-        (u64::from(self.election_ticks) + hash % u64::from(self.election_ticks)) as usize
-    }
+/// The timeout in `term`, after the replica has begun `elections`, in ticks of `election_ticks..2 *
+/// election_ticks`. Two replicas with the same timeout get different ones for the next election.
+pub(crate) fn election_timeout(options: &Options, term: u64, elections: u64) -> usize {
+    let mut hash = mix(options.seed ^ mix(options.replica.0));
+    hash = mix(hash ^ term);
+    hash = mix(hash ^ elections);
+    let least = u64::from(options.election_ticks);
+    (least + hash % least) as usize
 }
 
 /// The mixing function of SplitMix64.
@@ -34,12 +27,20 @@ pub(crate) fn mix(value: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use flin_storage::ids::{GroupId, ReplicaId};
+
     use super::*;
+
+    /// The first timeout of a replica in each of so many terms.
+    fn timeouts(replica: u64, terms: u64) -> Vec<usize> {
+        let options =
+            Options { election_ticks: 8, ..Options::new(GroupId(1), ReplicaId(replica), 7) };
+        (0..terms).map(|term| election_timeout(&options, term, 0)).collect()
+    }
 
     #[test]
     fn timeouts_fill_the_range_between_once_and_twice_the_election_ticks() {
-        let timeouts = Timeouts { seed: 7, replica: 1, election_ticks: 8 };
-        let mut seen: Vec<usize> = (0..1000).map(|term| timeouts.ticks(term, 0)).collect();
+        let mut seen = timeouts(1, 1000);
         seen.sort_unstable();
         seen.dedup();
         assert_eq!(seen, (8..16).collect::<Vec<_>>());
@@ -47,11 +48,7 @@ mod tests {
 
     #[test]
     fn replicas_of_one_seed_do_not_share_their_timeouts() {
-        let ticks = |replica| {
-            let timeouts = Timeouts { seed: 7, replica, election_ticks: 8 };
-            (0..64).map(|term| timeouts.ticks(term, 0)).collect::<Vec<_>>()
-        };
-        assert_ne!(ticks(1), ticks(2));
-        assert_ne!(ticks(2), ticks(3));
+        assert_ne!(timeouts(1, 64), timeouts(2, 64));
+        assert_ne!(timeouts(2, 64), timeouts(3, 64));
     }
 }

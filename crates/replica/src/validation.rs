@@ -1,77 +1,50 @@
 //! Validates messages of peers before raft-rs sees them. Without any of these checks raft-rs 0.7 would panic on
 //! such a message, or get into a state that it cannot leave.
 
-use flin_storage::ids::{GroupId, LogIndex, ReplicaId};
+use flin_storage::ids::{LogIndex, ReplicaId};
 use raft::eraftpb::{self, EntryType, MessageType};
+use raft::{Raft, StateRole};
 
-use crate::conf_change;
+use crate::conf_change::configuration_change;
 use crate::error::{Malformed, StepError};
 use crate::message::{self, Message};
 use crate::options::{INDEX_MAX, READS_PENDING_MAX, TERM_MAX};
+use crate::storage::GroupLog;
 
 /// The length of read index contexts, see `replica::read_contexts`.
 pub(crate) const READ_CONTEXT_BYTES: usize = 24;
 
-/// What the checks have to know of the receiving replica.
-pub(crate) struct Receiver {
-    pub group: GroupId,
-    pub replica: ReplicaId,
-    pub term: u64,
-    pub leading: bool,
-    pub last: u64,
-    pub committed_in_term: bool,
-    pub reads_pending: usize,
-    pub sender: Sender,
-}
-
-impl Receiver {
-    /// Whether the replica leads in the term of the message.
-    fn concerns_leader(&self, inner: &eraftpb::Message) -> bool {
-        self.leading && inner.term == self.term
-    }
-}
-
-/// Whether the sender is in the receiver's configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sender {
-    /// A voter or learner.
-    Member,
-    /// Not in the configuration, but its id is greater than all that were in it since the receiver's start. So
-    /// it may have been added by an entry that the receiver does not have yet, and messages of leaders and
-    /// candidates have to be accepted.
-    PossibleMember,
-    /// Not in the configuration: removed, or never a member.
-    NotMember,
-}
-
-/// Decodes `message` if raft may see it.
+/// Decodes `message` if `raft` may see it. `newest_replica` is the greatest id that was in a
+/// configuration since the start.
 pub(crate) fn validate(
     message: &Message,
-    receiver: &Receiver,
+    raft: &Raft<GroupLog>,
+    newest_replica: ReplicaId,
 ) -> Result<eraftpb::Message, StepError> {
-    if message.group != receiver.group {
-        return Err(StepError::WrongGroup { found: message.group, own: receiver.group });
+    let (group, replica) = (raft.store().group, ReplicaId(raft.id));
+    if message.group != group {
+        return Err(StepError::WrongGroup { found: message.group, own: group });
     }
-    if message.to != receiver.replica {
-        return Err(StepError::WrongReplica { found: message.to, own: receiver.replica });
+    if message.to != replica {
+        return Err(StepError::WrongReplica { found: message.to, own: replica });
     }
-    if message.from.0 == 0 || message.from == receiver.replica {
+    if message.from.0 == 0 || message.from == replica {
         return impossible("its sender is nobody or its receiver");
     }
     let mut inner = message::decode(message)?;
     let Some(kind) = MessageType::from_i32(inner.msg_type) else {
         return Err(Malformed::Undecodable(format!("kind {}", inner.msg_type)).into());
     };
-    check_sender(message.from, kind, receiver.sender)?;
+    check_sender(message.from, kind, raft, newest_replica)?;
     check_common(&inner, kind)?;
     match kind {
         MessageType::MsgAppend => check_append(&inner)?,
-        MessageType::MsgAppendResponse => check_append_response(&inner, receiver)?,
-        MessageType::MsgHeartbeatResponse => check_commit(&inner, receiver)?,
-        MessageType::MsgHeartbeat => check_heartbeat(&inner, receiver)?,
-        MessageType::MsgReadIndex => check_read(&inner, receiver)?,
+        MessageType::MsgAppendResponse => check_append_response(&inner, raft)?,
+        MessageType::MsgHeartbeatResponse => check_commit(&inner, raft)?,
+        MessageType::MsgHeartbeat => check_heartbeat(&inner, raft)?,
+        MessageType::MsgReadIndex => check_read(&inner, raft)?,
         MessageType::MsgSnapshot => {
-            let head = message::read_head(&inner)?;
+            let head = message::read_head(inner.snapshot.as_ref(), inner.term)?;
             if let Some(snapshot) = &mut inner.snapshot {
                 message::fill_conf_state(snapshot, &head);
             }
@@ -85,7 +58,18 @@ fn impossible<T>(what: &'static str) -> Result<T, StepError> {
     Err(Malformed::Impossible(what).into())
 }
 
-fn check_sender(from: ReplicaId, kind: MessageType, sender: Sender) -> Result<(), StepError> {
+/// Whether `raft` leads in the term of the message.
+fn concerns_leader(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> bool {
+    raft.state == StateRole::Leader && inner.term == raft.term
+}
+
+fn check_sender(
+    from: ReplicaId,
+    kind: MessageType,
+    raft: &Raft<GroupLog>,
+    newest_replica: ReplicaId,
+) -> Result<(), StepError> {
+    let is_member = raft.prs().get(from.0).is_some();
     let is_accepted = match kind {
         MessageType::MsgHup
         | MessageType::MsgBeat
@@ -96,18 +80,20 @@ fn check_sender(from: ReplicaId, kind: MessageType, sender: Sender) -> Result<()
         | MessageType::MsgTransferLeader => {
             return Err(StepError::LocalMessage(message::kind_name(kind)));
         }
+        // A leader or candidate with a newer id may have been added by an entry that the receiver
+        // does not have yet.
         MessageType::MsgAppend
         | MessageType::MsgHeartbeat
         | MessageType::MsgSnapshot
         | MessageType::MsgTimeoutNow
         | MessageType::MsgRequestVote
-        | MessageType::MsgRequestPreVote => sender != Sender::NotMember,
+        | MessageType::MsgRequestPreVote => is_member || from > newest_replica,
         MessageType::MsgAppendResponse
         | MessageType::MsgRequestVoteResponse
         | MessageType::MsgRequestPreVoteResponse
         | MessageType::MsgHeartbeatResponse
         | MessageType::MsgReadIndex
-        | MessageType::MsgReadIndexResp => sender == Sender::Member,
+        | MessageType::MsgReadIndexResp => is_member,
     };
     if is_accepted { Ok(()) } else { Err(StepError::NotMember(from)) }
 }
@@ -163,7 +149,7 @@ fn check_append(inner: &eraftpb::Message) -> Result<(), StepError> {
             return impossible("an entry of an unknown kind");
         }
         if kind == Some(EntryType::EntryConfChangeV2) {
-            conf_change::decode(&entry.data)?;
+            configuration_change(&entry.data)?;
         }
         if !entry.context.is_empty() || entry.sync_log {
             return impossible("an entry with fields that this version does not use");
@@ -174,19 +160,19 @@ fn check_append(inner: &eraftpb::Message) -> Result<(), StepError> {
 }
 
 /// An acknowledgement beyond the leader's log would be taken for progress, and never be corrected.
-fn check_append_response(inner: &eraftpb::Message, receiver: &Receiver) -> Result<(), StepError> {
+fn check_append_response(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     // A request for a snapshot has the end of the follower's log as its hint, which is not used.
     let hint = if inner.request_snapshot == 0 { inner.reject_hint } else { 0 };
-    if receiver.concerns_leader(inner) && (inner.index > receiver.last || hint > receiver.last) {
+    if concerns_leader(inner, raft) && inner.index.max(hint) > raft.raft_log.last_index() {
         return impossible("it acknowledges what the leader does not have");
     }
-    check_commit(inner, receiver)
+    check_commit(inner, raft)
 }
 
 /// Committed entries are in the log of every later leader. The leader uses this index to see whether a
 /// configuration change is settled.
-fn check_commit(inner: &eraftpb::Message, receiver: &Receiver) -> Result<(), StepError> {
-    if receiver.concerns_leader(inner) && inner.commit > receiver.last {
+fn check_commit(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
+    if concerns_leader(inner, raft) && inner.commit > raft.raft_log.last_index() {
         return impossible("it knows as committed what the leader does not have");
     }
     Ok(())
@@ -194,30 +180,29 @@ fn check_commit(inner: &eraftpb::Message, receiver: &Receiver) -> Result<(), Ste
 
 /// A leader's heartbeat commits only what this replica has acknowledged. If the log does not have that, it has
 /// lost entries; raft would panic.
-fn check_heartbeat(inner: &eraftpb::Message, receiver: &Receiver) -> Result<(), StepError> {
-    let concerns = inner.term > receiver.term || (inner.term == receiver.term && !receiver.leading);
-    if concerns && inner.commit > receiver.last {
-        let (commit, last) = (LogIndex(inner.commit), LogIndex(receiver.last));
+fn check_heartbeat(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
+    let (commit, last) = (LogIndex(inner.commit), LogIndex(raft.raft_log.last_index()));
+    if inner.term >= raft.term && !concerns_leader(inner, raft) && commit > last {
         return Err(StepError::LostLog { commit, last });
     }
     Ok(())
 }
 
 /// Raft silently drops read index requests that come too early, and may forward others in circles.
-fn check_read(inner: &eraftpb::Message, receiver: &Receiver) -> Result<(), StepError> {
+fn check_read(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     let [request] = inner.entries.as_slice() else {
         return impossible("not one context in a read request");
     };
     if request.data.len() != READ_CONTEXT_BYTES {
         return impossible("a read context of the wrong length");
     }
-    if !receiver.leading {
+    if raft.state != StateRole::Leader {
         return Err(StepError::ReadNotReady("this replica does not lead"));
     }
-    if !receiver.committed_in_term {
+    if !raft.commit_to_current_term() {
         return Err(StepError::ReadNotReady("the leader has not committed in its term yet"));
     }
-    if receiver.reads_pending >= READS_PENDING_MAX {
+    if raft.pending_read_count() >= READS_PENDING_MAX {
         return Err(StepError::ReadNotReady("too many reads are waiting"));
     }
     Ok(())

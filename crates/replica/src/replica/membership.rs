@@ -67,10 +67,7 @@ impl Replica {
     /// `next`.
     pub fn apply_configuration(&mut self, index: LogIndex, next: &Configuration) {
         assert!(index <= self.handed_out, "applied {index}, committed {}", self.handed_out);
-        if let Some(pending) = &mut self.pending {
-            pending.configurations.push((index, next.clone()));
-            return;
-        }
+        self.assert_advanced();
         if self.stopped() || !self.unapplied.contains_key(&index) {
             return;
         }
@@ -134,7 +131,7 @@ impl Replica {
 
     fn change_at(&self, index: LogIndex) -> ConfigurationChange {
         let data = &self.unapplied[&index];
-        conf_change::decode(data).expect("the entry was decoded before")
+        conf_change::configuration_change(data).expect("the entry was decoded before")
     }
 
     fn apply_change(&mut self, index: LogIndex, next: &Configuration) {

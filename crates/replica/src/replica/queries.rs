@@ -7,17 +7,11 @@ use raft::StateRole;
 use super::Replica;
 use crate::options::CAUGHT_UP_LAG_MAX;
 use crate::status::{PeerProgress, Role, Status};
-use crate::validation::{Receiver, Sender};
 
 impl Replica {
     /// The group.
     pub fn group(&self) -> GroupId {
         self.options.group
-    }
-
-    /// This replica's id.
-    pub fn replica(&self) -> ReplicaId {
-        self.options.replica
     }
 
     /// The leader, if this replica knows one.
@@ -65,7 +59,6 @@ impl Replica {
             commit: self.commit_index(),
             last: LogIndex(raft.raft_log.last_index()),
             applied_to: LogIndex(raft.raft_log.applied),
-            committed_in_term: raft.commit_to_current_term(),
             configuration_settled: self.configuration_settled(),
             transferring_to: raft.lead_transferee.map(ReplicaId),
             peers: if self.leading() { self.peers() } else { Vec::new() },
@@ -105,39 +98,6 @@ impl Replica {
             .collect();
         peers.sort_by_key(|peer| peer.replica);
         peers
-    }
-
-    /// What the validation of a message from `from` has to know of this replica.
-    pub(super) fn receiver(&self, from: ReplicaId) -> Receiver {
-        let raft = &self.raft.raft;
-        let members = raft.prs();
-        let sender = if members.get(from.0).is_some() {
-            Sender::Member
-        } else if from > self.newest_replica {
-            Sender::PossibleMember
-        } else {
-            Sender::NotMember
-        };
-        Receiver {
-            group: self.options.group,
-            replica: self.options.replica,
-            term: raft.term,
-            leading: self.leading(),
-            last: raft.raft_log.last_index(),
-            committed_in_term: raft.commit_to_current_term(),
-            reads_pending: raft.pending_read_count(),
-            sender,
-        }
-    }
-}
-
-impl std::fmt::Debug for Replica {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Replica")
-            .field("group", &self.options.group)
-            .field("replica", &self.options.replica)
-            .field("status", &self.status())
-            .finish()
     }
 }
 

@@ -78,9 +78,7 @@ impl Replica {
                 .filter_map(|state| self.read_contexts.decode(state))
                 .collect(),
         };
-        let (commit, applied) = (self.persisted.commit, LogIndex(0));
-        self.pending =
-            Some(PendingReady { ready, snapshot, commit, configurations: Vec::new(), applied });
+        self.pending = Some(PendingReady { ready, snapshot });
         Ok(Some(handed_out))
     }
 
@@ -95,7 +93,7 @@ impl Replica {
         let pending = self.pending.take().expect("advance follows ready");
         assert_eq!(pending.ready.number(), number, "another ready was handed out");
         let mut light = self.raft.advance_append(pending.ready);
-        self.conf_changes.set_persisted_commit(pending.commit);
+        self.conf_changes.set_persisted_commit(self.persisted.commit);
         if let Some(head) = pending.snapshot {
             self.raft.advance_apply_to(head.index.0);
             let storage = self.raft.mut_store();
@@ -113,10 +111,6 @@ impl Replica {
             self.delayed_messages = std::mem::take(&mut messages);
         }
         let committed = self.hand_out(light.take_committed_entries());
-        for (index, next) in pending.configurations {
-            self.apply_configuration(index, &next);
-        }
-        self.applied(pending.applied);
         self.settle()?;
         Ok(Advanced { messages, committed })
     }
@@ -128,10 +122,7 @@ impl Replica {
     /// [`Replica::apply_configuration`].
     pub fn applied(&mut self, index: LogIndex) {
         assert!(index <= self.handed_out, "applied {index}, committed {}", self.handed_out);
-        if let Some(pending) = &mut self.pending {
-            pending.applied = pending.applied.max(index);
-            return;
-        }
+        self.assert_advanced();
         if index > self.raft.store().applied && !self.stopped() {
             if let Some((change, _)) = self.unapplied.first_key_value() {
                 assert!(index < *change, "the change at {change} was not reported");
@@ -169,12 +160,8 @@ impl Replica {
         if snapshot.is_empty() {
             return None;
         }
-        let message = eraftpb::Message {
-            snapshot: Some(snapshot.clone()),
-            term: self.raft.raft.term,
-            ..eraftpb::Message::default()
-        };
-        Some(message::read_head(&message).expect("it was read when the message was validated"))
+        let head = message::read_head(Some(snapshot), self.raft.raft.term);
+        Some(head.expect("it was read when the message was validated"))
     }
 
     fn edits(&mut self, ready: &mut raft::Ready, snapshot: Option<&SnapshotHead>) -> Vec<LogEdit> {

@@ -18,7 +18,7 @@ use crate::validation;
 impl Replica {
     /// The last entry in the snapshot that `message` announces, if this replica would install that snapshot now.
     pub fn lacked_snapshot(&self, message: &Message) -> Option<(LogIndex, Term)> {
-        let inner = validation::validate(message, &self.receiver(message.from)).ok()?;
+        let inner = validation::validate(message, &self.raft.raft, self.newest_replica).ok()?;
         let (head, raft) = (message.snapshot_head().ok()?, &self.raft.raft);
         let is_lacked = inner.term >= raft.term
             && !self.leading()

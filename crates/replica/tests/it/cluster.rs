@@ -314,9 +314,9 @@ impl Cluster {
 
     /// The replica that leads in the highest term.
     pub fn leader(&self) -> Option<ReplicaId> {
-        let running = self.members.values().filter_map(|member| member.replica.as_ref());
+        let running = self.members.values().filter_map(|it| Some((it.replica.as_ref()?, it.id)));
         running
-            .map(|replica| (replica.status(), replica.replica()))
+            .map(|(replica, id)| (replica.status(), id))
             .filter(|(status, _)| status.role == Role::Leader)
             .max_by_key(|(status, _)| status.term)
             .map(|(_, id)| id)

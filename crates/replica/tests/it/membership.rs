@@ -183,18 +183,14 @@ fn only_possible_changes_are_proposed_and_one_at_a_time() {
 }
 
 #[test]
-fn report_between_ready_and_advance_takes_effect_after_advance() {
+#[should_panic(expected = "must be advanced first")]
+fn panics_if_the_caller_reports_a_change_between_ready_and_advance() {
     let (log, mut replica) = sole_leader();
     replica.propose_configuration(&add(2)).unwrap();
     write(&log, &mut replica);
     replica.propose(Bytes::from_static(b"a")).unwrap();
-    let ready = replica.ready().unwrap().unwrap();
-    let next = voters(&[1]).after(&add(2)).unwrap();
-    replica.apply_configuration(LogIndex(7), &next);
-    assert_eq!(*replica.configuration(), voters(&[1]));
-    log.write(&ready.edits).unwrap();
-    replica.advance(ready.number).unwrap();
-    assert_eq!(*replica.configuration(), next);
+    assert!(replica.ready().unwrap().is_some());
+    replica.apply_configuration(LogIndex(7), &voters(&[1]).after(&add(2)).unwrap());
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn new_group_starts_in_the_term_of_its_initial_index() {
 
 #[test]
 fn log_that_lost_applied_entries_is_refused() {
-    let error = restore(&log(&[6, 6]), 9).unwrap_err();
+    let error = restore(&log(&[6, 6]), 9).err().unwrap();
     assert_eq!(error.to_string(), "group 1: the log ends at 7, but 9 was committed");
 }
 
@@ -69,7 +69,7 @@ fn log_that_lost_applied_entries_is_refused() {
 fn state_that_is_older_than_the_log_is_refused() {
     let log = log(&[6, 6, 6]);
     log.write(&[LogEdit::Compact { group: GROUP, index: LogIndex(7) }]).unwrap();
-    let error = restore(&log, 6).unwrap_err();
+    let error = restore(&log, 6).err().unwrap();
     assert_eq!(error.to_string(), "group 1: the log begins at 8, but the state ends at 6");
     assert!(repair_log(&*log, GROUP, LogIndex(6), Term(6)).is_err());
 }
@@ -87,7 +87,7 @@ fn log_of_another_replica_or_group_is_refused() {
 #[test]
 fn error_names_impossible_options() {
     let options = Options { election_ticks: 2, ..options(SELF, 0) };
-    let error = Replica::restore(options, log(&[]), three(), LogIndex(5)).unwrap_err();
+    let error = Replica::restore(options, log(&[]), three(), LogIndex(5)).err().unwrap();
     assert!(error.to_string().contains("election tick must be greater"), "{error}");
 }
 
