@@ -18,7 +18,7 @@ const CHANGE_VERSION: u8 = 1;
 
 /// A change of the cluster, one entry of the meta group's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum Change {
     /// Begins the cluster. Repeating the same one is no error.
     Form {
@@ -26,13 +26,11 @@ pub enum Change {
         genesis: Genesis,
     },
     /// Declares the bootstrap recorded as done. Repeating it is no error.
-    #[serde(rename_all = "camelCase")]
     ConfirmFormed {
         /// The cluster that is meant.
         cluster_id: ClusterId,
     },
     /// Says where a member is from now on.
-    #[serde(rename_all = "camelCase")]
     DescribeMember {
         /// The member.
         node: NodeId,
@@ -45,7 +43,6 @@ pub enum Change {
     },
     /// Makes a node with an empty disk a member. Its id is found by the nonce; repeating it is no error. A
     /// member of the same name with another nonce becomes [`MemberState::Replaced`](super::MemberState::Replaced).
-    #[serde(rename_all = "camelCase")]
     Join {
         /// A random UUID that the node wrote to its disk before it asked.
         nonce: String,
@@ -88,7 +85,6 @@ pub enum Change {
         node: NodeId,
     },
     /// Begins moves. Rejected as a whole unless the state is still the one they were planned for.
-    #[serde(rename_all = "camelCase")]
     StartMoves {
         /// The revision that they were planned for.
         based_on: u64,
@@ -103,7 +99,6 @@ pub enum Change {
         job: u64,
     },
     /// Records how a move ended, as its group's configuration says. A job that is no more is no error.
-    #[serde(rename_all = "camelCase")]
     FinishMove {
         /// The group.
         group: GroupId,
@@ -120,7 +115,6 @@ pub enum Change {
     /// Records who votes in a group without a job, as its leader says: its configuration is the truth, and
     /// differs from the placement only after a leader that had not heard of a job's end went on with it. What
     /// was said before the placement is known already is no error and changes nothing.
-    #[serde(rename_all = "camelCase")]
     AdoptVoters {
         /// The group.
         group: GroupId,
@@ -131,7 +125,6 @@ pub enum Change {
         as_of: Position,
     },
     /// Says who should lead groups. Rejected as a whole unless the state is still the one it was planned for.
-    #[serde(rename_all = "camelCase")]
     PreferLeaders {
         /// The revision that it was planned for.
         based_on: u64,
@@ -139,7 +132,6 @@ pub enum Change {
         leaders: BTreeMap<GroupId, ReplicaId>,
     },
     /// Changes how many replicas each group has; moves follow.
-    #[serde(rename_all = "camelCase")]
     SetReplicationFactor {
         /// 1, 3 or 5, at most the number of members that serve.
         replication_factor: u8,
@@ -168,7 +160,6 @@ pub enum Change {
         user: Option<StoredUser>,
     },
     /// Begins hand-overs. Rejected as a whole unless the state is still the one they were planned for.
-    #[serde(rename_all = "camelCase")]
     StartHandovers {
         /// The revision that they were planned for.
         based_on: u64,
@@ -288,6 +279,13 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn names_of_changes_and_fields_are_in_camel_case() {
+        let change = Change::SetReplicationFactor { replication_factor: 3 };
+        let json = br#"{"setReplicationFactor":{"replicationFactor":3}}"#;
+        assert_eq!(change.encode()[1..], json[..]);
+    }
 
     proptest! {
         #[test]

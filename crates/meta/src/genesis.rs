@@ -120,8 +120,7 @@ impl Genesis {
         if members > MEMBERS_MAX {
             return Err(BadGenesis::TooManyMembers(members));
         }
-        let mut seen = Seen::default();
-        self.members.iter().try_for_each(|member| seen.add(member))
+        check_members(&self.members)
     }
 
     /// The initial state of the cluster, at revision 1. The same genesis results in the same state on
@@ -196,39 +195,33 @@ pub(super) fn is_address(address: &str) -> bool {
     })
 }
 
-/// The names, ids and addresses of members, which must be unique.
-#[derive(Default)]
-struct Seen<'a> {
-    names: BTreeSet<&'a str>,
-    ids: BTreeSet<NodeId>,
-    addresses: BTreeSet<&'a str>,
-}
-
-impl<'a> Seen<'a> {
-    fn add(&mut self, member: &'a GenesisMember) -> Result<(), BadGenesis> {
+/// Checks the names, ids and addresses of members, which must be unique.
+fn check_members(members: &[GenesisMember]) -> Result<(), BadGenesis> {
+    let (mut names, mut ids, mut addresses) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    for member in members {
         let name = &member.name;
         if name.is_empty() {
             return Err(BadGenesis::NoName(member.node_id));
         }
-        if !self.names.insert(name) {
+        if !names.insert(name) {
             return Err(BadGenesis::NameTwice(name.clone()));
         }
         if member.node_id.0 == 0 || member.node_id.0 == u64::MAX {
             return Err(BadGenesis::NodeId { name: name.clone(), node_id: member.node_id });
         }
-        if !self.ids.insert(member.node_id) {
+        if !ids.insert(member.node_id) {
             return Err(BadGenesis::NodeIdTwice(member.node_id));
         }
         for address in [&member.peer_address, &member.client_address] {
             if !is_address(address) {
                 return Err(BadGenesis::Address { name: name.clone(), address: address.clone() });
             }
-            if !self.addresses.insert(address) {
+            if !addresses.insert(address) {
                 return Err(BadGenesis::AddressTwice(address.clone()));
             }
         }
-        Ok(())
     }
+    Ok(())
 }
 
 #[cfg(test)]

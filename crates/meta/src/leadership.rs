@@ -1,34 +1,50 @@
 //! Balances leaders over nodes with the fewest changes.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::{iter, mem};
 
-/// Changes the first member of sets, which is the leader, until the numbers of sets that two `members` lead differ by at most
-/// one. `elsewhere` has the number of fixed sets that each member leads.
-///
-/// While two members differ by more, leadership is passed from one to the other along a chain of sets. Such a
-/// chain exists if every member is in equally many sets, within one: to divide each set's leadership equally among its
-/// members is a fractional solution, and a flow with integer bounds also has an integer solution. The shortest
-/// chain changes the fewest leaders. If there is no chain, the result is as even as possible.
-pub(super) fn balance(members: usize, elsewhere: &[usize], sets: &mut [Vec<usize>]) {
-    let mut leadership = Leadership::new(members, elsewhere, sets);
-    while let Some(chain) = leadership.chain() {
-        for (set, at) in chain {
-            leadership.pass_on(set, at);
-        }
+/// Makes the member that leads least so far the leader of each set without one, and then
+/// [balances](balance) all leaders.
+pub(super) fn elect(
+    elsewhere: &[usize],
+    sets: &mut [Vec<usize>],
+    weights: &[usize],
+    has_leader: impl Fn(usize) -> bool,
+) {
+    let mut leads = elsewhere.to_vec();
+    for (number, set) in sets.iter().enumerate().filter(|(set, _)| has_leader(*set)) {
+        leads[set[0]] += weights[number];
     }
+    for (number, set) in sets.iter_mut().enumerate().filter(|(set, _)| !has_leader(*set)) {
+        let least = (0..set.len()).min_by_key(|at| leads[set[*at]]).unwrap_or(0);
+        set.swap(0, least);
+        leads[set[0]] += weights[number];
+    }
+
+    balance(elsewhere, sets, weights);
 }
 
-/// As [`balance`], for sets that count as much as their `weights`. `elsewhere` has an entry for each member.
+/// Changes the first member of sets, which is the leader, until all members lead about equally
+/// much. Sets count as much as their `weights`, and `elsewhere` has what each member leads besides.
 ///
-/// The best result is too hard to find, so leadership is passed along chains as long as that lowers the sum of the
-/// squares of what members lead. The sum only falls, so leaders never change back and forth.
-pub(super) fn balance_weighted(elsewhere: &[usize], sets: &mut [Vec<usize>], weights: &[usize]) {
-    if weights.iter().all(|weight| *weight == 1) {
-        return balance(elsewhere.len(), elsewhere, sets);
-    }
-    while let Some(chain) = Loads::of(elsewhere, sets, weights).better_chain() {
+/// If all weights are 1, the numbers of sets that two members lead differ by at most one in the
+/// end. While two members differ by more, leadership is passed from one to the other along a chain
+/// of sets. Such a chain exists if every member is in equally many sets, within one: to divide each
+/// set's leadership equally among its members is a fractional solution, and a flow with integer
+/// bounds also has an integer solution. The shortest chain changes the fewest leaders. If there is
+/// no chain, the result is as even as possible.
+///
+/// With other weights the best result is too hard to find, so leadership is passed along chains as
+/// long as that lowers the sum of the squares of what members lead. The sum only falls, so leaders
+/// never change back and forth.
+pub(super) fn balance(elsewhere: &[usize], sets: &mut [Vec<usize>], weights: &[usize]) {
+    let is_weighted = weights.iter().any(|weight| *weight != 1);
+    loop {
+        let loads = Loads::of(elsewhere, sets, weights);
+        let chain = if is_weighted { loads.better_chain() } else { loads.unweighted_chain() };
+        let Some(chain) = chain else { return };
+
         for (set, at) in chain {
             sets[set].swap(0, at);
         }
@@ -134,41 +150,12 @@ fn chain(last: Link, links: &[Link]) -> impl Iterator<Item = Link> {
     iter::successors(Some(last), |link| link.after.map(|after| links[after]))
 }
 
-struct Leadership<'a> {
-    /// The members of each set, the leader first.
-    sets: &'a mut [Vec<usize>],
-    /// How many sets each member leads, including the fixed ones.
-    leads: Vec<usize>,
-    /// The sets that each member leads.
-    led: Vec<BTreeSet<usize>>,
-}
-
-impl<'a> Leadership<'a> {
-    fn new(members: usize, elsewhere: &[usize], sets: &'a mut [Vec<usize>]) -> Self {
-        let mut led = vec![BTreeSet::new(); members];
-        for (set, nodes) in sets.iter().enumerate() {
-            led[nodes[0]].insert(set);
-        }
-        let leads = led.iter().enumerate();
-        let leads =
-            leads.map(|(member, led)| led.len() + elsewhere.get(member).copied().unwrap_or(0));
-        Leadership { leads: leads.collect(), led, sets }
-    }
-
-    fn pass_on(&mut self, set: usize, at: usize) {
-        let from = self.sets[set][0];
-        self.sets[set].swap(0, at);
-        let to = self.sets[set][0];
-        self.led[from].remove(&set);
-        self.led[to].insert(set);
-        self.leads[from] -= 1;
-        self.leads[to] += 1;
-    }
-
+/// The search for sets whose weights are all 1.
+impl Loads<'_> {
     /// Sets whose leadership is passed on, and the index of the new leader in each. The chain goes from a member that leads too
     /// many sets to one that leads too few; if there is none, one of the two may also have its share. If the sets do not allow
     /// that either, it goes from any member to one that leads at least two sets fewer.
-    fn chain(&self) -> Option<Vec<(usize, usize)>> {
+    fn unweighted_chain(&self) -> Option<Vec<(usize, usize)>> {
         let leads = |member: usize| self.leads[member];
         let (most, least) = (*self.leads.iter().max()?, *self.leads.iter().min()?);
         if most < least + 2 {
@@ -233,7 +220,7 @@ mod tests {
     fn nothing_changes_where_all_lead_their_share() {
         let before = vec![vec![0, 1], vec![1, 2], vec![2, 0], vec![0, 2]];
         let mut sets = before.clone();
-        balance(3, &[0; 3], &mut sets);
+        balance(&[0; 3], &mut sets, &[1; 4]);
         assert_eq!(sets, before);
     }
 
@@ -242,7 +229,7 @@ mod tests {
         let before: Vec<_> =
             [0, 0, 0, 1, 1, 2].iter().map(|l| vec![*l, (l + 1) % 3, (l + 2) % 3]).collect();
         let mut sets = before.clone();
-        balance(3, &[0; 3], &mut sets);
+        balance(&[0; 3], &mut sets, &[1; 6]);
         assert_eq!(leads(3, &[0; 3], &sets), [2, 2, 2]);
         assert_eq!(before.iter().zip(&sets).filter(|(a, b)| a[0] != b[0]).count(), 1);
     }
@@ -250,14 +237,14 @@ mod tests {
     #[test]
     fn what_is_led_elsewhere_counts() {
         let mut sets = vec![vec![0, 1]; 4];
-        balance(2, &[2, 0], &mut sets);
+        balance(&[2, 0], &mut sets, &[1; 4]);
         assert_eq!(leads(2, &[2, 0], &sets), [3, 3]);
     }
 
     #[test]
     fn a_large_set_is_exchanged_for_a_small_one() {
         let mut sets = vec![vec![0, 1], vec![0, 1], vec![1, 0], vec![1, 0]];
-        balance_weighted(&[0, 0], &mut sets, &[9, 9, 5, 5]);
+        balance(&[0, 0], &mut sets, &[9, 9, 5, 5]);
         assert_ne!(sets[0][0], sets[1][0]);
         assert_ne!(sets[2][0], sets[3][0]);
     }
@@ -265,7 +252,7 @@ mod tests {
     #[test]
     fn leadership_of_large_sets_is_passed_along_a_chain() {
         let mut sets = vec![vec![0], vec![0, 1], vec![1, 2]];
-        balance_weighted(&[0; 3], &mut sets, &[13, 13, 12]);
+        balance(&[0; 3], &mut sets, &[13, 13, 12]);
         assert_eq!(leads(3, &[0; 3], &sets), [1, 1, 1]);
     }
 
@@ -277,7 +264,7 @@ mod tests {
             let before: Vec<Vec<usize>> =
                 first.iter().map(|l| (0..5).map(|m| (l + m) % 5).collect()).collect();
             let mut sets = before.clone();
-            balance(5, &[0; 5], &mut sets);
+            balance(&[0; 5], &mut sets, &vec![1; first.len()]);
             let now = leads(5, &[0; 5], &sets);
             prop_assert!(now.iter().max().unwrap() - now.iter().min().unwrap() <= 1);
             let mut was = leads(5, &[0; 5], &before);

@@ -18,7 +18,8 @@ pub(super) fn place(nodes: &[(NodeId, &str)], partitions: u16, replicas: u8) -> 
     let zones = zone_numbers(&zones);
     let mut sets = choose_replicas(&zones, usize::from(partitions), usize::from(replicas));
     separate_zones(&zones, &mut sets);
-    choose_leaders(zones.len(), &mut sets);
+    let weights = vec![1; sets.len()];
+    leadership::elect(&vec![0; zones.len()], &mut sets, &weights, |_| false);
     let node = |member: usize| nodes[member].0;
     sets.into_iter().map(|set| set.into_iter().map(node).collect()).collect()
 }
@@ -97,18 +98,6 @@ fn exchange_helps(zones: &[usize], a: &[usize], at: usize, b: &[usize], there: u
         count(set, zones[coming]) as isize - before
     };
     pairs(a, mine, theirs) + pairs(b, theirs, mine) < 0
-}
-
-/// Moves one member of each set to its front so that all lead equally many, within one: the set's member
-/// that leads least so far, then evened out.
-fn choose_leaders(members: usize, sets: &mut [Vec<usize>]) {
-    let mut leads = vec![0_usize; members];
-    for set in sets.iter_mut() {
-        let first = (0..set.len()).min_by_key(|at| leads[set[*at]]).unwrap_or(0);
-        set.swap(0, first);
-        leads[set[0]] += 1;
-    }
-    leadership::balance(members, &[], sets);
 }
 
 #[cfg(test)]

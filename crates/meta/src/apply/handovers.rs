@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::apply::moves::check_revision;
+use crate::apply::moves::{check_idle, check_revision};
 use crate::apply::{Effect, groups};
 use crate::groups::Origin;
 use crate::{ClusterState, Handover, PlannedHandover, Rejected};
-use flin_storage::ids::{GroupId, HandoverId};
+use flin_storage::ids::HandoverId;
 
 pub(super) fn start(
     cluster: &mut ClusterState,
@@ -23,6 +23,7 @@ pub(super) fn start(
     let mut named = BTreeSet::new();
     for wanted in handovers {
         for group in wanted.groups() {
+            cluster.placement.get(group).ok_or(Rejected::UnknownGroup(group))?;
             check_idle(cluster, group)?;
             if !named.insert(group) {
                 return Err(Rejected::GroupHandsOver(group));
@@ -34,17 +35,6 @@ pub(super) fn start(
 
     handovers.iter().for_each(|wanted| begin(cluster, wanted));
     Ok(Effect::Changed)
-}
-
-/// Checks that a group holds data and is neither moved nor part of a hand-over.
-fn check_idle(cluster: &ClusterState, group: GroupId) -> Result<(), Rejected> {
-    if cluster.placement.get(group).is_none() {
-        return Err(Rejected::UnknownGroup(group));
-    }
-    if cluster.jobs.contains_key(&group) {
-        return Err(Rejected::GroupMoves(group));
-    }
-    cluster.handover_of(group).map_or(Ok(()), |_| Err(Rejected::GroupHandsOver(group)))
 }
 
 fn check_handover(cluster: &ClusterState, wanted: &PlannedHandover) -> Result<(), Rejected> {
@@ -107,7 +97,7 @@ mod tests {
     use super::*;
     use crate::apply::tests::{begun, refused, run};
     use crate::{Change, Move, Position, Regrouped};
-    use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
+    use flin_storage::ids::{FeatureLevel, GroupId, NodeId, PartitionId};
 
     const NEW: GroupId = GroupId(1025);
 

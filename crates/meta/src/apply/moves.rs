@@ -45,12 +45,7 @@ fn check_move(cluster: &ClusterState, wanted: &Move) -> Result<(), Rejected> {
     if replicas.is_empty() {
         return Err(Rejected::UnknownGroup(group));
     }
-    if cluster.jobs.contains_key(&group) {
-        return Err(Rejected::GroupMoves(group));
-    }
-    if cluster.handover_of(group).is_some() {
-        return Err(Rejected::GroupHandsOver(group));
-    }
+    check_idle(cluster, group)?;
     if let Some(node) = add {
         check_serves(cluster, node)?;
         if replicas.iter().any(|placement| placement.node == node) {
@@ -194,6 +189,14 @@ pub(super) fn prefer_leaders(
 pub(super) fn check_revision(cluster: &ClusterState, based_on: u64) -> Result<(), Rejected> {
     let actual = cluster.revision;
     if based_on == actual { Ok(()) } else { Err(Rejected::Stale { based_on, actual }) }
+}
+
+/// Checks that a group is neither moved nor part of a hand-over.
+pub(super) fn check_idle(cluster: &ClusterState, group: GroupId) -> Result<(), Rejected> {
+    if cluster.jobs.contains_key(&group) {
+        return Err(Rejected::GroupMoves(group));
+    }
+    cluster.handover_of(group).map_or(Ok(()), |_| Err(Rejected::GroupHandsOver(group)))
 }
 
 fn check_serves(cluster: &ClusterState, node: NodeId) -> Result<(), Rejected> {

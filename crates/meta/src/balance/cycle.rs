@@ -12,25 +12,14 @@ pub(super) struct Exchanges {
     cheapest: Vec<Option<(i64, usize)>>,
 }
 
-/// An edge of the graph, from one node to another.
+/// An edge of the graph, by which a node is reached.
 #[derive(Clone, Copy, Debug)]
-enum Edge {
-    /// A replica moves between them.
-    Exchange(Exchange),
-    /// To or from the surplus: if the replicas cannot be divided equally, any nodes may hold one more.
-    Surplus {
-        /// The node, or the surplus.
-        from: usize,
-    },
-}
-
-impl Edge {
-    fn from(self) -> usize {
-        match self {
-            Edge::Exchange(exchange) => exchange.from,
-            Edge::Surplus { from } => from,
-        }
-    }
+struct Edge {
+    /// The node, or the surplus.
+    from: usize,
+    /// The partition whose replica moves. None moves on an edge to or from the surplus: if the
+    /// replicas cannot be divided equally, any nodes may hold one more.
+    partition: Option<usize>,
 }
 
 impl Exchanges {
@@ -68,25 +57,25 @@ impl Exchanges {
         let mut reached_by: Vec<Option<Edge>> = vec![None; self.nodes + 1];
         loop {
             let mut cheaper = false;
-            let mut go = |from: usize, to: usize, more: i64, edge: Edge| {
+            let mut go = |from: usize, to: usize, more: i64, partition: Option<usize>| {
                 if cost[from] + more < cost[to] {
                     cost[to] = cost[from] + more;
-                    reached_by[to] = Some(edge);
+                    reached_by[to] = Some(Edge { from, partition });
                     cheaper = true;
                 }
             };
             for from in 0..self.nodes {
                 for to in 0..self.nodes {
                     if let Some((more, partition)) = self.cheapest[from * self.nodes + to] {
-                        go(from, to, more, Edge::Exchange(Exchange { partition, from, to }));
+                        go(from, to, more, Some(partition));
                     }
                 }
                 if layout.excess(from, shares) == 0 {
-                    go(from, surplus, 0, Edge::Surplus { from });
+                    go(from, surplus, 0, None);
                 }
             }
             for to in (0..self.nodes).filter(|node| layout.excess(*node, shares) > 0) {
-                go(surplus, to, 0, Edge::Surplus { from: surplus });
+                go(surplus, to, 0, None);
             }
             if !cheaper {
                 return None;
@@ -107,7 +96,7 @@ fn cycle_among(reached_by: &[Option<Edge>]) -> Option<Vec<Exchange>> {
         while seen_from[node] == UNSEEN {
             seen_from[node] = start;
             let Some(edge) = reached_by[node] else { break };
-            node = edge.from();
+            node = edge.from;
         }
         let closes = seen_from[node] == start && reached_by[node].is_some();
         if closes {
@@ -121,11 +110,9 @@ fn cycle_among(reached_by: &[Option<Edge>]) -> Option<Vec<Exchange>> {
 fn walk(reached_by: &[Option<Edge>], end: usize) -> Vec<Exchange> {
     let mut cycle = Vec::new();
     let mut node = end;
-    while let Some(edge) = reached_by[node] {
-        if let Edge::Exchange(exchange) = edge {
-            cycle.push(exchange);
-        }
-        node = edge.from();
+    while let Some(Edge { from, partition }) = reached_by[node] {
+        cycle.extend(partition.map(|partition| Exchange { partition, from, to: node }));
+        node = from;
         if node == end {
             break;
         }

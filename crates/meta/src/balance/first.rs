@@ -24,7 +24,7 @@ pub(crate) fn first_layout(state: &ClusterState) -> Vec<(Vec<NodeId>, BTreeSet<P
     let ring = ring_groups(&candidates, usize::from(state.partitions));
     let (mut sets, sizes): (Vec<_>, Vec<_>) =
         joined(separate_zones(&candidates, ring)).into_iter().unzip();
-    leadership::balance_weighted(&vec![0; candidates.nodes.len()], &mut sets, &sizes);
+    leadership::balance(&vec![0; candidates.nodes.len()], &mut sets, &sizes);
 
     let mut partitions = (0..state.partitions).map(PartitionId);
     let group = |(set, size): (Vec<usize>, usize)| {

@@ -25,10 +25,9 @@ pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
         }
     }
     let weights: Vec<_> = groups.iter().map(|group| state.weight(*group)).collect();
-    replace_leaders_that_do_not_serve(&mut sets, &weights, &elsewhere, |set| {
+    leadership::elect(&elsewhere, &mut sets, &weights, |set| {
         state.preferred_leader(groups[set]).and_then(number).is_some()
     });
-    leadership::balance_weighted(&elsewhere, &mut sets, &weights);
     let chosen = groups.iter().zip(&sets).map(|(group, set)| (*group, nodes[set[0]]));
     chosen
         .chain(meta_leader(state).map(|node| (GroupId::META, node)))
@@ -49,22 +48,4 @@ fn meta_leader(state: &ClusterState) -> Option<NodeId> {
 
 fn replica_on(state: &ClusterState, group: GroupId, node: NodeId) -> Option<Placement> {
     state.replicas_of(group).iter().copied().find(|placement| placement.node == node)
-}
-
-/// Makes the member that leads least so far the leader of each set without one.
-fn replace_leaders_that_do_not_serve(
-    sets: &mut [Vec<usize>],
-    weights: &[usize],
-    elsewhere: &[usize],
-    has_leader: impl Fn(usize) -> bool,
-) {
-    let mut leads = elsewhere.to_vec();
-    for (number, set) in sets.iter().enumerate().filter(|(set, _)| has_leader(*set)) {
-        leads[set[0]] += weights[number];
-    }
-    for (number, set) in sets.iter_mut().enumerate().filter(|(set, _)| !has_leader(*set)) {
-        let least = (0..set.len()).min_by_key(|at| leads[set[*at]]).unwrap_or(0);
-        set.swap(0, least);
-        leads[set[0]] += weights[number];
-    }
 }
