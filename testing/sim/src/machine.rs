@@ -14,7 +14,7 @@ use flin_groups::membership::hosting::{NewReplica, create_replicas};
 use flin_groups::metrics::RaftMetrics;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
-use flin_groups::snapshot::{Staging, Transfer};
+use flin_groups::snapshot::{Incoming, Transfer};
 use flin_groups::{
     Build, CatchUpWindow, Dependencies, Fatal, Groups, HostError, Mailbox, RaftStore, Stepper,
     Timing,
@@ -137,7 +137,7 @@ pub struct IncomingSnapshot {
     /// The message that announced it; `None` once raft has it.
     pub message: Option<Message>,
     /// The frames received so far; `None` once the snapshot is complete.
-    pub staging: Option<Staging>,
+    pub staging: Option<Incoming>,
 }
 
 /// A snapshot transfer at its sender.

@@ -1,8 +1,8 @@
 //! Snapshot transfers between machines, frame by frame.
 
 use flin_groups::snapshot::{
-    SnapshotContent, StageError, Staging, StagingProgress, Transfer, pair_bytes, read_frames,
-    read_head,
+    Incoming, SnapshotContent, StageError, Transfer, TransferProgress, pair_bytes, read_frames,
+    read_handshake,
 };
 use flin_groups::{Fatal, Input};
 use flin_proto::peer::SnapshotFrame;
@@ -138,12 +138,13 @@ impl Simulator {
             if current.is_some_and(|incoming| incoming.staging.is_none()) {
                 return Err(StageError::Malformed);
             }
-            let message = read_head(Some(frame))?;
+            let identity = read_handshake(from, Some(frame))?.identity;
+            let message = identity.message.clone();
             if has_no_room {
                 let done = oneshot::channel().0;
                 process.groups.tell(Input::MakeRoom { message: message.clone(), done });
             }
-            let staging = Some(Staging::begin(&*process.engine, group)?);
+            let staging = Some(Incoming::begin(&*process.engine, identity)?);
             let incoming = IncomingSnapshot { from, transfer, message: Some(message), staging };
             process.incoming_snapshots.insert(group, incoming);
             return Ok(None);
@@ -152,12 +153,12 @@ impl Simulator {
         let incoming = incoming.filter(|incoming| incoming.transfer == transfer);
         let incoming = incoming.ok_or(StageError::NoHead)?;
         let staging = incoming.staging.take().ok_or(StageError::Malformed)?;
-        match staging.take(frame.frame.ok_or(StageError::Malformed)?)? {
-            StagingProgress::More(more) => {
+        match staging.take(frame)? {
+            TransferProgress::More(more) => {
                 incoming.staging = Some(more);
                 Ok(None)
             }
-            StagingProgress::Complete(content) => Ok(Some(content)),
+            TransferProgress::Complete(_, content) => Ok(Some(content)),
         }
     }
 

@@ -1,14 +1,52 @@
-//! The receiver's end of a transfer: what is staged, and which frame comes next.
+//! The receiver's end of a transfer: writes the snapshot to a staging area of the engine. It can
+//! only be installed when it is complete, checked and durable.
 
-use flin_proto::peer::SnapshotFrame;
+use flin_mutant::{Bug, is_active};
 use flin_proto::peer::snapshot_frame::Frame;
+use flin_proto::peer::{SnapshotFrame, SnapshotPairs};
 use flin_replica::Message;
-use flin_storage::engine::Engine;
+use flin_storage::engine::{Engine, EngineError, Stage};
 use flin_storage::ids::{GroupId, NodeId};
 
-use super::content::SnapshotContent;
-use super::staging::{StageError, Staging, StagingProgress, read_head, stage_name};
+use super::FORMAT;
+use super::content::{ContentReader, SnapshotContent};
+use super::read::Checksum;
 use super::transfer::TransferId;
+use crate::raft::wire::unwire;
+
+/// Why a snapshot could not be staged.
+#[derive(Debug, thiserror::Error)]
+pub enum StageError {
+    /// The first frame was not a head.
+    #[error("a snapshot begins with its head")]
+    NoHead,
+    /// The snapshot is of a later version.
+    #[error("snapshot format {0} is not known here, only up to {FORMAT}; upgrade this node first")]
+    Format(u32),
+    /// The head had no raft message of a snapshot.
+    #[error("the head carries no snapshot message")]
+    NoMessage,
+    /// A frame was missing, or came twice.
+    #[error("frame {found} came where frame {wanted} was expected")]
+    OutOfOrder {
+        /// The number of the next frame.
+        wanted: u64,
+        /// The number of the one that came.
+        found: u64,
+    },
+    /// A frame of a kind that is not allowed here, or with unequal numbers of keys and values.
+    #[error("a malformed snapshot frame")]
+    Malformed,
+    /// A key of another group.
+    #[error("a key outside the group")]
+    Foreign,
+    /// The number of pairs or the checksum is wrong.
+    #[error("the snapshot arrived damaged")]
+    Damaged,
+    /// The engine failed.
+    #[error("stage a snapshot")]
+    Engine(#[from] EngineError),
+}
 
 /// Identifies a transfer, whichever connection it comes over.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,19 +78,25 @@ pub fn read_handshake(
     sender: NodeId,
     first: Option<SnapshotFrame>,
 ) -> Result<Handshake, StageError> {
-    let Some(SnapshotFrame { frame: Some(Frame::Head(head)), .. }) = &first else {
+    let Some(SnapshotFrame { frame: Some(Frame::Head(head)), .. }) = first else {
         return Err(StageError::NoHead);
     };
-    let (transfer, resumed, disk_bytes) = (head.transfer, head.resumed, head.disk_bytes);
-    let message = read_head(first)?;
-    let identity = TransferIdentity { transfer: TransferId(transfer), sender, message };
-    Ok(Handshake { identity, resumed, disk_bytes })
+    if !(1..=FORMAT).contains(&head.format) {
+        return Err(StageError::Format(head.format));
+    }
+
+    let message = head.message.and_then(unwire).filter(Message::is_snapshot);
+    let message = message.ok_or(StageError::NoMessage)?;
+    let identity = TransferIdentity { transfer: TransferId(head.transfer), sender, message };
+    Ok(Handshake { identity, resumed: head.resumed, disk_bytes: head.disk_bytes })
 }
 
 /// A transfer that is not complete. If it is dropped, nothing of it can be installed.
 pub struct Incoming {
     identity: TransferIdentity,
-    staging: Staging,
+    content: ContentReader,
+    stage: Box<dyn Stage + Send>,
+    checksum: Checksum,
     taken: u64,
 }
 
@@ -70,8 +114,9 @@ impl Incoming {
     /// # Errors
     /// That of the engine.
     pub fn begin(engine: &dyn Engine, identity: TransferIdentity) -> Result<Incoming, StageError> {
-        let staging = Staging::begin(engine, identity.message.group)?;
-        Ok(Incoming { identity, staging, taken: 0 })
+        let group = identity.message.group;
+        let (content, stage) = (ContentReader::new(group), engine.stage(&stage_name(group))?);
+        Ok(Incoming { identity, content, stage, checksum: Checksum::default(), taken: 0 })
     }
 
     /// Which transfer this is.
@@ -88,18 +133,32 @@ impl Incoming {
     ///
     /// # Errors
     /// [`StageError`]; nothing of the transfer can be installed then.
-    pub fn take(self, frame: SnapshotFrame) -> Result<TransferProgress, StageError> {
+    pub fn take(mut self, frame: SnapshotFrame) -> Result<TransferProgress, StageError> {
         let wanted = self.taken + 1;
         if frame.sequence != wanted {
             return Err(StageError::OutOfOrder { wanted, found: frame.sequence });
         }
-        let Incoming { identity, staging, .. } = self;
-        Ok(match staging.take(frame.frame.ok_or(StageError::Malformed)?)? {
-            StagingProgress::More(staging) => {
-                TransferProgress::More(Incoming { identity, staging, taken: wanted })
+        self.taken = wanted;
+
+        match frame.frame.ok_or(StageError::Malformed)? {
+            Frame::Pairs(SnapshotPairs { keys, values }) if keys.len() == values.len() => {
+                for (key, value) in keys.iter().zip(&values) {
+                    if !self.content.add(key, value) {
+                        return Err(StageError::Foreign);
+                    }
+                    self.checksum.add(key, value);
+                    self.stage.put(key, value)?;
+                }
+                Ok(TransferProgress::More(self))
             }
-            StagingProgress::Complete(content) => TransferProgress::Complete(identity, content),
-        })
+            Frame::End(end) if end == self.checksum.end() || is_active(Bug::TrustSnapshots) => {
+                let content = self.content.finish().ok_or(StageError::Foreign)?;
+                self.stage.finish()?;
+                Ok(TransferProgress::Complete(self.identity, content))
+            }
+            Frame::End(_) => Err(StageError::Damaged),
+            Frame::Pairs(_) | Frame::Head(_) => Err(StageError::Malformed),
+        }
     }
 }
 
@@ -109,6 +168,11 @@ impl Incoming {
 /// That of the engine.
 pub fn discard(engine: &dyn Engine, group: GroupId) -> Result<(), StageError> {
     Ok(engine.discard_stage(&stage_name(group))?)
+}
+
+/// The name of the staging area for a group's snapshot.
+pub(crate) fn stage_name(group: GroupId) -> String {
+    format!("group-{group}")
 }
 
 #[cfg(test)]
@@ -173,6 +237,16 @@ mod tests {
         };
         assert!(matches!(take_all(half, &frames[3..]), Err(StageError::Damaged)));
         assert!(install(&engine).is_err());
+    }
+
+    #[test]
+    fn end_with_another_number_of_pairs_is_refused() {
+        let engine = MemoryEngine::new();
+        let mut frames = frames(1);
+        let Some(Frame::End(end)) = &mut frames[3].frame else { panic!("an end") };
+        assert_eq!(std::mem::replace(&mut end.pairs, 2), 1);
+        let incoming = Incoming::begin(&engine, identity()).unwrap();
+        assert!(matches!(take_all(incoming, &frames[1..]), Err(StageError::Damaged)));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! The sender reads the state from one consistent view of its engine and splits it into frames, so the raft
 //! index in the first frame fits the content ([`read`]). The receiver writes the frames to a staging area of
 //! its engine, and checks their number and checksum. Only when everything is there and durable does raft get
-//! the message, and decide whether to install the snapshot ([`staging`]).
+//! the message, and decide whether to install the snapshot ([`incoming`]).
 //!
 //! The leader's worker [begins and ends](crate::raft::transfers) each [`Transfer`], and the follower's [installer](crate::installer)
 //! puts the staged state in place of the old one.
@@ -35,19 +35,17 @@ mod outgoing;
 mod progress_timeout;
 mod read;
 mod size;
-mod staging;
 mod transfer;
 
 pub use content::SnapshotContent;
+pub(crate) use incoming::stage_name;
 pub use incoming::{
-    Handshake, Incoming, TransferIdentity, TransferProgress, discard, read_handshake,
+    Handshake, Incoming, StageError, TransferIdentity, TransferProgress, discard, read_handshake,
 };
 pub use outgoing::{InvalidAcknowledgement, Outgoing};
 pub use progress_timeout::ProgressTimeout;
 pub use read::{FrameEncoder, ReadError, pair_bytes, read_frames};
 pub use size::{discardable_bytes, has_discarded};
-pub(crate) use staging::stage_name;
-pub use staging::{StageError, Staging, StagingProgress, read_head};
 pub use transfer::{MeterReading, Transfer, TransferId, TransferMeter};
 
 /// The newest version of the frames. A receiver reads it and every older one; a sender uses it from its

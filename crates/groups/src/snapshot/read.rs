@@ -13,7 +13,6 @@ use flin_storage::ids::GroupId;
 use super::FORMAT;
 use super::content::ranges;
 use super::size::{RangeProgress, disk_bytes};
-use super::staging::Checksum;
 use super::transfer::Transfer;
 use crate::raft::wire::wire;
 
@@ -103,7 +102,6 @@ pub struct FrameEncoder {
     bytes: Vec<u8>,
     /// Where each key and its value end.
     ends: Vec<(usize, usize)>,
-    count: u64,
     checksum: Checksum,
     sequence: u64,
 }
@@ -114,14 +112,13 @@ impl FrameEncoder {
         let message = Some(wire(message));
         let head = SnapshotHead { message, format: FORMAT, disk_bytes, ..Default::default() };
         let (bytes, ends, checksum) = Default::default();
-        let encoder = FrameEncoder { bytes, ends, count: 0, checksum, sequence: 0 };
+        let encoder = FrameEncoder { bytes, ends, checksum, sequence: 0 };
         (encoder, SnapshotFrame { frame: Some(Frame::Head(head)), sequence: 0 })
     }
 
     /// Adds a key, in ascending order, with its value. Returns a frame when that is complete.
     pub fn add(&mut self, key: &[u8], value: &[u8]) -> Option<SnapshotFrame> {
         self.checksum.add(key, value);
-        self.count += 1;
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
         self.ends.push((self.bytes.len() - value.len(), self.bytes.len()));
@@ -130,7 +127,7 @@ impl FrameEncoder {
 
     /// The last two frames: the remaining pairs, and the end.
     pub fn end(mut self) -> [SnapshotFrame; 2] {
-        let end = SnapshotEnd { pairs: self.count, checksum: self.checksum.value() };
+        let end = self.checksum.end();
         let pairs = self.pairs_frame();
         [pairs, self.numbered(Frame::End(end))]
     }
@@ -150,6 +147,29 @@ impl FrameEncoder {
     fn numbered(&mut self, frame: Frame) -> SnapshotFrame {
         self.sequence += 1;
         SnapshotFrame { frame: Some(frame), sequence: self.sequence }
+    }
+}
+
+/// The number of pairs, and CRC-32 over all keys and values, each preceded by its length.
+#[derive(Default)]
+pub(super) struct Checksum {
+    pairs: u64,
+    crc: crc32fast::Hasher,
+}
+
+impl Checksum {
+    pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
+        self.pairs += 1;
+        for part in [key, value] {
+            let length = u32::try_from(part.len()).expect("keys and values are far below 4 GiB");
+            self.crc.update(&length.to_le_bytes());
+            self.crc.update(part);
+        }
+    }
+
+    /// The last frame of a snapshot that has the pairs so far.
+    pub(super) fn end(&self) -> SnapshotEnd {
+        SnapshotEnd { pairs: self.pairs, checksum: self.crc.clone().finalize() }
     }
 }
 

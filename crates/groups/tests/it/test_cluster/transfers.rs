@@ -2,7 +2,7 @@
 
 use flin_groups::Input;
 use flin_groups::snapshot::{
-    SnapshotContent, Staging, StagingProgress, Transfer, read_frames, read_head,
+    Incoming, SnapshotContent, Transfer, TransferProgress, read_frames, read_handshake,
 };
 use flin_replica::Message;
 use tokio::sync::oneshot;
@@ -32,12 +32,12 @@ pub fn stage(
     };
     read_frames(&*sender.engine, transfer, &mut keep).expect("the state is read");
     let mut frames = frames.into_iter();
-    let message = read_head(frames.next()).expect("the head");
-    let mut staging = Staging::begin(&*receiver.engine, message.group).expect("a stage");
-    for frame in frames.filter_map(|frame| frame.frame) {
-        match staging.take(frame).expect("a valid frame") {
-            StagingProgress::More(more) => staging = more,
-            StagingProgress::Complete(content) => return (message, content),
+    let handshake = read_handshake(sender.cluster_view.node(), frames.next()).expect("the head");
+    let mut incoming = Incoming::begin(&*receiver.engine, handshake.identity).expect("a stage");
+    for frame in frames {
+        match incoming.take(frame).expect("a valid frame") {
+            TransferProgress::More(more) => incoming = more,
+            TransferProgress::Complete(identity, content) => return (identity.message, content),
         }
     }
     panic!("the snapshot has no end")
