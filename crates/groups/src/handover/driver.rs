@@ -10,7 +10,7 @@ use flin_proto::peer::FreezeConfirmation;
 use flin_storage::ids::{GroupId, HandoverId};
 use tracing::debug;
 
-use super::steps::{Observation, Reported, next_step};
+use super::steps::{Observation, next_step};
 use crate::raft::group::Group;
 use crate::raft::worker::Worker;
 
@@ -111,9 +111,7 @@ impl Worker {
                 && known.healthy == known.replicas
                 && view.members(group, now_ms).is_some()
         };
-        seen.other = other
-            .is_recent(now_ms)
-            .then_some(Reported { resolved: other.resolved, decided: other.decided });
+        seen.other = other.is_recent(now_ms).then_some(other);
         seen.is_healthy = is_full(handover.source) && is_full(handover.target);
         seen.confirmed = view.confirmed(id);
         seen.frozen_replicas = self.frozen(handover.source, id).map(|frozen| &frozen.replicas);

@@ -7,13 +7,15 @@ use flin_meta::{ClusterState, Handover};
 use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{GroupId, HandoverId, ReplicaId};
 
+use crate::routing::cluster_view::Leadership;
+
 /// What the leader of a group knows beside the meta state.
 pub(super) struct Observation<'a> {
     pub ownership: &'a Ownership,
     /// The replicas of the group.
     pub members: BTreeSet<ReplicaId>,
     /// What the leader of the other group has reported last.
-    pub other: Option<Reported>,
+    pub other: Option<Leadership>,
     /// Whether all replicas of both groups are up and have caught up.
     pub is_healthy: bool,
     /// The replicas that have confirmed the freeze.
@@ -22,13 +24,6 @@ pub(super) struct Observation<'a> {
     pub frozen_replicas: Option<&'a BTreeSet<ReplicaId>>,
     /// Whether the hand-over takes too long.
     pub is_overdue: bool,
-}
-
-/// The last hand-overs of a group as the source, and as the target.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Reported {
-    pub resolved: Outcome,
-    pub decided: Outcome,
 }
 
 /// What the leader of `group` has to propose, if anything.

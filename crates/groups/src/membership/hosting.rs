@@ -47,17 +47,15 @@ fn missing_replicas(
     if placed.is_empty() {
         return Vec::new();
     }
-    let removed: BTreeMap<GroupId, ReplicaId> = log
-        .groups()
-        .into_iter()
-        .filter_map(|(group, record)| match record {
-            GroupRecord::Removed(replica) => Some((group, replica)),
-            GroupRecord::Hosted(_) => None,
-        })
-        .collect();
+
+    let records = BTreeMap::from_iter(log.groups());
+    let is_removed = |group: GroupId, replica: ReplicaId| match records.get(&group) {
+        Some(GroupRecord::Removed(last)) => replica <= *last,
+        Some(GroupRecord::Hosted(_)) | None => false,
+    };
     placed
         .into_iter()
-        .filter(|(group, replica)| removed.get(group).is_none_or(|removed| replica > removed))
+        .filter(|(group, replica)| !is_removed(*group, *replica))
         .map(|(group, replica)| NewReplica { group, replica, birth: state.birth(group, replica) })
         .collect()
 }

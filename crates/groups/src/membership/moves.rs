@@ -19,7 +19,6 @@ use flin_storage::ids::GroupId;
 use tracing::{debug, info};
 
 use crate::raft::group::LeadershipCheck;
-use crate::raft::leader_transfer::best_target;
 use crate::raft::proposals::READ_INDEX_TICKS_MAX;
 use crate::raft::worker::Worker;
 
@@ -69,10 +68,14 @@ impl Worker {
                 let mut excluded = self.leaving_peers.clone();
                 excluded.extend(job.and_then(|job| job.remove).map(|removed| removed.node));
                 let avoided = self.deps.cluster_view.avoided_leaders();
-                let to =
-                    best_target(&status, &hosted.configuration, hosted.id, &excluded, &avoided);
-                if let Some(to) = to.filter(|_| status.transferring_to.is_none()) {
-                    hosted.transfer_leader(to);
+
+                // The voter with the longest log takes over. Nodes that are avoided come last.
+                let to = hosted
+                    .healthy_voters(&status)
+                    .filter(|(node, _)| !excluded.contains(node))
+                    .max_by_key(|(node, peer)| (!avoided.contains(node), peer.matched));
+                if let Some((_, peer)) = to.filter(|_| status.transferring_to.is_none()) {
+                    hosted.transfer_leader(peer.replica);
                     self.dirty.insert(group);
                 }
             }

@@ -8,8 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flin_replica::{PeerProgress, Status};
-use flin_storage::ids::{GroupId, NodeId, ReplicaId};
-use flin_storage::membership::Configuration;
+use flin_storage::ids::{GroupId, NodeId};
 use tracing::info;
 
 use crate::raft::group::Group;
@@ -52,7 +51,8 @@ impl Worker {
                     peer.matched,
                 )
             };
-            let to = targets(&status, &hosted.configuration, hosted.id, &excluded).max_by_key(rank);
+            let targets = hosted.healthy_voters(&status);
+            let to = targets.filter(|(node, _)| !excluded.contains(node)).max_by_key(rank);
             if let Some((node, peer)) = to
                 && status.transferring_to.is_none()
             {
@@ -84,8 +84,9 @@ impl Worker {
                 continue;
             }
             let status = hosted.replica.status();
-            let can_lead = targets(&status, &hosted.configuration, hosted.id, &unfit)
-                .any(|(_, peer)| peer.replica == preferred);
+            let can_lead = hosted
+                .healthy_voters(&status)
+                .any(|(node, peer)| peer.replica == preferred && !unfit.contains(&node));
             if status.transferring_to.is_none() && can_lead {
                 hosted.transfer_leader(preferred);
                 self.dirty.insert(*group);
@@ -117,32 +118,15 @@ impl Worker {
     }
 }
 
-/// Of the replicas that can take over from `own`, the one with the longest log. Nodes that are `avoided` come last.
-pub(crate) fn best_target(
-    status: &Status,
-    configuration: &Configuration,
-    own: ReplicaId,
-    leaving: &BTreeSet<NodeId>,
-    avoided: &BTreeSet<NodeId>,
-) -> Option<ReplicaId> {
-    let rank = |(node, peer): &(NodeId, &PeerProgress)| (!avoided.contains(node), peer.matched);
-    targets(status, configuration, own, leaving).max_by_key(rank).map(|(_, peer)| peer.replica)
-}
-
-/// The replicas that can take over from `own` at once and are not on an `unfit` node, each with its node.
-fn targets<'a>(
-    status: &'a Status,
-    configuration: &Configuration,
-    own: ReplicaId,
-    unfit: &BTreeSet<NodeId>,
-) -> impl Iterator<Item = (NodeId, &'a PeerProgress)> {
-    let can_lead = move |peer: &&PeerProgress| {
-        peer.replica != own
-            && peer.active
-            && peer.caught_up
-            && configuration.voters.contains(&peer.replica)
-    };
-    let able = status.peers.iter().filter(can_lead);
-    able.filter_map(|peer| Some((*configuration.nodes.get(&peer.replica)?, peer)))
-        .filter(|(node, _)| !unfit.contains(node))
+impl Group {
+    /// The other voters that are up and caught up, each with its node. They can take over at once.
+    pub(crate) fn healthy_voters<'a>(
+        &self,
+        status: &'a Status,
+    ) -> impl Iterator<Item = (NodeId, &'a PeerProgress)> {
+        let (voters, nodes) = (&self.configuration.voters, &self.configuration.nodes);
+        let healthy = status.peers.iter().filter(|peer| peer.active && peer.caught_up);
+        let voting = healthy.filter(move |peer| voters.contains(&peer.replica));
+        voting.filter_map(move |peer| Some((*nodes.get(&peer.replica)?, peer)))
+    }
 }

@@ -155,15 +155,11 @@ impl Group {
         let is_expired = |since: u64| tick.saturating_sub(since) >= READ_INDEX_TICKS_MAX;
         let mut expired: Vec<ReadBatch> =
             self.reads.extract_if(.., |batch| is_expired(batch.since)).collect();
-        let requests = self.read_index_requests.iter();
-        let contexts: Vec<u64> = requests
-            .filter(|(_, request)| is_expired(request.since))
-            .map(|(context, _)| *context)
-            .collect();
-        for context in contexts {
-            let request = self.read_index_requests.remove(&context);
-            expired.extend(request.into_iter().flat_map(|request| request.batches));
+        for request in self.read_index_requests.values_mut().filter(|it| is_expired(it.since)) {
+            expired.append(&mut request.batches);
         }
+        self.read_index_requests.retain(|_, request| !is_expired(request.since));
+
         for batch in expired {
             let _ = batch.reads.answer.send(Err(RequestError::NotLeader { leader: None }));
         }

@@ -112,14 +112,10 @@ impl Recipient {
         !matches!(self.attempt, Attempt::None)
     }
 
-    pub(super) fn is_sent(&self, id: TransferId) -> bool {
-        matches!(&self.attempt, Attempt::Running(running) if running.id == id)
-    }
-
-    /// What the running transfer has delivered.
-    pub(super) fn taken_bytes(&self) -> Option<u64> {
+    /// The transfer that runs, if one does.
+    pub(super) fn running_id(&self) -> Option<TransferId> {
         let Attempt::Running(running) = &self.attempt else { return None };
-        Some(running.meter.read().taken_bytes)
+        Some(running.id)
     }
 
     /// Whether the transfer is of no use, because the follower can go on with the log from `first` on. One whose frames have all

@@ -1,12 +1,12 @@
 //! What the worker does at every raft tick (10 times a second), and what it does at every few.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flin_data::handover::Outcome;
 use flin_proto::peer::{HandoverOutcome, LeaderReport, LedGroup, PartitionLoad};
-use flin_storage::ids::{FeatureLevel, GroupId, NodeId, PartitionId};
+use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
 use tracing::warn;
 
 use crate::error::Fatal;
@@ -168,20 +168,11 @@ impl Worker {
 
     /// Requests a read index in each group whose lease is in use and ends soon.
     fn renew_leases(&mut self) {
-        let now_us = self.deps.clock.boot_us();
+        let (context, now_us) = (self.next_context(), self.deps.clock.boot_us());
         let margin_us = self.lease_us() / 2;
-        let is_due =
-            |hosted: &Group| hosted.is_leader() && hosted.lease.needs_renewal(now_us, margin_us);
-        let groups: Vec<GroupId> = self
-            .groups
-            .iter()
-            .filter(|(_, hosted)| is_due(hosted))
-            .map(|(group, _)| *group)
-            .collect();
-        for group in groups {
-            let (context, tick) = (self.next_context(), self.tick);
-            if let Some(hosted) = self.groups.get_mut(&group) {
-                hosted.request_read_index(context, tick, now_us);
+        for hosted in self.groups.values_mut() {
+            if hosted.is_leader() && hosted.lease.needs_renewal(now_us, margin_us) {
+                hosted.request_read_index(context, self.tick, now_us);
             }
         }
     }
@@ -226,10 +217,9 @@ impl Worker {
     /// their last known health until the next tick.
     pub(crate) fn report_elected(&self, elected: &[GroupId]) {
         let cluster_view = &self.deps.cluster_view;
-        let live = self.live_nodes();
         let led = self.groups.iter().filter(|(_, hosted)| hosted.is_leader());
         let led = Vec::from_iter(led.map(|(group, hosted)| {
-            let mut led = self.led_group(*group, hosted, &live);
+            let mut led = self.led_group(*group, hosted);
             if elected.contains(group) {
                 let known = cluster_view.leadership(*group).healthy;
                 led.healthy = led.healthy.max(known.min(led.replicas));
@@ -263,17 +253,12 @@ impl Worker {
         cluster_view.report(report, self.deps.clock.monotonic_ms());
     }
 
-    fn led_group(&self, group: GroupId, hosted: &Group, live: &BTreeSet<NodeId>) -> LedGroup {
+    fn led_group(&self, group: GroupId, hosted: &Group) -> LedGroup {
+        let (view, now_ms) = (&self.deps.cluster_view, self.deps.clock.monotonic_ms());
         let voters = &hosted.configuration.voters;
         let status = hosted.replica.status();
-        let healthy = status.peers.iter().filter(|peer| {
-            let node = hosted.configuration.nodes.get(&peer.replica);
-            peer.replica != hosted.id
-                && voters.contains(&peer.replica)
-                && peer.active
-                && peer.caught_up
-                && node.is_some_and(|node| live.contains(node))
-        });
+        let healthy =
+            hosted.healthy_voters(&status).filter(|(node, _)| view.is_alive(*node, now_ms));
         let healthy = healthy.count() + usize::from(voters.contains(&hosted.id));
         let partitions =
             Vec::from_iter(hosted.ownership.partitions.iter().map(|it| self.load(*it)));
@@ -281,24 +266,20 @@ impl Worker {
             Some(HandoverOutcome { handover: id.0, is_taken }).filter(|_| id.0 > 0)
         };
         let bytes = partitions.iter().map(|load| load.bytes).sum();
+        let reads = partitions.iter().map(|load| load.reads_per_second);
+        let writes = partitions.iter().map(|load| load.writes_per_second);
         LedGroup {
             group: u32::from(group.0),
             term: status.term.0,
             healthy: u32::try_from(healthy).unwrap_or(u32::MAX),
             replicas: u32::try_from(voters.len()).unwrap_or(u32::MAX),
             bytes,
-            transfers: hosted.transfer_reports(&status, bytes, self.deps.clock.monotonic_ms()),
+            transfers: hosted.transfer_reports(&status, bytes, now_ms),
             job: hosted.job,
             members: hosted.members(&status),
             applied: hosted.applied.0,
-            reads_per_second: partitions
-                .iter()
-                .map(|load| load.reads_per_second)
-                .fold(0, u32::saturating_add),
-            writes_per_second: partitions
-                .iter()
-                .map(|load| load.writes_per_second)
-                .fold(0, u32::saturating_add),
+            reads_per_second: reads.fold(0, u32::saturating_add),
+            writes_per_second: writes.fold(0, u32::saturating_add),
             partitions,
             resolved: outcome(hosted.ownership.resolved),
             decided: outcome(hosted.ownership.decided),
@@ -309,13 +290,5 @@ impl Worker {
         let (reads_per_second, writes_per_second) = self.partitions.of(partition).traffic.rates();
         let bytes = self.deps.cluster_view.estimated_bytes(partition);
         PartitionLoad { partition: partition.0.into(), bytes, reads_per_second, writes_per_second }
-    }
-
-    /// The nodes with replicas of groups that are hosted here, as far as they were heard from recently.
-    fn live_nodes(&self) -> BTreeSet<NodeId> {
-        let now_ms = self.deps.clock.monotonic_ms();
-        let nodes = self.groups.values().flat_map(|hosted| hosted.configuration.nodes.values());
-        let nodes: BTreeSet<NodeId> = nodes.copied().collect();
-        nodes.into_iter().filter(|node| self.deps.cluster_view.is_alive(*node, now_ms)).collect()
     }
 }

@@ -51,7 +51,8 @@ impl Worker {
         }
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         hosted.end_old_transfers();
-        let is_meant = |it: &Recipient| it.is_sent(id) || is_active(Bug::KeepOldTransfers);
+        let is_meant =
+            |it: &Recipient| it.running_id() == Some(id) || is_active(Bug::KeepOldTransfers);
         let Some((to, recipient)) = hosted.recipients.iter_mut().find(|(_, it)| is_meant(it))
         else {
             return;
@@ -104,7 +105,7 @@ impl Group {
 
     /// Whether a snapshot is on its way, which a change of the leader would begin again.
     pub(crate) fn sends_snapshot(&self) -> bool {
-        self.recipients.values().any(|recipient| recipient.taken_bytes().is_some())
+        self.recipients.values().any(|recipient| recipient.running_id().is_some())
     }
 
     /// For the report to the peers. The group has `bytes` of live data.

@@ -18,14 +18,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_meta::{BalancerInput, Change, ClusterState, Handover, Job, Move, Placement, plan_moves};
+use flin_meta::{BalancerInput, Change, ClusterState, Handover, Move, Placement, plan_moves};
 use flin_proto::peer::GroupMember;
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use crate::clock::Clock;
-use crate::routing::cluster_view::ClusterView;
+use crate::routing::cluster_view::{ClusterView, Leadership};
 use crate::routing::requests::RequestError;
 use crate::routing::router::Router;
 use decide::{Observation, ObservedGroup, decide};
@@ -166,20 +166,10 @@ impl Balancer {
         let watched_ms = self.watch.pass(state.members.keys().copied(), now_ms);
         let group = |group| {
             let known = self.cluster_view.leadership(group);
-            let (is_recent, resolved) = (known.is_recent(now_ms), known.resolved);
+            let Leadership { bytes, job, as_of, resolved, .. } = known;
+            let is_recent = known.is_recent(now_ms);
             let voters = self.cluster_view.members(group, now_ms).map(|members| voters(&members));
-            let as_of = known.as_of;
-            (
-                group,
-                ObservedGroup {
-                    bytes: known.bytes,
-                    job: known.job,
-                    is_recent,
-                    voters,
-                    as_of,
-                    resolved,
-                },
-            )
+            (group, ObservedGroup { bytes, job, is_recent, voters, as_of, resolved })
         };
         let unresponsive =
             |node: &NodeId| Some((*node, self.cluster_view.unresponsive_ms(*node, now_ms)?));
@@ -255,7 +245,7 @@ impl Balancer {
             Change::FinishMove { group, undone, bytes, .. } => {
                 let Some(job) = state.jobs.get(group) else { return };
                 self.metrics.record_move(*undone);
-                let MovedNodes { to_node, from_node } = MovedNodes::of(job);
+                let (to_node, from_node) = (node_number(job.add), node_number(job.remove));
                 let group = name(*group);
                 if *undone {
                     info!(group, to_node, from_node, bytes, "undid the move of a replica");
@@ -280,7 +270,7 @@ impl Balancer {
             }
             Change::UndoMove { group, .. } => {
                 let Some(job) = state.jobs.get(group) else { return };
-                let MovedNodes { to_node, from_node } = MovedNodes::of(job);
+                let (to_node, from_node) = (node_number(job.add), node_number(job.remove));
                 info!(group = name(*group), to_node, from_node, "undoing the move of a replica");
             }
             Change::SetLost { node, lost } => {
@@ -306,7 +296,7 @@ impl Balancer {
     fn log_move(&self, state: &ClusterState, observation: &Observation, started: &Move) {
         let group = started.group;
         let from = started.remove.and_then(|replica| state.node_of(group, replica));
-        let MovedNodes { to_node, from_node } = MovedNodes::between(started.add, from);
+        let (to_node, from_node) = (started.add.unwrap_or_default().0, from.unwrap_or_default().0);
         info!(
             group = name(group),
             to_node,
@@ -324,21 +314,9 @@ impl Balancer {
     }
 }
 
-/// The nodes between which a replica is moved, for log messages; 0 if there is none.
-struct MovedNodes {
-    to_node: u64,
-    from_node: u64,
-}
-
-impl MovedNodes {
-    fn of(job: &Job) -> MovedNodes {
-        MovedNodes::between(job.add.map(|to| to.node), job.remove.map(|from| from.node))
-    }
-
-    fn between(to: Option<NodeId>, from: Option<NodeId>) -> MovedNodes {
-        let number = |node: Option<NodeId>| node.map_or(0, |node| node.0);
-        MovedNodes { to_node: number(to), from_node: number(from) }
-    }
+/// The node of a replica in log messages; 0 if there is none.
+fn node_number(replica: Option<Placement>) -> u64 {
+    replica.map_or(0, |placed| placed.node.0)
 }
 
 /// The name of a group in log messages.
