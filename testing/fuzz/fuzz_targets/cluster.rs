@@ -10,7 +10,7 @@ use flin_data::keys::GroupState;
 use flin_fuzz::input::Input;
 use flin_meta::{
     BalancerInput, Change, ClusterState, Genesis, GenesisMember, Job, Move, Placement, Plan,
-    PlannedHandover, Position, RebalanceSettings, apply_cluster, plan_moves,
+    PlannedHandover, Position, RebalanceSettings, RebalanceUpdate, apply_cluster, plan_moves,
 };
 use flin_storage::engine::WriteBatch;
 use flin_storage::ids::{
@@ -20,6 +20,8 @@ use flin_storage::membership::Configuration;
 use libfuzzer_sys::fuzz_target;
 
 const ZONES: [&str; 4] = ["", "a", "b", "c"];
+/// The levels that a cluster is formed at, or raised to. These events are the same at level 2.
+const LEVELS: [FeatureLevel; 3] = [FeatureLevel::FIRST, FeatureLevel::THIRD, FeatureLevel::NEWEST];
 /// Longer inputs take long and find nothing new.
 const EVENTS_MAX: usize = 40;
 
@@ -28,7 +30,7 @@ fuzz_target!(|data: &[u8]| {
     let members = 1 + input.below(6);
     let factors: &[u8] = if members < 3 { &[1] } else { &[1, 3] };
     let genesis = genesis(&mut input, members, factors);
-    let mut test = ClusterTest::begin(genesis, input.flag());
+    let mut test = ClusterTest::begin(genesis, *input.choose(&LEVELS));
     let mut events = 0;
     while !input.is_empty() && events < EVENTS_MAX {
         events += 1;
@@ -60,13 +62,11 @@ struct ClusterTest {
 }
 
 impl ClusterTest {
-    fn begin(genesis: Genesis, at_level_3: bool) -> Self {
+    fn begin(genesis: Genesis, level: FeatureLevel) -> Self {
         let state = genesis.begin().expect("a genesis within the rules");
         let group = GroupState::initial(Configuration::default());
         let mut test = ClusterTest { group, state, replicas_seen: BTreeMap::new() };
-        if at_level_3 {
-            test.upgrade();
-        }
+        test.upgrade(level);
         test.change(Change::ConfirmFormed { cluster_id: ClusterId(7) });
         test
     }
@@ -91,10 +91,10 @@ impl ClusterTest {
     }
 
     fn apply_event(&mut self, input: &mut Input<'_>) {
-        match input.below(22) {
+        match input.below(24) {
             0 => self.join(input),
             1 | 2 => {
-                let nodes = (0..input.below(4)).map(|_| self.node(input)).collect();
+                let nodes = self.nodes(input);
                 self.change(Change::SetDraining { nodes });
             }
             3 => {
@@ -122,19 +122,53 @@ impl ClusterTest {
             8 => self.move_randomly(input),
             9..12 => self.execute_plan(),
             12..16 => self.finish_job(input),
-            16 => self.upgrade(),
+            16 => self.upgrade(*input.choose(&LEVELS)),
             17 => {
                 let count = input.flag().then(|| input.below(10) as u16);
                 self.change(Change::SetRaftGroups { count });
             }
             18 => self.hand_over_randomly(input),
-            _ => self.finish_handover(input),
+            19..22 => self.finish_handover(input),
+            22 => self.update_draining(input),
+            _ => self.update_rebalance(input),
         }
     }
 
-    fn upgrade(&mut self) {
+    fn upgrade(&mut self, level: FeatureLevel) {
+        let before = self.state.feature_level;
         let prepared = self.state.members.keys().copied().collect();
-        assert!(self.change(Change::SetFeatureLevel { level: FeatureLevel::THIRD, prepared }));
+        assert!(self.change(Change::SetFeatureLevel { level, prepared }));
+        assert_eq!(self.state.feature_level, level.max(before), "a level never falls");
+    }
+
+    /// Begins and ends some drains. That needs level 4, and leaves all other members as they are.
+    fn update_draining(&mut self, input: &mut Input<'_>) {
+        let (drain, undo) = (self.nodes(input), self.nodes(input));
+        let mut others = self.state.members.clone();
+        others.retain(|node, _| !drain.contains(node) && !undo.contains(node));
+
+        let accepted = self.change(Change::UpdateDraining { drain, undo });
+        assert!(!accepted || self.state.feature_level >= FeatureLevel::FOURTH);
+        for (node, member) in &others {
+            assert_eq!(self.state.members.get(node), Some(member));
+        }
+    }
+
+    /// Changes some settings for moves. That needs level 4, and leaves the others as they are.
+    fn update_rebalance(&mut self, input: &mut Input<'_>) {
+        let paused = input.flag().then(|| input.flag());
+        let max_moves = input.flag().then(|| input.below(6) as u32);
+        let update = RebalanceUpdate { paused, max_moves, ..RebalanceUpdate::default() };
+
+        let mut expected = self.state.rebalance;
+        let is_valid = self.state.feature_level >= FeatureLevel::FOURTH && max_moves != Some(0);
+        if is_valid {
+            expected.paused = paused.unwrap_or(expected.paused);
+            expected.max_moves = max_moves.unwrap_or(expected.max_moves);
+        }
+
+        assert_eq!(self.change(Change::UpdateRebalance { update }), is_valid);
+        assert_eq!(self.state.rebalance, expected);
     }
 
     /// A group, mostly an existing one.
@@ -179,6 +213,11 @@ impl ClusterTest {
     /// A node, mostly an existing one.
     fn node(&self, input: &mut Input<'_>) -> NodeId {
         NodeId(1 + input.below(self.state.next_node_id.0 as usize) as u64)
+    }
+
+    /// Up to three nodes, mostly existing ones.
+    fn nodes(&self, input: &mut Input<'_>) -> BTreeSet<NodeId> {
+        (0..input.below(4)).map(|_| self.node(input)).collect()
     }
 
     fn accept_loss(&mut self, input: &mut Input<'_>) {
