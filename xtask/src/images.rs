@@ -62,6 +62,11 @@ impl Program {
         Config { user: USER.to_owned(), cmd, ..running(self.name) }
     }
 
+    /// The same with no other program in its image.
+    pub(crate) fn alone(self) -> Self {
+        Self { beside: &[], ..self }
+    }
+
     /// The names of all programs in its image.
     pub(crate) fn programs(&self) -> impl Iterator<Item = &'static str> {
         std::iter::once(self.name).chain(self.beside.iter().copied())

@@ -23,6 +23,10 @@ pub(crate) const PROGRAMS: [&str; 2] = ["flin", "flin-node"];
 /// The variable that names the folder with a folder for each release. Nodes would refuse one that begins with `FLIN_`.
 pub(crate) const VARIABLE: &str = "RELEASES_DIR";
 
+/// Packages that mostly wait for Kubernetes. 0.1.0 optimizes them fully, which takes minutes.
+const LIGHTLY_OPTIMIZED: [&str; 6] =
+    ["flin-crds", "flin-operator", "k8s-openapi", "kube-client", "kube-core", "kube-runtime"];
+
 /// A released version.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -100,14 +104,15 @@ pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Resul
 /// Brings the node and the operator of each release into the cluster, and extracts its chart, for scenarios that upgrade.
 pub(crate) fn load_images(workspace: &Workspace, step: &Step) -> Result<()> {
     let releases = list(workspace)?;
-    let programs: Vec<_> = NODE.programs().chain(OPERATOR.programs()).collect();
-    ensure_programs(workspace, step, &releases, &programs)?;
+    // No scenario runs the `flin` of a release.
+    let programs = [NODE.alone(), OPERATOR];
+    ensure_programs(workspace, step, &releases, &programs.map(|program| program.name))?;
 
     let mut loaded = Vec::new();
     for release in &releases {
         let folder = release.folder(workspace);
         extract_source(workspace, step, release, &folder.join("source"))?;
-        for program in [NODE, OPERATOR] {
+        for program in programs {
             let image = program.image_of(&release.version);
             let key = images::ensure(workspace, step, program, &folder, &image)?;
             loaded.push((image, key));
@@ -167,6 +172,11 @@ impl Checkout {
             .env("CARGO_BUILD_BUILD_DIR", workspace.target())
             .args(["--config", r#"profile.release.package."*".debug=false"#])
             .low_priority();
+        for package in LIGHTLY_OPTIMIZED {
+            let setting = format!("profile.release.package.{package}.opt-level=1");
+            cargo = cargo.arg("--config").arg(setting);
+        }
+
         let lock = std::fs::read_to_string(source.join("Cargo.lock")).context("read Cargo.lock")?;
         if rocksdb::is_locked_in(workspace, &lock)? {
             let library = rocksdb::folder(workspace, Architecture::HOST)?;
