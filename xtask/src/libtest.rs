@@ -15,6 +15,9 @@ use crate::shell::Run;
 /// A test program without output for this long hangs. It is killed, so that the other stages can run.
 const SILENCE: Duration = Duration::from_secs(600);
 
+/// The same for a program that gets only idle time. The stage `fuzz` leaves none for 20 minutes.
+const SILENCE_WHEN_IDLE: Duration = Duration::from_secs(3_600);
+
 /// How the message of a skipped test begins.
 const SKIPPED: &str = "SKIPPED: ";
 
@@ -234,15 +237,29 @@ pub(crate) fn read_scenarios(log: &str) -> Tests {
 ///
 /// The timeout without output does not apply to the compiler, which may print nothing for longer than any test.
 pub(crate) fn run(tests: Run, harness: &[&str], step: &Step) -> Result<Tests> {
+    run_to_end(compile(tests, harness, step)?, step, read)
+}
+
+/// As [`run`], but the tests get only the processor time that nothing else wants.
+pub(crate) fn run_when_idle(tests: Run, harness: &[&str], step: &Step) -> Result<Tests> {
+    let tests = compile(tests, harness, step)?.when_idle();
+    run_and_count(tests.silence(SILENCE_WHEN_IDLE), step, read)
+}
+
+/// Compiles tests, and returns the command that runs them.
+fn compile(tests: Run, harness: &[&str], step: &Step) -> Result<Run> {
     tests.clone().arg("--no-run").logged(step.log())?;
-    let tests = tests.args(["--no-fail-fast", "--"]).args(harness);
-    run_to_end(tests, step, read)
+    Ok(tests.args(["--no-fail-fast", "--"]).args(harness))
 }
 
 /// Runs a test program, and counts the results in its output with `read`.
 pub(crate) fn run_to_end(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tests> {
+    run_and_count(tests.silence(SILENCE), step, read)
+}
+
+fn run_and_count(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tests> {
     let start = step.log_len();
-    let ended = tests.silence(SILENCE).logged(step.log());
+    let ended = tests.logged(step.log());
     let log = step.log_from(start)?;
     let counts = read(&log);
     // Failed tests make the program fail too; without any, something else went wrong.

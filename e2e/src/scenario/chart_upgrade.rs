@@ -36,6 +36,9 @@ async fn upgrade_from_each(
         let scenario = async |namespace: &TestNamespace| upgrade(namespace, release, &chart).await;
         let name = release.namespace("e2e-chart-upgrade");
         let report = with_namespace(kubernetes, &name, scenario).await.context(from.clone())?;
+
+        // `cargo xtask test` ends a program that prints nothing for ten minutes.
+        println!("    {from}: {report}");
         reports.push(format!("{from}: {report}"));
     }
     Ok(reports.join("; "))

@@ -121,12 +121,12 @@ fn build(workspace: &Workspace, step: &Step, chosen: &[String]) -> Result<PathBu
     let host = host()?;
     let target = workspace.cache.join("fuzz-target");
     // Only with a named target are build scripts and macros compiled without the counters, which they could
-    // not be linked with.
+    // not be linked with. A rewritten lock file would end the record of the long tier.
     let mut cargo = cargo_without_rocksdb(workspace)
         .dir(workspace.root.join("testing/fuzz"))
         .env("CARGO_TARGET_DIR", &target)
         .env("CARGO_ENCODED_RUSTFLAGS", RUSTFLAGS.join("\x1F"))
-        .args(["build", "--release", "--target", &host]);
+        .args(["build", "--locked", "--release", "--target", &host]);
     for name in chosen {
         cargo = cargo.args(["--bin", name]);
     }

@@ -110,7 +110,7 @@ fn run_batch(program: Run, step: &Step) -> Result<Tests> {
 
 /// Checks that the simulation or a scripted scenario finds every deliberate bug.
 pub(crate) fn mutants(workspace: &Workspace, step: &Step) -> Result<Tests> {
-    libtest::run(mutation_tests(workspace)?.when_idle(), &["--nocapture"], step)
+    libtest::run_when_idle(mutation_tests(workspace)?, &["--nocapture"], step)
 }
 
 /// Compiles what [`mutants`] runs.
