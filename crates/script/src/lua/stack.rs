@@ -89,10 +89,14 @@ impl Lua {
         Held { lua: self, last: top, outer_floor: self.floor.replace(top) }
     }
 
-    /// `value` as a string, if it is a string or a number.
+    /// `value` as a string, if it is a string or a number. Before a long one is read, the host may
+    /// stop the script.
     pub(crate) fn coerce_string<'a>(&self, value: Value<'a>) -> Result<Option<Cow<'a, [u8]>>> {
         match value {
-            Value::String(text) => Ok(Some(text.into())),
+            Value::String(text) => {
+                self.limits().check_before_reading(text.len())?;
+                Ok(Some(text.into()))
+            }
             Value::Number(_) => {
                 self.push(value)?;
                 let held = self.hold::<1>();

@@ -15,9 +15,7 @@ impl Lua {
 
     pub(super) fn check_string(&self, position: usize) -> Result<Cow<'_, [u8]>> {
         let text = self.coerce_string(self.argument(position))?;
-        let text = text.ok_or_else(|| self.expected(position, "string"))?;
-        self.limits().check_before_reading(text.len())?;
-        Ok(text)
+        text.ok_or_else(|| self.expected(position, "string"))
     }
 
     pub(super) fn check_number(&self, position: usize) -> Result<f64> {

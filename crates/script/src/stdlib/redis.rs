@@ -46,10 +46,11 @@ pub(super) fn set_constants(lua: &Lua) -> Result<()> {
 }
 
 fn error_reply(lua: &Lua) -> Result<()> {
-    let (1, Value::String(text)) = (lua.argument_count(), lua.argument(1)) else {
+    let (1, Value::String(_)) = (lua.argument_count(), lua.argument(1)) else {
         return lua.push_tagged("err", WRONG_ARGUMENTS);
     };
-    let text = String::from_utf8_lossy(text);
+    let text = lua.check_string(1)?;
+    let text = String::from_utf8_lossy(&text);
     let text = text.strip_prefix('-').unwrap_or(&text);
     let (code, sentence) = text.split_once(' ').unwrap_or(("ERR", text));
     lua.push_tagged("err", format!("{code} {}", sentence.trim_matches(['\r', '\n'])).as_str())
@@ -57,7 +58,7 @@ fn error_reply(lua: &Lua) -> Result<()> {
 
 fn status_reply(lua: &Lua) -> Result<()> {
     match (lua.argument_count(), lua.argument(1)) {
-        (1, Value::String(text)) => lua.push_tagged("ok", text),
+        (1, Value::String(_)) => lua.push_tagged("ok", &*lua.check_string(1)?),
         _ => lua.push_tagged("err", WRONG_ARGUMENTS),
     }
 }
@@ -67,7 +68,6 @@ fn sha1hex(lua: &Lua) -> Result<()> {
         return Err(errors::reply("ERR wrong number of arguments"));
     }
     let text = lua.coerce_string(lua.argument(1))?.unwrap_or_default();
-    lua.limits().check_before_reading(text.len())?;
     lua.push(Digest::of(&text).as_str())
 }
 

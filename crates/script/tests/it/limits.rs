@@ -32,7 +32,15 @@ fn endless_scripts_are_stopped() {
 /// The calls are too few for Lua's hook to run.
 #[test]
 fn functions_that_read_a_long_string_can_be_stopped() {
-    for call in ["redis.sha1hex(s)", "struct.size(s)", "struct.pack(s)", "pcall(cjson.decode, s)"] {
+    for call in [
+        "redis.sha1hex(s)",
+        "struct.size(s)",
+        "struct.pack(s)",
+        "pcall(cjson.decode, s)",
+        "redis.error_reply(s)",
+        "redis.status_reply(s)",
+        "string.gsub('', 'a', s)",
+    ] {
         let mut host = FakeHost { stops_at_check: 5, ..FakeHost::default() };
         let source = format!("local s = (' '):rep(1e5) for i = 1, 10 do {call} end");
         assert_eq!(host.run(&source), Err(Stopped::ByHost), "{call}");
