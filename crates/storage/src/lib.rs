@@ -9,6 +9,7 @@ pub mod blocking;
 pub mod disk;
 pub mod engine;
 pub mod feature_level;
+pub mod guarded_bytes;
 pub mod ids;
 pub mod log;
 pub mod membership;

@@ -34,8 +34,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use bytes::Bytes;
 use flin_dispatch::Services;
-use flin_groups::routing::in_flight::guarded;
 use flin_proto::admin::catalog_server::CatalogServer;
+use flin_storage::guarded_bytes::attach_guard;
 use flin_storage::ids::ClusterId;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
@@ -128,7 +128,7 @@ impl Console {
         let reservation = self.node.metrics.client_memory.reservation_above(256 << 10);
         reservation.try_resize(body.len() as u64).map_err(ApiError::unavailable)?;
         let headers = [(header::CONTENT_TYPE, content_type), (header::CACHE_CONTROL, "no-store")];
-        Ok((headers, guarded(body, reservation)).into_response())
+        Ok((headers, attach_guard(body, reservation)).into_response())
     }
 }
 

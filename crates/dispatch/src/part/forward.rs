@@ -14,11 +14,11 @@ use flin_commands::{Call, Command, Exec, Group, Mode, Step};
 use flin_data::database::Database;
 use flin_data::operation::{PREPARE_BYTES_MAX, Reply};
 use flin_groups::routing::forward::Run;
-use flin_groups::routing::in_flight::guarded;
 use flin_groups::routing::requests::{BatchResult, RequestError, Requests};
 use flin_groups::{Job, STEP_BYTES_MAX};
 use flin_proto::peer;
 use flin_resp::{Protocol, Value};
+use flin_storage::guarded_bytes::attach_guard;
 use flin_storage::ids::NodeId;
 use prost::Message as _;
 
@@ -238,7 +238,7 @@ fn encode_replies(
         answer.encode(protocols[place], &mut out);
         ranges.push(start..out.len());
     }
-    let out = guarded(out.freeze(), reservation);
+    let out = attach_guard(out.freeze(), reservation);
     ranges.into_iter().map(|range| Reply::Bytes(out.slice(range))).collect()
 }
 

@@ -5,11 +5,12 @@ use flin_data::Malformed;
 use flin_data::operation::{Read, Reply, Write};
 pub use flin_proto::peer::forward_request::Request as Run;
 use flin_proto::peer::forward_result::Result as Outcome;
+use flin_storage::guarded_bytes::attach_guard;
 use flin_storage::ids::{GroupId, NodeId};
 use tokio::sync::oneshot;
 
 use crate::mailbox::Groups;
-use crate::routing::in_flight::{LARGE_BYTES, guarded};
+use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::{BatchResult, RequestError};
 
 /// A run of operations on its way to a peer.
@@ -78,7 +79,7 @@ pub async fn serve<F: Future<Output = BatchResult>>(
 /// The replies as they cross the wire. Large ones are kept until then, since they are counted for as long.
 fn encoded(replies: Vec<Reply>) -> Bytes {
     let bytes = Reply::encode_all(&replies);
-    if bytes.len() < LARGE_BYTES { bytes } else { guarded(bytes, replies) }
+    if bytes.len() < LARGE_BYTES { bytes } else { attach_guard(bytes, replies) }
 }
 
 /// A result as it crosses the wire.

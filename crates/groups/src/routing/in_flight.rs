@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use flin_data::operation::Reply;
+use flin_storage::guarded_bytes::attach_guard;
 
 use crate::routing::requests::RequestError;
 
@@ -59,7 +60,7 @@ impl InFlightBytes {
             return bytes;
         }
         let guard = self.add(bytes.len() as u64);
-        guarded(bytes, guard)
+        attach_guard(bytes, guard)
     }
 
     /// Returns the same replies, with their large values counted until clients have them.
@@ -111,22 +112,6 @@ impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.in_flight.fetch_sub(self.bytes, Relaxed);
     }
-}
-
-/// Returns the same `bytes`, which keep `guard` until the last reference to them is dropped.
-pub fn guarded(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
-    struct Guarded<G> {
-        bytes: Bytes,
-        _guard: G,
-    }
-
-    impl<G> AsRef<[u8]> for Guarded<G> {
-        fn as_ref(&self) -> &[u8] {
-            &self.bytes
-        }
-    }
-
-    Bytes::from_owner(Guarded { bytes, _guard: guard })
 }
 
 #[cfg(test)]
