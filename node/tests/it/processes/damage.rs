@@ -129,7 +129,7 @@ async fn write(cluster: &Cluster, node: usize, prefix: &str) {
 /// Writes the keys again, which needs the node that will be damaged. That learns with them that the
 /// earlier ones are committed, and its orderly end writes those to tables. A read through it proves
 /// nothing, because the leader may answer.
-async fn until_applied(cluster: &Cluster, prefix: &str) {
+async fn write_again(cluster: &Cluster, prefix: &str) {
     write(cluster, DAMAGED, prefix).await;
 }
 
@@ -163,13 +163,13 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
     let (data, older) = (cluster.data(DAMAGED), cluster.data(DAMAGED).with_extension("older"));
     write(&cluster, INTACT, "old").await;
     cluster.kill(BEHIND);
-    until_applied(&cluster, "old").await;
+    write_again(&cluster, "old").await;
     cluster.terminate(DAMAGED).await;
     assert!(Command::new("cp").arg("-r").args([&data, &older]).status().expect("cp").success());
 
     cluster.launch(DAMAGED);
     write(&cluster, DAMAGED, "new").await;
-    until_applied(&cluster, "new").await;
+    write_again(&cluster, "new").await;
     assert_all(&cluster, DAMAGED, "new").await;
     cluster.kill(INTACT);
     cluster.terminate(DAMAGED).await;
