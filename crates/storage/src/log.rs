@@ -204,9 +204,7 @@ pub trait Log: Send + Sync + 'static {
         from: LogIndex,
         to: LogIndex,
         bytes_max: u64,
-    ) -> Result<Vec<Entry>, LogError> {
-        self.entries(group, from, to, bytes_max)
-    }
+    ) -> Result<Vec<Entry>, LogError>;
 
     /// Bytes of segment files on disk.
     fn size_bytes(&self) -> u64;

@@ -120,6 +120,16 @@ impl Log for ObservedLog {
         self.log.entries(group, from, to, bytes_max)
     }
 
+    fn prefetched_entries(
+        &self,
+        group: GroupId,
+        from: LogIndex,
+        to: LogIndex,
+        bytes_max: u64,
+    ) -> Result<Vec<Entry>, LogError> {
+        self.log.prefetched_entries(group, from, to, bytes_max)
+    }
+
     fn size_bytes(&self) -> u64 {
         self.log.size_bytes()
     }

@@ -106,13 +106,6 @@ pub(super) struct Frame {
     pub synced: u32,
 }
 
-impl Frame {
-    /// The bytes that the record takes in its segment.
-    pub fn record_bytes(&self) -> usize {
-        record_bytes(self.length)
-    }
-}
-
 /// The bytes that a record with a payload of `length` takes in its segment.
 pub(super) fn record_bytes(length: usize) -> usize {
     (FRAME_BYTES + length).next_multiple_of(ALIGNMENT)
@@ -150,7 +143,7 @@ pub fn records_end(bytes: &[u8]) -> usize {
     let Some(Ok(header)) = bytes.first_chunk().map(Header::decode) else { return 0 };
     let mut end = HEADER_BYTES;
     while let Some(frame) = frame_at(bytes, header.sequence, end) {
-        end += frame.record_bytes();
+        end += record_bytes(frame.length);
     }
     end.min(bytes.len())
 }
@@ -164,7 +157,7 @@ pub(super) fn find_proof_of_sync(bytes: &[u8], sequence: u64, offset: usize) -> 
     while at + FRAME_BYTES <= bytes.len() {
         match frame_at(bytes, sequence, at) {
             Some(frame) if frame.synced as usize > offset => return Some(at),
-            Some(frame) => at += frame.record_bytes(),
+            Some(frame) => at += record_bytes(frame.length),
             None => at += ALIGNMENT,
         }
     }

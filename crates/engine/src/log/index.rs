@@ -164,7 +164,7 @@ impl<F> Index<F> {
         let mut sources = Vec::new();
         let mut bytes = 0;
         for index in (from.0..to.0).map(LogIndex) {
-            let location = *group.location(index).expect("the range was checked");
+            let location = *group.locations.get(index).expect("the range was checked");
             bytes += u64::from(location.length);
             if bytes > bytes_max && !sources.is_empty() {
                 break;
@@ -180,7 +180,7 @@ impl<F> Index<F> {
         if let Some(entry) = group.cached_entry(index) {
             return Some(EntrySource::Cached(entry));
         }
-        let location = *group.location(index)?;
+        let location = *group.locations.get(index)?;
         let usage = self.segments.get(&location.segment)?;
         Some(EntrySource::Stored(index, location, usage.segment.clone()))
     }
@@ -247,16 +247,12 @@ impl GroupLog {
         if index == self.metadata.base {
             return Some(self.metadata.base_term);
         }
-        self.location(index).map(|location| location.term)
-    }
-
-    pub fn location(&self, index: LogIndex) -> Option<&EntryLocation> {
-        self.locations.get(index)
+        self.locations.get(index).map(|location| location.term)
     }
 
     /// The entry at `index`, if its data is cached.
     pub fn cached_entry(&self, index: LogIndex) -> Option<Entry> {
-        let location = self.location(index)?;
+        let location = self.locations.get(index)?;
         let from_end = usize::try_from(self.metadata.last.0 - index.0).ok()?;
         let at = self.cached.len().checked_sub(from_end + 1)?;
         let (kind, data) = &self.cached[at];

@@ -45,7 +45,7 @@ impl GroupMetadata {
 }
 
 /// A [`LogEdit`] without the data of its entries.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Create {
         replica: ReplicaId,
@@ -121,23 +121,15 @@ pub(super) fn apply(
     change: Change,
     term_of: impl Fn(LogIndex) -> Option<Term>,
 ) -> Result<GroupMetadata, String> {
-    apply_change(group, metadata, change, term_of)?.validated(group)
-}
-
-fn apply_change(
-    group: GroupId,
-    metadata: Option<GroupMetadata>,
-    change: Change,
-    term_of: impl Fn(LogIndex) -> Option<Term>,
-) -> Result<GroupMetadata, String> {
     if let Change::Create { replica, index, term } = change {
-        return create(group, metadata, replica, index, term);
+        return create(group, metadata, replica, index, term)?.validated(group);
     }
-    let Some(GroupMetadata { record: GroupRecord::Hosted(replica), .. }) = metadata else {
+    let Some(metadata @ GroupMetadata { record: GroupRecord::Hosted(replica), .. }) = metadata
+    else {
         return Err(format!("group {group} is not hosted here"));
     };
-    let metadata = metadata.expect("matched above");
-    match change {
+
+    let changed = match change {
         Change::Create { .. } => unreachable!("handled above"),
         Change::Append { first, first_term, last, last_term } => {
             let GroupMetadata { base, last: end, .. } = metadata;
@@ -191,7 +183,8 @@ fn apply_change(
         Change::Remove(removed) => Err(format!(
             "removal of replica {removed} of group {group}, which is hosted as replica {replica}"
         )),
-    }
+    };
+    changed?.validated(group)
 }
 
 fn create(

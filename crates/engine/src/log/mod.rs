@@ -237,7 +237,10 @@ impl<D: Disk> Log for SharedLog<D> {
 
     fn term(&self, group: GroupId, index: LogIndex) -> Result<Term, LogError> {
         self.check()?;
-        self.read_term(group, index)
+        let log = self.index();
+        log.check_range(group, log.base(group), index)?;
+        // For a group that was never hosted only index zero is in range, and its term is zero.
+        Ok(log.groups.get(&group).and_then(|group| group.term(index)).unwrap_or_default())
     }
 
     fn entries(

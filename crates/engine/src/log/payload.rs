@@ -5,11 +5,11 @@
 //! checksum of its own, which also covers its group and index, so that a single entry can be read and
 //! verified without the rest of the record.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 use flin_storage::log::{Entry, EntryKind, GroupRecord, HardState, LogEdit};
 
-use super::metadata::GroupMetadata;
+use super::metadata::{Change, GroupMetadata};
 
 /// The header of an entry, before its data: checksum, term, kind, length.
 pub(super) const ENTRY_HEADER_BYTES: usize = 17;
@@ -17,21 +17,13 @@ pub(super) const ENTRY_HEADER_BYTES: usize = 17;
 /// An operation as it is decoded from a record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Operation {
-    /// See [`LogEdit::Create`].
-    Create { group: GroupId, replica: ReplicaId, index: LogIndex, term: Term },
+    /// Any [`LogEdit`] but an append. A compaction includes the term of its index, because the
+    /// entry itself may be gone when the log is replayed.
+    Change { group: GroupId, change: Change },
     /// See [`LogEdit::Append`].
     Append { group: GroupId, first: LogIndex, entries: Vec<EntryHeader> },
     /// Entries that were copied from an old segment, so that it can be dropped.
     Moved { group: GroupId, first: LogIndex, entries: Vec<EntryHeader> },
-    /// See [`LogEdit::HardState`].
-    HardState { group: GroupId, state: HardState },
-    /// See [`LogEdit::Compact`]. It includes the term of `index`, because the entry itself may be
-    /// gone when the log is replayed.
-    Compact { group: GroupId, index: LogIndex, term: Term },
-    /// See [`LogEdit::Reset`].
-    Reset { group: GroupId, index: LogIndex, term: Term },
-    /// See [`LogEdit::Remove`].
-    Remove { group: GroupId, replica: ReplicaId },
     /// A group's metadata, in the checkpoint that a segment begins with.
     Checkpoint { group: GroupId, metadata: GroupMetadata },
     /// The end of the checkpoint. A log without groups has nothing before it.
@@ -158,11 +150,10 @@ pub(super) fn decode_entry(
     index: LogIndex,
     bytes: &Bytes,
 ) -> Result<Entry, &'static str> {
-    let mut decoder = Decoder { bytes, at: 0 };
-    let crc = decoder.u32().ok_or(TRUNCATED)?;
-    let term = Term(decoder.u64().ok_or(TRUNCATED)?);
-    let kind = decoder.u8().ok_or(TRUNCATED)?;
-    let length = decoder.u32().ok_or(TRUNCATED)? as usize;
+    let mut header = bytes.get(..ENTRY_HEADER_BYTES).ok_or(TRUNCATED)?;
+    let (crc, term) = (header.get_u32_le(), Term(header.get_u64_le()));
+    let (kind, length) = (header.get_u8(), header.get_u32_le() as usize);
+
     let whole = bytes.get(4..ENTRY_HEADER_BYTES + length).ok_or(TRUNCATED)?;
     if crc != entry_checksum(group, index, whole) {
         return Err("the entry's checksum does not match");
@@ -192,78 +183,63 @@ fn entry_checksum(group: GroupId, index: LogIndex, after_crc: &[u8]) -> u32 {
 /// If an operation is unknown or cut short. Since the checksum was right, a newer version of Flin
 /// or a bug wrote it.
 pub(super) fn decode(payload: &[u8]) -> Result<Vec<Operation>, String> {
-    let mut decoder = Decoder { bytes: payload, at: 0 };
+    let mut decoder = Decoder { payload_bytes: payload.len(), rest: payload };
     let mut operations = Vec::new();
-    while decoder.at < payload.len() {
-        let at = decoder.at;
-        let operation = decode_operation(&mut decoder);
-        operations.push(operation.ok_or_else(|| {
+    while !decoder.rest.is_empty() {
+        let at = decoder.offset();
+        operations.push(decoder.operation().ok_or_else(|| {
             format!("byte {at} of the record is not an operation that this version knows")
         })?);
     }
     Ok(operations)
 }
 
-fn decode_operation(decoder: &mut Decoder<'_>) -> Option<Operation> {
-    let tag = decoder.u8()?;
-    let group = GroupId(decoder.u16()?);
-    Some(match tag {
-        CREATE => Operation::Create {
-            group,
-            replica: ReplicaId(decoder.u64()?),
-            index: LogIndex(decoder.u64()?),
-            term: Term(decoder.u64()?),
-        },
-        APPEND => {
-            let (first, entries) = decoder.entries()?;
-            Operation::Append { group, first, entries }
-        }
-        MOVED => {
-            let (first, entries) = decoder.entries()?;
-            Operation::Moved { group, first, entries }
-        }
-        HARD_STATE => Operation::HardState { group, state: decoder.hard_state()? },
-        COMPACT => Operation::Compact {
-            group,
-            index: LogIndex(decoder.u64()?),
-            term: Term(decoder.u64()?),
-        },
-        RESET => {
-            Operation::Reset { group, index: LogIndex(decoder.u64()?), term: Term(decoder.u64()?) }
-        }
-        REMOVE => Operation::Remove { group, replica: ReplicaId(decoder.u64()?) },
-        CHECKPOINT => Operation::Checkpoint { group, metadata: decoder.metadata()? },
-        CHECKPOINT_END => Operation::CheckpointEnd,
-        _ => return None,
-    })
-}
-
 struct Decoder<'a> {
-    bytes: &'a [u8],
-    at: usize,
+    payload_bytes: usize,
+    /// What is not decoded yet.
+    rest: &'a [u8],
 }
 
 impl Decoder<'_> {
-    fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let bytes = self.bytes.get(self.at..self.at + N)?;
-        self.at += N;
-        bytes.try_into().ok()
+    /// Where the rest begins in the payload.
+    fn offset(&self) -> usize {
+        self.payload_bytes - self.rest.len()
     }
 
-    fn u8(&mut self) -> Option<u8> {
-        self.take::<1>().map(|[byte]| byte)
-    }
+    fn operation(&mut self) -> Option<Operation> {
+        let tag = self.rest.try_get_u8().ok()?;
+        let group = GroupId(self.rest.try_get_u16_le().ok()?);
 
-    fn u16(&mut self) -> Option<u16> {
-        self.take().map(u16::from_le_bytes)
-    }
-
-    fn u32(&mut self) -> Option<u32> {
-        self.take().map(u32::from_le_bytes)
+        let changed = |change| Operation::Change { group, change };
+        Some(match tag {
+            CREATE => changed(Change::Create {
+                replica: ReplicaId(self.u64()?),
+                index: LogIndex(self.u64()?),
+                term: Term(self.u64()?),
+            }),
+            HARD_STATE => changed(Change::HardState(self.hard_state()?)),
+            COMPACT => changed(Change::Compact {
+                index: LogIndex(self.u64()?),
+                term: Some(Term(self.u64()?)),
+            }),
+            RESET => {
+                changed(Change::Reset { index: LogIndex(self.u64()?), term: Term(self.u64()?) })
+            }
+            REMOVE => changed(Change::Remove(ReplicaId(self.u64()?))),
+            APPEND => {
+                Operation::Append { group, first: LogIndex(self.u64()?), entries: self.entries()? }
+            }
+            MOVED => {
+                Operation::Moved { group, first: LogIndex(self.u64()?), entries: self.entries()? }
+            }
+            CHECKPOINT => Operation::Checkpoint { group, metadata: self.metadata()? },
+            CHECKPOINT_END => Operation::CheckpointEnd,
+            _ => return None,
+        })
     }
 
     fn u64(&mut self) -> Option<u64> {
-        self.take().map(u64::from_le_bytes)
+        self.rest.try_get_u64_le().ok()
     }
 
     fn hard_state(&mut self) -> Option<HardState> {
@@ -290,26 +266,22 @@ impl Decoder<'_> {
         })
     }
 
-    fn entries(&mut self) -> Option<(LogIndex, Vec<EntryHeader>)> {
-        let first = LogIndex(self.u64()?);
+    fn entries(&mut self) -> Option<Vec<EntryHeader>> {
         let count = self.u64()?;
         // A damaged count must not allocate more than the payload has room for.
-        let room = (self.bytes.len() - self.at) / ENTRY_HEADER_BYTES;
+        let room = self.rest.len() / ENTRY_HEADER_BYTES;
         let count = usize::try_from(count).ok().filter(|count| *count <= room)?;
+
         let mut entries = Vec::with_capacity(count);
         for _ in 0..count {
-            let offset = u32::try_from(self.at).ok()?;
-            self.u32()?;
-            let term = Term(self.u64()?);
-            self.u8()?;
-            let length = self.u32()?;
-            self.at += length as usize;
-            if self.at > self.bytes.len() {
-                return None;
-            }
+            let offset = u32::try_from(self.offset()).ok()?;
+            let mut header = self.rest.split_off(..ENTRY_HEADER_BYTES)?;
+            let (_crc, term) = (header.get_u32_le(), Term(header.get_u64_le()));
+            let (_kind, length) = (header.get_u8(), header.get_u32_le());
+            self.rest = self.rest.get(length as usize..)?;
             entries.push(EntryHeader { term, offset, length });
         }
-        Some((first, entries))
+        Some(entries)
     }
 }
 
@@ -342,19 +314,23 @@ mod tests {
             let pairs = entry_offsets.iter().zip(lengths);
             pairs.map(|(at, length)| EntryHeader { term, offset: *at as u32, length }).collect()
         };
+        let changed = |change| Operation::Change { group, change };
         let expected = vec![
-            Operation::Create { group, replica, index, term },
+            changed(Change::Create { replica, index, term }),
             Operation::Append { group, first: LogIndex(6), entries: headers([3, 0]) },
-            Operation::HardState { group, state },
-            Operation::Compact { group, index, term },
-            Operation::Reset { group, index, term },
-            Operation::Remove { group, replica },
+            changed(Change::HardState(state)),
+            changed(Change::Compact { index, term: Some(term) }),
+            changed(Change::Reset { index, term }),
+            changed(Change::Remove(replica)),
         ];
         assert_eq!(decode(&bytes), Ok(expected));
         let stored = Bytes::copy_from_slice(&bytes[entry_offsets[0]..]);
         assert_eq!(decode_entry(group, LogIndex(6), &stored), Ok(entry(6, b"six")));
         assert!(decode_entry(group, LogIndex(7), &stored).is_err(), "another index");
         assert!(decode_entry(GroupId(8), LogIndex(6), &stored).is_err(), "another group");
+        for cut in 0..ENTRY_HEADER_BYTES + 3 {
+            assert_eq!(decode_entry(group, LogIndex(6), &stored.slice(..cut)), Err(TRUNCATED));
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_storage::disk::{Disk, DiskFile};
-use flin_storage::ids::{GroupId, LogIndex, Term};
+use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::{Entry, LogError};
 
 use super::SharedLog;
@@ -20,13 +20,6 @@ const GAP_BYTES_MAX: u64 = 4_096;
 const READ_BYTES_MAX: u64 = 1 << 20;
 
 impl<D: Disk> SharedLog<D> {
-    pub(super) fn read_term(&self, id: GroupId, index: LogIndex) -> Result<Term, LogError> {
-        let log = self.index();
-        log.check_range(id, log.base(id), index)?;
-        // For a group that was never hosted only index zero is in range, and its term is zero.
-        Ok(log.groups.get(&id).and_then(|group| group.term(index)).unwrap_or_default())
-    }
-
     pub(super) fn read_prefetched_entries(
         &self,
         id: GroupId,
@@ -137,6 +130,8 @@ fn run_length<F>(sources: &[EntrySource<F>]) -> usize {
 #[cfg(test)]
 mod tests {
     use std::path::PathBuf;
+
+    use flin_storage::ids::Term;
 
     use super::*;
 

@@ -28,18 +28,9 @@ use super::segment::Segment;
 /// The most bytes of entries that are moved while other writes wait.
 const MOVE_BYTES_MAX: u64 = 1 << 20;
 
-/// How much of a segment is live.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Usage {
-    sequence: u64,
-    bytes: u64,
-    live_bytes: u64,
-}
-
 /// Consecutive entries of one group that are moved together.
 struct Run<F> {
     group: GroupId,
-    first: LogIndex,
     sources: Vec<EntrySource<F>>,
 }
 
@@ -94,12 +85,9 @@ impl<D: Disk> SharedLog<D> {
             for run in runs {
                 let entries = self.fetch(run.group, &run.sources)?;
                 encode_moved(run.group, &entries, &mut writer.record, &mut writer.entry_offsets);
-                let entries = entries.iter().zip((run.first.0..).map(LogIndex));
-                moved.extend(
-                    entries.map(|(entry, index)| {
-                        (run.group, index, entry.term, entry.data.len() as u32)
-                    }),
-                );
+                for entry in entries {
+                    moved.push((run.group, entry.index, entry.term, entry.data.len() as u32));
+                }
             }
             let offset = self.write_record(writer)?;
             let segment = writer.active.sequence;
@@ -153,12 +141,17 @@ impl<F> Index<F> {
         if self.segments_bytes() + free_bytes <= budget_bytes {
             return None;
         }
-        let sealed = self.segments.range(..newest).map(|(sequence, usage)| Usage {
-            sequence: *sequence,
-            bytes: usage.segment.length,
-            live_bytes: usage.live_bytes,
-        });
-        mostly_dead_prefix(sealed)
+
+        // Finds the shortest prefix of the sealed segments of which at most half is live.
+        let (mut bytes, mut live_bytes) = (0, 0);
+        for (sequence, usage) in self.segments.range(..newest) {
+            bytes += usage.segment.length;
+            live_bytes += usage.live_bytes;
+            if live_bytes <= bytes / 2 {
+                return Some(*sequence);
+            }
+        }
+        None
     }
 
     /// Live entries in segments up to `limit`, beginning with the group and index `from`, and where
@@ -175,7 +168,7 @@ impl<F> Index<F> {
             let start = if *id == from.0 { first.max(from.1) } else { first };
             let mut expected = None;
             for index in (start.0..=group.metadata.last.0).map(LogIndex) {
-                let location = group.location(index).expect("within the log");
+                let location = group.locations.get(index).expect("within the log");
                 if location.segment > limit {
                     continue;
                 }
@@ -184,7 +177,7 @@ impl<F> Index<F> {
                 }
                 bytes += location.stored_bytes();
                 if expected != Some(index) {
-                    runs.push(Run { group: *id, first: index, sources: Vec::new() });
+                    runs.push(Run { group: *id, sources: Vec::new() });
                 }
                 let run = runs.last_mut().expect("one was begun");
                 run.sources.push(self.locate(*id, index).expect("within the log"));
@@ -195,30 +188,21 @@ impl<F> Index<F> {
     }
 }
 
-/// The last segment of the shortest prefix of which at most half is live.
-fn mostly_dead_prefix(segments: impl Iterator<Item = Usage>) -> Option<u64> {
-    let (mut bytes, mut live_bytes) = (0, 0);
-    for usage in segments {
-        bytes += usage.bytes;
-        live_bytes += usage.live_bytes;
-        if live_bytes <= bytes / 2 {
-            return Some(usage.sequence);
-        }
-    }
-    None
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::path::PathBuf;
 
+    use super::*;
+    use crate::log::index::SegmentUsage;
+
+    /// What is worth moving of segments of 100 bytes, in a log that is over its budget.
     fn prefix(live_bytes: &[u64]) -> Option<u64> {
-        let usages = live_bytes.iter().zip(1..);
-        mostly_dead_prefix(usages.map(|(live_bytes, sequence)| Usage {
-            sequence,
-            bytes: 100,
-            live_bytes: *live_bytes,
-        }))
+        let mut index = Index::new(0);
+        for (&live_bytes, sequence) in live_bytes.iter().zip(1..) {
+            let segment = Arc::new(Segment::new(sequence, PathBuf::new(), (), 100, 0));
+            index.segments.insert(sequence, SegmentUsage { segment, live_entries: 1, live_bytes });
+        }
+        index.worth_moving(u64::MAX, 0, 1)
     }
 
     #[test]

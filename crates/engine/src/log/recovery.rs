@@ -28,7 +28,7 @@ use flin_storage::log::LogError;
 
 use super::end_marker::{EndMarker, Position};
 use super::format::{
-    BadHeader, FORMAT, HEADER_BYTES, Header, find_proof_of_sync, frame_at, payload,
+    BadHeader, FORMAT, HEADER_BYTES, Header, find_proof_of_sync, frame_at, payload, record_bytes,
 };
 use super::index::{Index, SegmentUsage};
 use super::page_cache::{PageCache, REPLAYED_SEGMENTS};
@@ -42,9 +42,7 @@ use super::{LogOptions, SharedLog};
 /// A segment file whose header was read.
 struct Opened<F> {
     header: Header,
-    path: PathBuf,
-    file: F,
-    length: u64,
+    segment: Segment<F>,
 }
 
 /// The content of a segment, and where its valid records end.
@@ -151,7 +149,7 @@ fn find_chain<D: Disk>(
     chain.reverse();
     // An interrupted reclaim or opening leaves such files behind. If one of them had a live entry,
     // that entry is found missing at the end of the replay.
-    Ok((chain, found.into_values().map(|opened| opened.path).collect()))
+    Ok((chain, found.into_values().map(|opened| opened.segment.path).collect()))
 }
 
 fn open_segment<D: Disk>(
@@ -187,7 +185,7 @@ fn open_segment<D: Disk>(
     if length < header.length.into() {
         return Err(corrupt(&format!("the file has {length} bytes instead of {}", header.length)));
     }
-    Ok(Opened { header, path, file, length })
+    Ok(Opened { header, segment: Segment::new(sequence, path, file, length, 0) })
 }
 
 /// Replays all segments into `index`. Returns the newest header and the end of its segment.
@@ -195,12 +193,10 @@ fn replay_chain<F: DiskFile>(
     chain: Vec<Opened<F>>,
     index: &mut Index<F>,
 ) -> Result<Option<(Header, Tail)>, LogError> {
-    let ends: Vec<Option<u32>> =
-        chain.iter().skip(1).map(|next| Some(next.header.previous_end)).chain([None]).collect();
+    let mut chain = chain.into_iter().peekable();
     let mut newest = None;
-    for (opened, end) in chain.into_iter().zip(ends) {
-        let Opened { header, path, file, length } = opened;
-        let segment = Segment::new(header.sequence, path, file, length, 0);
+    while let Some(Opened { header, segment }) = chain.next() {
+        let end = chain.peek().map(|next| next.header.previous_end);
         let tail = replay_segment(segment, end, index)?;
         newest = Some((header, tail));
         if let Some(old) = index.segments.values().nth_back(REPLAYED_SEGMENTS) {
@@ -266,7 +262,7 @@ fn replay_segment<F: DiskFile>(
         });
         replayed.map_err(|what| corrupt(offset, what))?;
         // A file that ends within the padding of its last record is complete.
-        tail.end = tail.bytes.len().min(offset + frame.record_bytes());
+        tail.end = tail.bytes.len().min(offset + record_bytes(frame.length));
         tail.synced = tail.synced.max(frame.synced as usize);
         if tail.start == 0 {
             tail.start = tail.end;

@@ -57,17 +57,7 @@ impl<F> Replay<'_, F> {
     /// Replays an operation of any other record.
     pub fn operation(&mut self, operation: Operation) -> Result<(), String> {
         match operation {
-            Operation::Create { group, replica, index, term } => {
-                self.change(group, Change::Create { replica, index, term })
-            }
-            Operation::HardState { group, state } => self.change(group, Change::HardState(state)),
-            Operation::Compact { group, index, term } => {
-                self.change(group, Change::Compact { index, term: Some(term) })
-            }
-            Operation::Reset { group, index, term } => {
-                self.change(group, Change::Reset { index, term })
-            }
-            Operation::Remove { group, replica } => self.change(group, Change::Remove(replica)),
+            Operation::Change { group, change } => self.change(group, change),
             Operation::Append { group, first, entries } => {
                 let (Some(head), Some(tail)) = (entries.first(), entries.last()) else {
                     return Err(format!("an append of no entries to group {group}"));

@@ -206,6 +206,16 @@ impl Log for MemoryLog {
         })
     }
 
+    fn prefetched_entries(
+        &self,
+        group: GroupId,
+        from: LogIndex,
+        to: LogIndex,
+        bytes_max: u64,
+    ) -> Result<Vec<Entry>, LogError> {
+        self.entries(group, from, to, bytes_max)
+    }
+
     fn size_bytes(&self) -> u64 {
         0
     }
