@@ -31,13 +31,12 @@ use flin_storage::ids::{ClusterId, NodeId};
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 
-use crate::disk;
+use crate::disk::{self, DRAFT_SUFFIX, if_exists};
 pub use embedded::EmbeddedDir;
 pub use identity::Identity;
 use identity::{Owner, read_owner, write_identity_file};
 
 const IDENTITY: &str = "identity";
-const IDENTITY_UNFINISHED: &str = "identity.new";
 /// The file that exists while the node bootstraps its first groups. It may be older than the identity.
 pub const BOOTSTRAP_MARKER_FILE: &str = "founding";
 /// The file with the last known state of the cluster.
@@ -47,7 +46,6 @@ pub const RECOVERY_FILE: &str = "recovery.json";
 /// The file with the digests of the secrets that are still valid.
 pub const ROTATIONS_FILE: &str = "secrets.json";
 const JOINING: &str = "joining";
-const JOINING_UNFINISHED: &str = "joining.new";
 const RETIRED: &str = "retired";
 const LOCK: &str = "lock";
 const LOG: &str = "log";
@@ -227,7 +225,7 @@ impl DataDir {
     ) -> Result<(), DataDirError> {
         let wanted = Identity { cluster_id, node_id, format };
         match self.identity {
-            Some(present) if present.is_of_same_node(&wanted) => return Ok(()),
+            Some(it) if (it.cluster_id, it.node_id) == (cluster_id, node_id) => return Ok(()),
             Some(present) => {
                 let path = self.path.clone();
                 return Err(DataDirError::OtherIdentity { path, present, wanted });
@@ -258,11 +256,7 @@ impl DataDir {
     /// The nonce with which the node asked to join its cluster; `None` if it never asked, or is a member.
     pub fn nonce(&self) -> Result<Option<String>, DataDirError> {
         let file = self.path.join(JOINING);
-        match fs::read_to_string(&file) {
-            Ok(nonce) => Ok(Some(nonce)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(failed("read", &file)(error)),
-        }
+        if_exists(fs::read_to_string(&file)).map_err(failed("read", &file))
     }
 
     /// Saves the nonce with which the node is about to ask to join its cluster. It is durable on return.
@@ -326,7 +320,7 @@ fn create_subdirs(path: &Path) -> Result<(), DataDirError> {
     sync_dir(path)
 }
 
-/// Writes a file atomically: after a crash it is complete, or as it was.
+/// As [`disk::write_durably`], with an error of its own for each of the two steps.
 fn write_atomically(
     path: &Path,
     name: &str,
@@ -345,25 +339,24 @@ fn empty_if_retired(path: &Path) -> Result<bool, DataDirError> {
     if !mark.try_exists().map_err(failed("read the data directory", path))? {
         return Ok(false);
     }
-    for name in [LOG, STATE] {
-        let dir = path.join(name);
-        match fs::remove_dir_all(&dir) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(failed("empty", &dir)(error));
-            }
-            _ => {}
-        }
+
+    let file = |name: &str| path.join(name);
+    let draft = |name: &str| path.join(format!("{name}{DRAFT_SUFFIX}"));
+    for dir in [LOG, STATE].map(file) {
+        if_exists(fs::remove_dir_all(&dir)).map_err(failed("empty", &dir))?;
     }
-    let written_by_node =
-        [CLUSTER_STATE_FILE, RECOVERY_FILE, ROTATIONS_FILE].map(|it| path.join(it));
-    let drafts =
-        written_by_node.iter().flat_map(|it| ["new", "json.new"].map(|end| it.with_extension(end)));
-    let others =
-        [BOOTSTRAP_MARKER_FILE, JOINING, JOINING_UNFINISHED, IDENTITY_UNFINISHED, IDENTITY];
-    let others = Mark::ALL.map(Mark::file).into_iter().chain(others).map(|name| path.join(name));
-    for file in written_by_node.iter().cloned().chain(drafts).chain(others) {
-        remove(&file)?;
+
+    let written_by_node = [CLUSTER_STATE_FILE, RECOVERY_FILE, ROTATIONS_FILE];
+    let mut files = Vec::from(written_by_node.map(file));
+    for name in written_by_node {
+        // The first is the name that versions up to 0.3.0 give a draft.
+        files.extend([file(name).with_extension("new"), draft(name)]);
     }
+    files.extend(Mark::ALL.map(Mark::file).map(file));
+    files.extend([BOOTSTRAP_MARKER_FILE, JOINING].map(file));
+    files.extend([draft(JOINING), draft(IDENTITY), file(IDENTITY)]);
+    files.iter().try_for_each(|file| remove(file))?;
+
     let nonce = fs::read_to_string(&mark).map_err(failed("read", &mark))?;
     if !nonce.is_empty() {
         write_atomically(path, JOINING, &nonce, "write the nonce in")?;
@@ -376,10 +369,7 @@ fn empty_if_retired(path: &Path) -> Result<bool, DataDirError> {
 
 /// Removes a file if it exists.
 fn remove(file: &Path) -> Result<(), DataDirError> {
-    match fs::remove_file(file) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("remove", file)(error)),
-        _ => Ok(()),
-    }
+    if_exists(fs::remove_file(file)).map(drop).map_err(failed("remove", file))
 }
 
 /// Refuses a directory that has files, but no identity of Flin.
@@ -393,9 +383,8 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     for entry in fs::read_dir(path).map_err(unreadable())? {
         let name = entry.map_err(unreadable())?.file_name().to_string_lossy().into_owned();
         let is_allowed = match name.as_str() {
-            BOOTSTRAP_MARKER_FILE | LOCK | IDENTITY_UNFINISHED | JOINING | JOINING_UNFINISHED => {
-                true
-            }
+            BOOTSTRAP_MARKER_FILE | LOCK | JOINING => true,
+            draft if matches!(draft.strip_suffix(DRAFT_SUFFIX), Some(IDENTITY | JOINING)) => true,
             LOG | STATE => is_empty_dir(&path.join(&name))?,
             other => OF_FILE_SYSTEMS.contains(&other),
         };

@@ -9,6 +9,9 @@ use flin_storage::disk::{Disk, DiskFile};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
+/// What [`replace_file`] appends to the name of a file for its draft. A crash may leave the draft.
+pub(crate) const DRAFT_SUFFIX: &str = ".new";
+
 /// The file system of the machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
@@ -54,19 +57,39 @@ impl Disk for RealDisk {
     }
 }
 
-/// Replaces a small file atomically, by way of a draft whose name ends with `.new`. After a crash the
-/// file is complete, or as it was. The new one is durable after [`sync_dir`].
+/// Replaces a small file atomically, by way of a draft. After a crash the file is complete, or as
+/// it was. The new one is durable only after [`sync_dir`].
 ///
 /// # Errors
 /// Those of the file system.
 pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut draft = path.as_os_str().to_owned();
-    draft.push(".new");
+    draft.push(DRAFT_SUFFIX);
 
     let mut file = File::create(&draft)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&draft, path)
+}
+
+/// As [`replace_file`], for the file `name` in `dir`, which is durable on return.
+///
+/// # Errors
+/// Those of the file system.
+pub fn write_durably(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    replace_file(&dir.join(name), bytes)?;
+    sync_dir(dir)
+}
+
+/// The outcome of an operation on a file; `None` if there is no such file.
+///
+/// # Errors
+/// Any other error of the operation.
+pub fn if_exists<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+    match outcome {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
 }
 
 /// Makes the names in `dir` durable.

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use flin_engine::disk::{replace_file, sync_dir};
+use flin_engine::disk::write_durably;
 use flin_meta::{Genesis, GenesisMember};
 use flin_storage::ids::{ClusterId, NodeId};
 use flin_tls::{Authority, CA_FILE, Connector, Mode, valid_for};
@@ -16,6 +16,9 @@ use rustix::io::Errno;
 
 use super::{DevError, DevOptions, PORTS_PER_NODE};
 use crate::bootstrap::{self, Phase};
+
+/// The name of the bootstrap file, which lies beside the directories of the nodes.
+const BOOTSTRAP_FILE: &str = "cluster.json";
 
 /// Partitions of a new cluster without `--partitions`.
 const PARTITIONS_DEFAULT: u16 = 64;
@@ -126,7 +129,7 @@ impl Plan {
         fs::create_dir_all(&options.data).map_err(DevError::io(act()))?;
         let data = options.data.canonicalize().map_err(DevError::io(act()))?;
         let lock = lock(&data)?;
-        let path = bootstrap_path(&data);
+        let path = data.join(BOOTSTRAP_FILE);
         let (genesis, phase) = if path.exists() {
             let (found, phase) = bootstrap::read_genesis(&path)?;
             let partitions = options.partitions.unwrap_or(found.partitions);
@@ -156,9 +159,9 @@ impl Plan {
 
     /// Replaces the bootstrap file atomically and durably.
     pub(super) fn write_bootstrap(&self, phase: Phase) -> Result<(), DevError> {
-        let path = bootstrap_path(&self.data);
+        let path = self.data.join(BOOTSTRAP_FILE);
         let json = bootstrap::to_json(&self.genesis, phase);
-        let written = replace_file(&path, json.as_bytes()).and_then(|()| sync_dir(&self.data));
+        let written = write_durably(&self.data, BOOTSTRAP_FILE, json.as_bytes());
         written.map_err(DevError::io(format!("write {}", path.display())))
     }
 
@@ -168,7 +171,7 @@ impl Plan {
         let own = [
             ("node-name", node.name.clone()),
             ("data-dir", data_dir.display().to_string()),
-            ("bootstrap-file", bootstrap_path(&self.data).display().to_string()),
+            ("bootstrap-file", self.data.join(BOOTSTRAP_FILE).display().to_string()),
             ("config-file", String::new()),
             ("client-password-file", String::new()),
             ("peer-secret-file", String::new()),
@@ -252,11 +255,6 @@ fn lock(data: &Path) -> Result<File, DevError> {
         Err(Errno::WOULDBLOCK) => Err(DevError::InUse { path: data.to_owned() }),
         Err(error) => Err(DevError::io(format!("lock {}", path.display()))(error.into())),
     }
-}
-
-/// Where the bootstrap file lies, beside the directories of the nodes.
-fn bootstrap_path(data: &Path) -> PathBuf {
-    data.join("cluster.json")
 }
 
 fn genesis(cluster_id: ClusterId, partitions: u16, nodes: &[NodePlan]) -> Genesis {

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use flin_engine::data_dir::RECOVERY_FILE;
-use flin_engine::disk::{replace_file, sync_dir};
+use flin_engine::disk::{if_exists, sync_dir, write_durably};
 use flin_meta::ClusterState;
 use flin_storage::ids::{ClusterId, GroupId, LogIndex, NodeId, ReplicaId, Term};
 use serde::{Deserialize, Serialize};
@@ -51,17 +51,13 @@ struct ForcedReplica {
 
 /// The order in `directory`; `None` when there is none.
 fn load(directory: &Path) -> io::Result<Option<Order>> {
-    match fs::read(directory.join(RECOVERY_FILE)) {
-        Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    let Some(bytes) = if_exists(fs::read(directory.join(RECOVERY_FILE)))? else { return Ok(None) };
+    Ok(Some(serde_json::from_slice(&bytes)?))
 }
 
 /// Writes an order to disk. It is durable on return; a crash leaves all of it or none.
 fn store(directory: &Path, order: &Order) -> io::Result<()> {
-    replace_file(&directory.join(RECOVERY_FILE), &serde_json::to_vec(order)?)?;
-    sync_dir(directory)
+    write_durably(directory, RECOVERY_FILE, &serde_json::to_vec(order)?)
 }
 
 /// Removes an order that was carried out.

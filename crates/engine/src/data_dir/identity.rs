@@ -11,13 +11,13 @@
 //! Versions before 0.4.0 write no checksum, and ignore it.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
 
 use super::{DataDirError, IDENTITY, TITLE, failed, write_atomically};
+use crate::disk::if_exists;
 
 /// The third line of the identity of an embedded database. That of a node has its cluster there.
 pub(super) const EMBEDDED_LINE: &str = "embedded";
@@ -36,12 +36,6 @@ pub struct Identity {
     pub format: FeatureLevel,
 }
 
-impl Identity {
-    pub(super) fn is_of_same_node(&self, other: &Identity) -> bool {
-        (self.cluster_id, self.node_id) == (other.cluster_id, other.node_id)
-    }
-}
-
 /// The kinds of owners of a directory.
 pub(super) enum Owner {
     Node(Identity),
@@ -50,11 +44,8 @@ pub(super) enum Owner {
 
 pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>, DataDirError> {
     let file = path.join(IDENTITY);
-    let text = match fs::read(&file) {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(failed("read", &file)(error)),
-    };
+    let bytes = if_exists(fs::read(&file)).map_err(failed("read", &file))?;
+    let Some(text) = bytes.as_deref().map(String::from_utf8_lossy) else { return Ok(None) };
     let bad = |what: &str| DataDirError::BadIdentity { path: file.clone(), what: what.to_owned() };
     if text.split_once(CHECKSUM).is_some_and(|(above, sum)| sum.trim_end() != checksum(above)) {
         return Err(bad("its checksum is wrong"));

@@ -23,8 +23,7 @@ mod throttle;
 mod tombstones;
 mod truncation;
 
-use std::fmt;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +46,7 @@ use self::replacements::{LastingReader, Replacements};
 use self::throttle::Throttle;
 use self::tombstones::TombstoneCompactor;
 use self::truncation::Truncator;
+use crate::disk::sync_dir;
 
 /// Bits of the bloom filter for each key: one in a hundred reads of an absent key reads a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
@@ -126,6 +126,7 @@ impl Default for RocksOptions {
 }
 
 /// An [`Engine`] over RocksDB.
+#[derive(Debug)]
 pub struct RocksEngine {
     /// Dropped before the database.
     compactor: TombstoneCompactor,
@@ -136,12 +137,6 @@ pub struct RocksEngine {
     blob_gc: BlobGc,
     throttle: Throttle,
     truncator: Option<Truncator>,
-}
-
-impl fmt::Debug for RocksEngine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RocksEngine").field("path", &self.db.path()).finish_non_exhaustive()
-    }
 }
 
 impl RocksEngine {
@@ -168,8 +163,7 @@ impl RocksEngine {
         files::check_all(&db).map_err(|e| EngineError::new(act(), e))?;
         // RocksDB syncs its own directory, but not those above.
         for dir in [path.to_owned(), path.join("..")] {
-            let synced = File::open(dir).and_then(|dir| dir.sync_all());
-            synced.map_err(|e| EngineError::new(act(), e))?;
+            sync_dir(&dir).map_err(|e| EngineError::new(act(), e))?;
         }
         blob_gc.resume(&db);
         let engine = RocksEngine {

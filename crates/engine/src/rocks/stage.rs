@@ -23,7 +23,7 @@ use rocksdb::{Options, SstFileWriter};
 
 use super::flush::flush_despite_backlog;
 use super::{RocksEngine, RocksOptions, TABLE_FILE_BYTES, db_options};
-use crate::disk::{replace_file, sync_dir};
+use crate::disk::{if_exists, sync_dir, write_durably};
 
 /// What staged files are written with. Their format depends on no [`RocksOptions`].
 static FILE_OPTIONS: LazyLock<Options> =
@@ -35,15 +35,6 @@ pub(super) const FIRST_FILE_BYTES: usize = 64 << 20;
 const FINISHED: &str = "finished";
 const INSTALLING: &str = "installing";
 const GONE: &str = "gone";
-
-/// The steps of an install, each durable before the next begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
-    Marked,
-    Linked,
-    Replaced,
-    Cleared,
-}
 
 /// A stage that is being written.
 struct RocksStage {
@@ -66,7 +57,8 @@ impl RocksEngine {
     }
 
     pub(super) fn install_stage(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
-        self.install_until(name, ranges, Step::Cleared)
+        let dir = self.begin_install(name, ranges)?;
+        self.complete_install(&dir, ranges).map_err(failed("install the stage", name))
     }
 
     pub(super) fn remove_stage(&self, name: &str) -> Result<()> {
@@ -85,14 +77,14 @@ impl RocksEngine {
             fs::read_dir(&self.stages)?.map(|entry| Ok(entry?.path())).collect()
         };
         for dir in list().map_err(&recover)? {
+            let marker_path = dir.join(INSTALLING);
             if dir.extension().is_some_and(|extension| extension == GONE) {
                 fs::remove_dir_all(&dir).map_err(&recover)?;
-            } else if let Some(marker) = read_optional(&dir.join(INSTALLING)).map_err(&recover)? {
+            } else if let Some(marker) = if_exists(fs::read(&marker_path)).map_err(&recover)? {
                 let act = || format!("complete the install of the stage {}", dir.display());
                 let ranges = decode_ranges(&marker)
                     .ok_or_else(|| EngineError::new(act(), "its marker is damaged"))?;
-                let replaced = link_files(&dir).and_then(|files| self.replace(&ranges, &files));
-                replaced.and_then(|()| self.clear(&dir)).map_err(|e| EngineError::new(act(), e))?;
+                self.complete_install(&dir, &ranges).map_err(|e| EngineError::new(act(), e))?;
             } else {
                 self.clear(&dir).map_err(&recover)?;
             }
@@ -100,31 +92,27 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// Installs a stage up to and including `step`. Tests stop early, as a crash does.
-    fn install_until(&self, name: &str, ranges: &[KeyRange], step: Step) -> Result<()> {
+    /// Marks a stage as being installed, durably, and returns its directory.
+    fn begin_install(&self, name: &str, ranges: &[KeyRange]) -> Result<PathBuf> {
         let dir = self.stage_dir(name)?;
         let failed = failed("install the stage", name);
         if ranges.is_empty() || ranges.iter().any(|(from, to)| from >= to) {
             return Err(failed(io::Error::other("a range is empty")));
         }
-        if read_optional(&dir.join(FINISHED)).map_err(&failed)?.is_none() {
+        if if_exists(fs::read(dir.join(FINISHED))).map_err(&failed)?.is_none() {
             return Err(failed(io::Error::other("it is not finished")));
         }
         // If the install survives a crash, all batches before it must survive too.
         flush_despite_backlog(&self.db, true)?;
         write_durably(&dir, INSTALLING, &encode_ranges(ranges)).map_err(&failed)?;
-        if step == Step::Marked {
-            return Ok(());
-        }
-        let files = link_files(&dir).map_err(&failed)?;
-        if step == Step::Linked {
-            return Ok(());
-        }
-        self.replace(ranges, &files).map_err(&failed)?;
-        if step == Step::Replaced {
-            return Ok(());
-        }
-        self.clear(&dir).map_err(&failed)
+        Ok(dir)
+    }
+
+    /// Installs the marked stage in `dir`, and removes it. It can be repeated after a crash.
+    fn complete_install(&self, dir: &Path, ranges: &[KeyRange]) -> io::Result<()> {
+        let files = link_files(dir)?;
+        self.replace(ranges, &files)?;
+        self.clear(dir)
     }
 
     /// Removes a stage atomically, by renaming it first.
@@ -133,9 +121,8 @@ impl RocksEngine {
         if gone.try_exists()? {
             fs::remove_dir_all(&gone)?;
         }
-        match fs::rename(dir, &gone) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            other => other?,
+        if if_exists(fs::rename(dir, &gone))?.is_none() {
+            return Ok(());
         }
         sync_dir(&self.stages)?;
         fs::remove_dir_all(&gone)
@@ -157,7 +144,7 @@ fn link_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
         .ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the stage is damaged"))?;
     let link = |number| {
         let link = dir.join(format!("{number:06}.link.sst"));
-        remove_if_exists(&link)?;
+        if_exists(fs::remove_file(&link))?;
         fs::hard_link(stage_file(dir, number), &link).map(|()| link)
     };
     (1..=count).map(link).collect()
@@ -226,27 +213,6 @@ fn stage_file(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{number:06}.sst"))
 }
 
-/// Writes a small file atomically.
-fn write_durably(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    replace_file(&dir.join(name), bytes)?;
-    sync_dir(dir)
-}
-
-fn read_optional(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-fn remove_if_exists(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
-}
-
 /// Adds a checksum in front of the bytes. Persisted: keep stable.
 fn with_checksum(bytes: Vec<u8>) -> Vec<u8> {
     let mut all = crc32fast::hash(&bytes).to_le_bytes().to_vec();
@@ -303,6 +269,26 @@ mod tests {
 
     use super::*;
 
+    /// The steps of an install, after each of which the process may be killed.
+    #[derive(Clone, Copy, Debug)]
+    enum Step {
+        Marked,
+        Linked,
+        Replaced,
+        Cleared,
+    }
+
+    fn install_until(engine: &RocksEngine, name: &str, ranges: &[KeyRange], step: Step) {
+        let dir = engine.begin_install(name, ranges).expect("mark");
+        let link = || link_files(&dir).expect("link");
+        match step {
+            Step::Marked => {}
+            Step::Linked => drop(link()),
+            Step::Replaced => engine.replace(ranges, &link()).expect("replace"),
+            Step::Cleared => engine.complete_install(&dir, ranges).expect("install"),
+        }
+    }
+
     fn put(engine: &RocksEngine, key: &'static str, value: &'static str) {
         let edit = Edit::Put { key: Bytes::from(key), value: Bytes::from(value) };
         engine.write(WriteBatch { edits: vec![edit] }).expect("write");
@@ -351,7 +337,7 @@ mod tests {
             stage.put(b"b2", b"new").expect("put");
             stage.put(b"b3", b"new").expect("put");
             stage.finish().expect("finish");
-            engine.install_until("b", &[(b"b".into(), b"c".into())], step).expect("install");
+            install_until(&engine, "b", &[(b"b".into(), b"c".into())], step);
             put(&engine, "z", "after, and not flushed");
 
             // What a process that is killed here leaves behind.

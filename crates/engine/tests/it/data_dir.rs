@@ -74,6 +74,16 @@ fn folders_of_the_file_system_do_not_make_a_volume_foreign() {
 }
 
 #[test]
+fn only_drafts_of_identity_and_nonce_may_precede_the_identity() {
+    for (draft, is_allowed) in [("identity.new", true), ("joining.new", true), ("lock.new", false)]
+    {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join(draft), b"torn").expect("write");
+        assert_eq!(DataDir::open(dir.path()).is_ok(), is_allowed, "{draft}");
+    }
+}
+
+#[test]
 fn data_without_an_identity_is_foreign() {
     let dir = tempfile::tempdir().expect("a directory");
     fs::create_dir(dir.path().join("log")).expect("create");
@@ -212,7 +222,7 @@ fn retired_directory_is_emptied_by_the_next_process_and_only_once() {
     data.write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
     let files =
         "log/1.log state/CURRENT founding cluster.json cluster.new recovery.json secrets.json";
-    for file in files.split(' ').chain(["secrets.json.new", "log-lost"]) {
+    for file in files.split(' ').chain(["secrets.json.new", "identity.new", "log-lost"]) {
         fs::write(dir.path().join(file), b"data").expect("write");
     }
     data.retire().expect("retire");
