@@ -1,11 +1,12 @@
-//! The workloads of the benchmarks, run in Jobs inside the cluster or on loopback. `flin-load` drives and
-//! measures them.
+//! The workloads of the benchmarks, run in Jobs inside the cluster or on loopback. [`closed_loop`]
+//! drives and measures them.
 //!
 //! `load measure` compares Flin and its peers in alternation, `load outage` measures how long writes fail when a
 //! leader is killed, `load sustain` reads and writes until SIGTERM. `load work` and `load topic` measure queues
 //! and topics, and `load peer` stores that `flin bench` does not support. `load fill` writes gigabytes, which `load verify` checks.
 
 pub(crate) mod bulk;
+pub(crate) mod closed_loop;
 mod dataset;
 mod ledger;
 mod messaging;
@@ -23,8 +24,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Subcommand;
-use flin_load::{ClosedLoop, Requester};
 
+use self::closed_loop::{ClosedLoop, Requester};
 use self::report::Load;
 use crate::traffic::note::{self, Note};
 

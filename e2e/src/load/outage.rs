@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
-use flin_load::{ClosedLoop, Requester, Response};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::closed_loop::{ClosedLoop, Requester, Response};
 use super::dataset::{Worker, check};
 use super::ledger::Ledger;
 use super::plan::StoreOptions;

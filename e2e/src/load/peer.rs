@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
-use flin_load::{Requester, Response, ValuePool};
+use flin_load::ValuePool;
 use futures::future::try_join_all;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{sleep, timeout};
 
+use super::closed_loop::{Requester, Response};
 use super::messaging::until_accepted;
 use super::nats::Bucket;
 use super::store::{Put, Store};

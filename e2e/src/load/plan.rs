@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use flin_load::{ClosedLoop, Requester, Response};
 use rand::Rng;
 
+use super::closed_loop::{ClosedLoop, Requester, Response};
 use super::dataset::{Dataset, Worker, key_name};
 use super::report::{Run, System, Workload};
 use super::store::Addresses;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
-use flin_load::{ClosedLoop, Requester, Response};
 use rand::Rng;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
+use super::closed_loop::{ClosedLoop, Requester, Response};
 use super::dataset::{Dataset, Worker};
 use super::plan::StoreOptions;
 use super::report::{Second, System};

@@ -16,13 +16,12 @@
 //! The event loop is in [`worker`], a single connection in [`connection`]. The other modules do no I/O of their
 //! own, apart from [`probe`] and the server for [`ceiling`].
 //!
-//! [`run()`] sends `GET` and `SET`. [`ClosedLoop`] measures any other request, to any store.
+//! [`run()`] sends only `GET` and `SET`.
 
 // A test that unwraps fails with the line it stands on, which is all that a test needs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod buffer;
-mod closed_loop;
 mod connection;
 mod error;
 mod key_chooser;
@@ -43,11 +42,10 @@ mod versions;
 mod worker;
 mod workload;
 
-pub use closed_loop::{ClosedLoop, Requester, Response};
 pub use error::LoadError;
 pub use flin_tls::Connector;
 pub use key_chooser::{KEYS_MAX, KeyDistribution};
-pub use measurements::{ErrorCount, Errors, Measurements, OperationStats};
+pub use measurements::{ErrorCount, Errors, Measurements, OperationStats, add_error, cpu_seconds};
 pub use plan::{End, Plan, VALUE_BYTES_MAX};
 pub use run::{Outcome, Progress, Stage, ceiling, run};
 pub use value_pool::ValuePool;

@@ -87,7 +87,7 @@ impl Default for OperationStats {
 
 impl OperationStats {
     /// Records a response.
-    pub(crate) fn record(&mut self, latency_ns: u64, in_time: bool) {
+    pub fn record(&mut self, latency_ns: u64, in_time: bool) {
         self.answered += 1;
         self.in_time += u64::from(in_time);
         self.slow += u64::from(latency_ns >= SLOW_NS);
@@ -103,12 +103,7 @@ impl OperationStats {
 }
 
 /// Adds `count` errors of a kind; `text` is the message if they are the first.
-pub(crate) fn add_error(
-    errors: &mut Errors,
-    kind: &str,
-    count: u64,
-    text: impl FnOnce() -> String,
-) {
+pub fn add_error(errors: &mut Errors, kind: &str, count: u64, text: impl FnOnce() -> String) {
     if let Some(failed) = errors.get_mut(kind) {
         failed.count += count;
         return;
@@ -126,7 +121,7 @@ pub(crate) fn add_errors(errors: &mut Errors, others: &Errors) {
 }
 
 /// The processor time of this thread or process so far.
-pub(crate) fn cpu_seconds(clock: ClockId) -> f64 {
+pub fn cpu_seconds(clock: ClockId) -> f64 {
     let time = clock_gettime(clock);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
-use flin_load::{Requester, Response, ValuePool};
+use flin_load::ValuePool;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use self::log::{Consumer, Publisher};
+use super::closed_loop::{Requester, Response};
 use super::messaging::{MessagingOptions, until_accepted};
 use super::{REQUEST_TIMEOUT, bench};
 
@@ -68,7 +69,7 @@ pub(super) async fn run(
         if number == 0 {
             until_accepted(async || publisher.create(consumers).await).await.map_err(failed)?;
         }
-        let pool = if text { ValuePool::of_text } else { ValuePool::new }(common.value_size);
+        let pool = if text { text_pool } else { ValuePool::new }(common.value_size);
         workers.push(TopicWorker { publisher, pool, rng: SmallRng::from_os_rng(), together });
     }
     let read = Arc::<AtomicU64>::default();
@@ -89,6 +90,22 @@ pub(super) async fn run(
     load.misses += published.saturating_sub(read.load(Ordering::Relaxed));
     println!("{}", serde_json::to_string(&load)?);
     Ok(())
+}
+
+/// A pool of words, which can be compressed.
+fn text_pool(value_bytes: usize) -> ValuePool {
+    /// LZ4 halves a text that has so many different words.
+    const WORDS: usize = 256;
+
+    let mut rng = SmallRng::from_os_rng();
+    let mut word = |_| -> Vec<u8> {
+        let length = rng.random_range(3..10);
+        (0..length).map(|_| rng.random_range(b'a'..=b'z')).chain([b' ']).collect()
+    };
+    let words: Vec<_> = (0..WORDS).map(&mut word).collect();
+
+    let bytes = std::iter::repeat_with(|| &words[rng.random_range(0..WORDS)]).flatten();
+    ValuePool::of(bytes.copied(), value_bytes)
 }
 
 impl Requester for TopicWorker {

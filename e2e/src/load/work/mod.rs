@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
-use flin_load::{Requester, Response, ValuePool};
+use flin_load::ValuePool;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 
 use self::broker::Broker;
 use super::bench;
+use super::closed_loop::{Requester, Response};
 use super::messaging::{MessagingOptions, until_accepted};
 use crate::client::Topology;
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use flin_load::{ClosedLoop, Requester, Response};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -12,6 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::client::{Login, Mode, Target};
 use crate::load::bulk::{Failures, Kind, RetryingClient, Series};
+use crate::load::closed_loop::{ClosedLoop, Requester, Response};
 
 const VALUE_BYTES: usize = 16;
 /// Longer than a node waits for a write, so that its own error is seen.

@@ -1,7 +1,7 @@
 //! A closed loop for requests of any protocol: each client sends its next request when it has its response.
 //!
-//! It is for what [`run()`](crate::run()) cannot send: the protocols of other stores, and requests that take
-//! several round trips. Both have the same [`Outcome`], so their figures can be compared.
+//! It is for what [`flin_load::run()`] cannot send: the protocols of other stores, and requests
+//! that take several round trips. Both have the same [`Outcome`], so their figures can be compared.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -9,29 +9,27 @@ use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use flin_load::{Measurements, Outcome, add_error, cpu_seconds};
 use rustix::time::ClockId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
-
-use crate::measurements::{Measurements, add_error, cpu_seconds};
-use crate::run::Outcome;
 
 /// How long a client waits after a failed request.
 const ERROR_PAUSE: Duration = Duration::from_millis(20);
 
 /// How clients are driven.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ClosedLoop {
+pub(crate) struct ClosedLoop {
     /// How long the clients run before they are measured.
-    pub warm_up: Duration,
+    pub(crate) warm_up: Duration,
     /// The pause of each client between two requests.
-    pub think_time: Duration,
+    pub(crate) think_time: Duration,
     /// Whether failed requests are counted. Otherwise the first one ends the run.
-    pub counts_errors: bool,
+    pub(crate) counts_errors: bool,
 }
 
 /// A client with one request in flight.
-pub trait Requester: Send + 'static {
+pub(crate) trait Requester: Send + 'static {
     /// Why a request failed.
     type Error: Display + Send;
 
@@ -41,7 +39,7 @@ pub trait Requester: Send + 'static {
 
 /// The result of a successful request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Response {
+pub(crate) enum Response {
     /// A write was acknowledged.
     Written,
     /// A read was answered.
@@ -56,7 +54,7 @@ impl ClosedLoop {
     ///
     /// # Errors
     /// As [`ClosedLoop::run_until`].
-    pub async fn run<C: Requester>(
+    pub(crate) async fn run<C: Requester>(
         self,
         clients: Vec<C>,
         time: Duration,
@@ -70,7 +68,7 @@ impl ClosedLoop {
     ///
     /// # Errors
     /// That of the first failed request, unless errors are counted. The other requests are cancelled.
-    pub async fn run_until<C: Requester>(
+    pub(crate) async fn run_until<C: Requester>(
         self,
         clients: Vec<C>,
         measured: impl Future<Output = ()>,
@@ -159,8 +157,9 @@ fn lock(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
 
 #[cfg(test)]
 mod tests {
+    use flin_load::ErrorCount;
+
     use super::*;
-    use crate::measurements::ErrorCount;
 
     const MS: Duration = Duration::from_millis(1);
 
