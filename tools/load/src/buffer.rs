@@ -27,10 +27,6 @@ impl Incoming {
         self.start += count;
     }
 
-    pub(crate) fn clear(&mut self) {
-        (self.start, self.end) = (0, 0);
-    }
-
     /// Reads once, and returns whether more may be available: then it has to be called again before the next
     /// poll.
     ///
@@ -64,11 +60,6 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
-    pub(crate) fn clear(&mut self) {
-        self.bytes.clear();
-        self.sent = 0;
-    }
-
     /// Sends as much as the socket accepts, which is usually everything.
     ///
     /// # Errors
@@ -82,7 +73,8 @@ impl Outgoing {
                 Err(error) => return Err(error),
             }
         }
-        self.clear();
+        self.bytes.clear();
+        self.sent = 0;
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! A connection to a server, which reconnects when it breaks.
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use flin_resp::Value;
@@ -9,7 +10,8 @@ use mio::{Interest, Registry, Token};
 
 use crate::buffer::{Incoming, Outgoing};
 use crate::measurements::add_error;
-use crate::pipeline::Pipeline;
+use crate::pipeline::{Pipeline, Request};
+use crate::plan::Plan;
 use crate::reply::{self, Reply};
 use crate::request::encode;
 use crate::session::Session;
@@ -25,24 +27,30 @@ pub(crate) struct Connection {
     pub(crate) target: usize,
     pub(crate) pipeline: Pipeline,
     token: Token,
-    state: State,
-    /// When it entered this state.
+    /// `None` while it waits to reconnect.
+    socket: Option<Socket>,
+    /// When it last lost its socket, began to connect, or began to authenticate.
     since_ns: u64,
+}
+
+/// A socket, and all that ends with it.
+struct Socket {
+    stream: TcpStream,
+    state: State,
     /// `None` without TLS.
     session: Option<Box<Session>>,
     incoming: Incoming,
     outgoing: Outgoing,
 }
 
+#[derive(PartialEq, Eq)]
 enum State {
-    /// Waiting to reconnect.
-    Disconnected,
     /// The server has not accepted the connection yet.
-    Connecting(TcpStream),
+    Connecting,
     /// The password has been sent, or a PING that waits for the TLS handshake.
-    Authenticating(TcpStream),
+    Authenticating,
     /// Requests can be sent.
-    Ready(TcpStream),
+    Ready,
 }
 
 /// Why a connection broke.
@@ -65,36 +73,18 @@ impl From<io::Error> for ConnectionError {
 impl Connection {
     /// A connection that is not open yet.
     pub(crate) fn new(token: Token, server: usize, pipeline: Pipeline) -> Connection {
-        Connection {
-            server,
-            target: server,
-            pipeline,
-            token,
-            state: State::Disconnected,
-            since_ns: 0,
-            session: None,
-            incoming: Incoming::new(),
-            outgoing: Outgoing::default(),
-        }
+        Connection { server, target: server, pipeline, token, socket: None, since_ns: 0 }
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(self.state, State::Ready(_))
+        self.socket.as_ref().is_some_and(|socket| socket.state == State::Ready)
     }
 
-    /// Starts to connect.
+    /// Starts to connect to its target.
     pub(crate) fn open(&mut self, registry: &Registry, workload: &mut Workload<'_>) {
-        let opened =
-            TcpStream::connect(workload.topology.address(self.server)).and_then(|mut stream| {
-                registry.register(
-                    &mut stream,
-                    self.token,
-                    Interest::READABLE | Interest::WRITABLE,
-                )?;
-                Ok(stream)
-            });
-        match opened {
-            Ok(stream) => self.enter(State::Connecting(stream), workload),
+        self.server = self.target;
+        match Socket::open(workload.topology.address(self.server), registry, self.token) {
+            Ok(socket) => (self.socket, self.since_ns) = (Some(socket), workload.now_ns()),
             Err(error) => self.disconnect(&error.into(), workload),
         }
     }
@@ -117,7 +107,8 @@ impl Connection {
 
     /// Requests the topology.
     pub(crate) fn request_topology(&mut self, workload: &mut Workload<'_>) {
-        workload.request_topology(&mut self.pipeline, workload.now_ns(), &mut self.outgoing.bytes);
+        let Some(Socket { outgoing, .. }) = &mut self.socket else { return };
+        workload.request_topology(&mut self.pipeline, workload.now_ns(), &mut outgoing.bytes);
         self.send(workload);
     }
 
@@ -125,27 +116,23 @@ impl Connection {
     pub(crate) fn maintain(&mut self, registry: &Registry, workload: &mut Workload<'_>) {
         let now_ns = workload.now_ns();
         let timeout_ns = workload.plan.timeout.as_nanos() as u64;
-        let since_ns = match self.state {
-            State::Ready(_) => self.pipeline.oldest_sent_ns().unwrap_or(now_ns),
-            _ => self.since_ns,
+        let since_ns = match self.is_ready() {
+            true => self.pipeline.oldest_sent_ns().unwrap_or(now_ns),
+            false => self.since_ns,
         };
         let waited_ns = now_ns.saturating_sub(since_ns);
-        match self.state {
-            State::Disconnected if waited_ns > RECONNECT_DELAY.as_nanos() as u64 => {
-                self.server = self.target;
-                self.open(registry, workload);
-            }
-            State::Disconnected => {}
-            _ if waited_ns > timeout_ns => {
+        let may_move = self.is_ready() && self.pipeline.is_empty();
+
+        match self.socket {
+            None if waited_ns > RECONNECT_DELAY.as_nanos() as u64 => self.open(registry, workload),
+            None => {}
+            Some(_) if waited_ns > timeout_ns => {
                 let text = format!("no response in {} ms", timeout_ns / 1_000_000);
                 self.disconnect(&ConnectionError { kind: "timeout", text }, workload);
             }
-            State::Ready(_) if self.target != self.server && self.pipeline.is_empty() => {
-                self.server = self.target;
-                self.open(registry, workload);
-            }
+            Some(_) if may_move && self.target != self.server => self.open(registry, workload),
             // A connection that found no key before may find one now.
-            _ => self.send(workload),
+            Some(_) => self.send(workload),
         }
     }
 
@@ -154,29 +141,28 @@ impl Connection {
         mut closed: bool,
         workload: &mut Workload<'_>,
     ) -> Result<(), ConnectionError> {
-        if let State::Connecting(stream) = &self.state {
-            if let Some(error) = stream.take_error()? {
+        let Some(socket) = &mut self.socket else { return Ok(()) };
+        if socket.state == State::Connecting {
+            if let Some(error) = socket.stream.take_error()? {
                 return Err(error.into());
             }
-            match stream.peer_addr() {
+            match socket.stream.peer_addr() {
                 Err(error) if error.kind() == ErrorKind::NotConnected => return Ok(()),
                 connected => connected?,
             };
-            stream.set_nodelay(true)?;
-            let tls = workload.plan.connector.session(workload.topology.name(self.server))?;
-            self.session = tls.map(|tls| Box::new(Session::new(tls)));
-            self.authenticate(workload);
+            socket.greet(workload.plan, workload.topology.name(self.server))?;
+            self.since_ns = workload.now_ns();
         }
+
         loop {
-            let (State::Authenticating(stream) | State::Ready(stream)) = &mut self.state else {
-                return Ok(());
-            };
-            let more = match &mut self.session {
-                Some(session) => session.read(stream, &mut self.incoming)?,
-                None => self.incoming.read_from(stream)?,
+            let more = match &mut socket.session {
+                Some(session) => session.read(&mut socket.stream, &mut socket.incoming)?,
+                None => socket.incoming.read_from(&mut socket.stream)?,
             };
             let now_ns = workload.now_ns();
-            self.receive(now_ns, workload)?;
+            socket.receive(&mut self.pipeline, |request, reply| {
+                workload.complete(request, reply, self.server, now_ns);
+            })?;
             // The end of the stream comes after the last responses.
             if !more && !std::mem::take(&mut closed) {
                 return self.send_at(now_ns, workload);
@@ -184,57 +170,16 @@ impl Connection {
         }
     }
 
-    fn authenticate(&mut self, workload: &Workload<'_>) {
-        let State::Connecting(stream) = std::mem::replace(&mut self.state, State::Disconnected)
-        else {
-            return;
-        };
-        let next = match workload.plan.auth().or(self.session.is_some().then(|| vec!["PING"])) {
-            Some(request) => {
-                encode(&request, &mut self.outgoing.bytes);
-                State::Authenticating(stream)
-            }
-            None => State::Ready(stream),
-        };
-        self.enter(next, workload);
-    }
-
-    /// Handles every complete response.
-    fn receive(&mut self, now_ns: u64, workload: &mut Workload<'_>) -> Result<(), ConnectionError> {
-        let protocol_error = |text: String| ConnectionError { kind: "protocol", text };
-        while let Some((reply, bytes)) = reply::first(self.incoming.unread())
-            .map_err(|error| protocol_error(error.to_string()))?
-        {
-            if let State::Authenticating(_) = self.state {
-                if let Reply::Other(Value::Error(text)) = reply {
-                    return Err(ConnectionError { kind: "refused", text: text.into_owned() });
-                }
-                if let State::Authenticating(stream) =
-                    std::mem::replace(&mut self.state, State::Disconnected)
-                {
-                    self.state = State::Ready(stream);
-                }
-            } else if let Some(request) = self.pipeline.end() {
-                workload.complete(request, reply, self.server, now_ns);
-            } else {
-                return Err(protocol_error(format!("{reply:?} belongs to no request")));
-            }
-            self.incoming.consume(bytes);
-        }
-        Ok(())
-    }
-
     fn send_at(&mut self, now_ns: u64, workload: &mut Workload<'_>) -> Result<(), ConnectionError> {
-        if self.is_ready() && self.target == self.server {
-            workload.send(&mut self.pipeline, self.server, now_ns, &mut self.outgoing.bytes);
+        let Some(socket) = &mut self.socket else { return Ok(()) };
+        if socket.state == State::Ready && self.target == self.server {
+            workload.send(&mut self.pipeline, self.server, now_ns, &mut socket.outgoing.bytes);
         }
-        if let State::Authenticating(stream) | State::Ready(stream) = &mut self.state {
-            match &mut self.session {
-                Some(session) => session.write(stream, &mut self.outgoing)?,
-                None => self.outgoing.write_to(stream)?,
-            }
+
+        match &mut socket.session {
+            Some(session) => Ok(session.write(&mut socket.stream, &mut socket.outgoing)?),
+            None => Ok(socket.outgoing.write_to(&mut socket.stream)?),
         }
-        Ok(())
     }
 
     /// Closes the connection and fails its outstanding requests.
@@ -248,14 +193,54 @@ impl Connection {
             workload.fail_request(request, error.kind, &text);
         }
         workload.topology_is_stale = true;
-        self.enter(State::Disconnected, workload);
+        (self.socket, self.since_ns) = (None, workload.now_ns());
+    }
+}
+
+impl Socket {
+    /// Starts to connect.
+    fn open(address: SocketAddr, registry: &Registry, token: Token) -> io::Result<Socket> {
+        let mut stream = TcpStream::connect(address)?;
+        registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
+        let (incoming, outgoing) = (Incoming::new(), Outgoing::default());
+        Ok(Socket { stream, state: State::Connecting, session: None, incoming, outgoing })
     }
 
-    fn enter(&mut self, state: State, workload: &Workload<'_>) {
-        if matches!(state, State::Disconnected | State::Connecting(_)) {
-            self.incoming.clear();
-            self.outgoing.clear();
+    /// Begins TLS and authentication, once the server with this `name` has accepted the socket.
+    fn greet(&mut self, plan: &Plan, name: &str) -> io::Result<()> {
+        self.stream.set_nodelay(true)?;
+        self.session = plan.connector.session(name)?.map(|tls| Box::new(Session::new(tls)));
+
+        self.state = State::Ready;
+        if let Some(request) = plan.auth().or(self.session.is_some().then(|| vec!["PING"])) {
+            encode(&request, &mut self.outgoing.bytes);
+            self.state = State::Authenticating;
         }
-        (self.state, self.since_ns) = (state, workload.now_ns());
+        Ok(())
+    }
+
+    /// Passes every complete response to `complete`, with its request from `pipeline`.
+    fn receive(
+        &mut self,
+        pipeline: &mut Pipeline,
+        mut complete: impl FnMut(Request, Reply<'_>),
+    ) -> Result<(), ConnectionError> {
+        let protocol_error = |text: String| ConnectionError { kind: "protocol", text };
+        while let Some((reply, bytes)) = reply::first(self.incoming.unread())
+            .map_err(|error| protocol_error(error.to_string()))?
+        {
+            if self.state == State::Authenticating {
+                if let Reply::Other(Value::Error(text)) = reply {
+                    return Err(ConnectionError { kind: "refused", text: text.into_owned() });
+                }
+                self.state = State::Ready;
+            } else if let Some(request) = pipeline.end() {
+                complete(request, reply);
+            } else {
+                return Err(protocol_error(format!("{reply:?} belongs to no request")));
+            }
+            self.incoming.consume(bytes);
+        }
+        Ok(())
     }
 }

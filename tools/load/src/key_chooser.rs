@@ -1,7 +1,10 @@
 //! Chooses the keys of requests.
 
+use std::iter::{Cycle, StepBy};
+use std::ops::Range;
+
+use rand::Rng as _;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
 
 /// The largest number of keys: their names have twelve digits.
 pub const KEYS_MAX: u64 = 1_000_000_000_000;
@@ -26,82 +29,44 @@ pub enum KeyDistribution {
     Sequential,
 }
 
+/// The keys of one thread where they go in order: the threads take them in turns.
+type Share = StepBy<Range<u64>>;
+
 /// Chooses keys, which are numbered from 0.
 #[derive(Debug)]
-pub(crate) struct KeyChooser {
-    count: u64,
-    distribution: Distribution,
-    rng: SmallRng,
-}
-
-#[derive(Debug)]
-enum Distribution {
-    Uniform,
+pub(crate) enum KeyChooser {
+    Uniform(Range<u64>),
     Zipfian(Zipf),
-    /// Every `step`th key from `next` on, either `once` or repeatedly.
-    Sequential {
-        next: u64,
-        first: u64,
-        step: u64,
-        once: bool,
-    },
+    Sequential(Cycle<Share>),
+    EachOnce(Share),
 }
 
 impl KeyChooser {
-    /// A chooser for `count` keys, for thread `thread` of `threads`.
-    pub(crate) fn new(
-        distribution: KeyDistribution,
-        count: u64,
-        thread: usize,
-        threads: usize,
-        seed: u64,
-    ) -> KeyChooser {
-        let distribution = match distribution {
-            KeyDistribution::Uniform => Distribution::Uniform,
-            KeyDistribution::Zipfian => Distribution::Zipfian(Zipf::new(count)),
-            KeyDistribution::Sequential => Distribution::sequential(thread, threads, false),
-        };
-        KeyChooser { count, distribution, rng: SmallRng::seed_from_u64(seed) }
-    }
-
-    /// A chooser that returns each key of the thread's share once.
-    pub(crate) fn each_once(count: u64, thread: usize, threads: usize) -> KeyChooser {
-        let distribution = Distribution::sequential(thread, threads, true);
-        KeyChooser { count, distribution, rng: SmallRng::seed_from_u64(0) }
+    /// A chooser for `count` keys, for the thread that has this `share` of them.
+    pub(crate) fn new(distribution: KeyDistribution, count: u64, share: Share) -> KeyChooser {
+        match distribution {
+            KeyDistribution::Uniform => KeyChooser::Uniform(0..count),
+            KeyDistribution::Zipfian => KeyChooser::Zipfian(Zipf::new(count)),
+            KeyDistribution::Sequential => KeyChooser::Sequential(share.cycle()),
+        }
     }
 
     /// Whether all keys have been chosen once.
     pub(crate) fn is_exhausted(&self) -> bool {
-        matches!(self.distribution, Distribution::Sequential { next, once: true, .. } if next >= self.count)
+        matches!(self, KeyChooser::EachOnce(keys) if keys.clone().next().is_none())
     }
 
-    /// The next key; `None` if all have been chosen once.
-    pub(crate) fn next(&mut self) -> Option<u64> {
-        match &mut self.distribution {
-            Distribution::Uniform => Some(self.rng.random_range(0..self.count)),
-            Distribution::Zipfian(zipf) => {
-                let rank = zipf.draw(&mut self.rng).min(self.count) - 1;
-                Some((u128::from(rank) * SCATTER % u128::from(self.count)) as u64)
+    /// The next key; `None` if all have been chosen once, or the share is empty.
+    pub(crate) fn next(&mut self, rng: &mut SmallRng) -> Option<u64> {
+        match self {
+            KeyChooser::Uniform(keys) => Some(rng.random_range(keys.clone())),
+            KeyChooser::Zipfian(zipf) => {
+                let rank = zipf.draw(rng).min(zipf.ranks) - 1;
+                Some((u128::from(rank) * SCATTER % u128::from(zipf.ranks)) as u64)
             }
-            Distribution::Sequential { next, first, step, once } => {
-                if *next >= self.count {
-                    if *once || *first >= self.count {
-                        return None;
-                    }
-                    *next = *first;
-                }
-                let key = *next;
-                *next += *step;
-                Some(key)
-            }
+            KeyChooser::Sequential(keys) => keys.next(),
+            KeyChooser::EachOnce(keys) => keys.next(),
         }
-    }
-}
-
-impl Distribution {
-    fn sequential(thread: usize, threads: usize, once: bool) -> Distribution {
-        let (first, step) = (thread as u64, threads as u64);
-        Distribution::Sequential { next: first, first, step, once }
     }
 }
 
@@ -110,14 +75,15 @@ impl Distribution {
 /// It uses rejection sampling: a point is drawn below a curve that is 1 up to 1 and then falls as x^-EXPONENT,
 /// which lies above the steps of the distribution. A point between the curve and the steps is rejected.
 #[derive(Clone, Copy, Debug)]
-struct Zipf {
+pub(crate) struct Zipf {
+    ranks: u64,
     /// The area below the curve up to the last rank.
     area: f64,
 }
 
 impl Zipf {
     fn new(ranks: u64) -> Zipf {
-        Zipf { area: ((ranks as f64).powf(1.0 - EXPONENT) - EXPONENT) / (1.0 - EXPONENT) }
+        Zipf { ranks, area: ((ranks as f64).powf(1.0 - EXPONENT) - EXPONENT) / (1.0 - EXPONENT) }
     }
 
     /// A random rank, from 1.
@@ -138,15 +104,18 @@ impl Zipf {
 
 #[cfg(test)]
 mod tests {
+    use rand::SeedableRng as _;
+
     use super::*;
 
     const KEYS: u64 = 1_000;
     const DRAWS: usize = 200_000;
 
     fn counts(distribution: KeyDistribution) -> Vec<usize> {
-        let mut keys = KeyChooser::new(distribution, KEYS, 0, 1, 7);
+        let mut keys = KeyChooser::new(distribution, KEYS, (0..KEYS).step_by(1));
+        let mut rng = SmallRng::seed_from_u64(7);
         let mut counts = vec![0; KEYS as usize];
-        (0..DRAWS).for_each(|_| counts[keys.next().unwrap() as usize] += 1);
+        (0..DRAWS).for_each(|_| counts[keys.next(&mut rng).unwrap() as usize] += 1);
         counts
     }
 
@@ -176,21 +145,18 @@ mod tests {
     }
 
     #[test]
-    fn threads_share_the_keys_of_a_fill() {
-        let mut seen: Vec<u64> = (0..3)
-            .flat_map(|thread| {
-                let mut keys = KeyChooser::each_once(10, thread, 3);
-                std::iter::from_fn(move || keys.next())
-            })
-            .collect();
-        seen.sort_unstable();
-        assert!(seen.into_iter().eq(0..10));
+    fn fill_is_exhausted_after_the_last_key_of_its_share() {
+        let mut keys = KeyChooser::EachOnce((1..5).step_by(3));
+        let mut rng = SmallRng::seed_from_u64(0);
+        let seen = [(); 3].map(|()| (keys.next(&mut rng), keys.is_exhausted()));
+        assert_eq!(seen, [(Some(1), false), (Some(4), true), (None, true)]);
     }
 
     #[test]
     fn sequential_keys_repeat() {
-        let mut keys = KeyChooser::new(KeyDistribution::Sequential, 3, 0, 1, 0);
-        let seen: Vec<_> = (0..5).filter_map(|_| keys.next()).collect();
-        assert_eq!(seen, [0, 1, 2, 0, 1]);
+        let mut keys = KeyChooser::new(KeyDistribution::Sequential, 5, (0..5).step_by(2));
+        let mut rng = SmallRng::seed_from_u64(0);
+        let seen: Vec<_> = (0..5).filter_map(|_| keys.next(&mut rng)).collect();
+        assert_eq!(seen, [0, 2, 4, 0, 2]);
     }
 }

@@ -45,8 +45,9 @@ mod workload;
 pub use error::LoadError;
 pub use flin_tls::Connector;
 pub use key_chooser::{KEYS_MAX, KeyDistribution};
-pub use measurements::{ErrorCount, Errors, Measurements, OperationStats, add_error, cpu_seconds};
-pub use plan::{End, Plan, VALUE_BYTES_MAX};
-pub use run::{Outcome, Progress, Stage, ceiling, run};
+pub use measurements::{
+    ErrorCount, Errors, Measurements, OperationStats, Outcome, add_error, cpu_seconds,
+};
+pub use plan::{End, Plan, Stage, VALUE_BYTES_MAX};
+pub use run::{Progress, ceiling, run};
 pub use value_pool::ValuePool;
-pub use versions::{ReadAnomaly, STAMP_BYTES};

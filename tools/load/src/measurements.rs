@@ -16,6 +16,27 @@ const DIGITS: u8 = 3;
 /// The number of kinds of errors; further ones are counted together.
 const KINDS_MAX: usize = 32;
 
+/// The result of a run, or of one thread in one stage.
+#[derive(Clone, Debug, Default)]
+pub struct Outcome {
+    /// The measurements of the measured stage. Errors and wrong values are those of the whole run.
+    pub measurements: Measurements,
+    /// The duration of the measured stage.
+    pub seconds: f64,
+    /// Responses before the measured stage: the fill and the warm-up.
+    pub answered_before: u64,
+    /// The processor time of the generator's threads in the measured stage.
+    pub cpu_seconds: f64,
+}
+
+impl Outcome {
+    /// Responses per second. Those that arrived after the end of the measured time do not count.
+    pub fn per_second(&self) -> f64 {
+        let in_time = self.measurements.reads.in_time + self.measurements.writes.in_time;
+        if self.seconds > 0.0 { in_time as f64 / self.seconds } else { 0.0 }
+    }
+}
+
 /// The measurements of one or more threads.
 #[derive(Clone, Debug, Default)]
 pub struct Measurements {

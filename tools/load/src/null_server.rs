@@ -3,8 +3,6 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
 
 use mio::net::{TcpListener, TcpStream};
@@ -18,7 +16,6 @@ const END: Token = Token(usize::MAX - 2);
 /// Runs in its own thread until it is dropped.
 pub(crate) struct NullServer {
     pub(crate) address: SocketAddr,
-    end: Arc<AtomicBool>,
     waker: Waker,
     thread: Option<JoinHandle<io::Result<()>>>,
 }
@@ -34,19 +31,16 @@ impl NullServer {
         let poll = Poll::new()?;
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
         let waker = Waker::new(poll.registry(), END)?;
-        let end = Arc::new(AtomicBool::new(false));
         let mut value = format!("${value_bytes}\r\n").into_bytes();
         value.resize(value.len() + value_bytes, b'x');
         value.extend_from_slice(b"\r\n");
-        let ended = end.clone();
-        let thread = std::thread::spawn(move || serve_all(poll, &listener, &value, &ended));
-        Ok(NullServer { address, end, waker, thread: Some(thread) })
+        let thread = std::thread::spawn(move || serve_all(poll, &listener, &value));
+        Ok(NullServer { address, waker, thread: Some(thread) })
     }
 }
 
 impl Drop for NullServer {
     fn drop(&mut self) {
-        self.end.store(true, Relaxed);
         // Waking fails only if the thread has ended.
         let _ = self.waker.wake();
         let _ = self.thread.take().map(JoinHandle::join);
@@ -59,21 +53,18 @@ struct ClientConnection {
     outgoing: Outgoing,
 }
 
-fn serve_all(
-    mut poll: Poll,
-    listener: &TcpListener,
-    value: &[u8],
-    end: &AtomicBool,
-) -> io::Result<()> {
+fn serve_all(mut poll: Poll, listener: &TcpListener, value: &[u8]) -> io::Result<()> {
     let mut events = Events::with_capacity(256);
     let mut clients: Vec<Option<ClientConnection>> = Vec::new();
-    while !end.load(Relaxed) {
+    loop {
         match poll.poll(&mut events, None) {
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             polled => polled?,
         }
         for event in &events {
-            if event.token() == LISTENER {
+            if event.token() == END {
+                return Ok(());
+            } else if event.token() == LISTENER {
                 while let Ok((mut stream, _)) = listener.accept() {
                     stream.set_nodelay(true)?;
                     let interest = Interest::READABLE | Interest::WRITABLE;
@@ -89,7 +80,6 @@ fn serve_all(
             }
         }
     }
-    Ok(())
 }
 
 impl ClientConnection {

@@ -95,18 +95,12 @@ impl Pipeline {
         self.in_flight.front().map(|request| request.sent_ns)
     }
 
-    /// The intended starts before `end_ns` of requests that were never sent.
-    pub(crate) fn unsent(&self, end_ns: u64) -> impl Iterator<Item = u64> + use<> {
-        let mut schedule = match self.pacing {
-            Pacing::ClosedLoop(_) => None,
-            Pacing::OpenLoop(schedule) => Some(schedule),
-        };
-        std::iter::from_fn(move || {
-            let schedule = schedule.as_mut()?;
-            let start_ns = schedule.next_ns();
-            schedule.advance();
-            (start_ns < end_ns).then_some(start_ns)
-        })
+    /// Skips the next request that was due before `end_ns`, and returns its intended start.
+    pub(crate) fn skip_unsent(&mut self, end_ns: u64) -> Option<u64> {
+        let Pacing::OpenLoop(schedule) = &mut self.pacing else { return None };
+        let start_ns = schedule.next_ns();
+        schedule.advance();
+        (start_ns < end_ns).then_some(start_ns)
     }
 }
 
@@ -178,8 +172,8 @@ mod tests {
         let mut pipeline = Pipeline::new(1, Some(Schedule::new(0, 1e3)));
         pipeline.begin(Request { start_ns: 0, sent_ns: 0, operation: Operation::Read(0, 0) });
         assert_eq!(pipeline.due(5 * MS), None);
-        let unsent: Vec<_> = pipeline.unsent(4 * MS).collect();
+        let unsent: Vec<_> = std::iter::from_fn(|| pipeline.skip_unsent(4 * MS)).collect();
         assert_eq!(unsent, [MS, 2 * MS, 3 * MS]);
-        assert_eq!(Pipeline::new(1, None).unsent(MS).count(), 0);
+        assert_eq!(Pipeline::new(1, None).skip_unsent(MS), None);
     }
 }

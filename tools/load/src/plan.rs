@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use flin_tls::Connector;
 
-use crate::error::LoadError;
 use crate::key_chooser::KeyDistribution;
 use crate::versions::STAMP_BYTES;
 
@@ -68,7 +67,27 @@ pub enum End {
     Requests(u64),
 }
 
+/// The stages of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// Writes every key once.
+    Fill,
+    /// Runs the workload without measuring it.
+    WarmUp,
+    /// Runs and measures the workload.
+    Measure,
+}
+
 impl Plan {
+    /// When a stage ends at the latest. The fill ends earlier, once every key is written.
+    pub(crate) fn end_of(&self, stage: Stage) -> End {
+        match stage {
+            Stage::Fill => End::Requests(u64::MAX),
+            Stage::WarmUp => End::After(self.warm_up),
+            Stage::Measure => self.end,
+        }
+    }
+
     /// The request that authenticates a connection, if there is a password.
     pub(crate) fn auth(&self) -> Option<Vec<&str>> {
         let password = self.password.as_deref()?;
@@ -78,14 +97,13 @@ impl Plan {
     /// Checks that the plan is consistent.
     ///
     /// # Errors
-    /// [`LoadError::Plan`], with what to change.
-    pub(crate) fn check(&self) -> Result<(), LoadError> {
-        let invalid = |words: String| Err(LoadError::Plan(words));
+    /// What to change.
+    pub(crate) fn check(&self) -> Result<(), String> {
         if self.servers.is_empty() {
-            return invalid("there are no servers".into());
+            return Err("there are no servers".into());
         }
         if self.threads == 0 || self.connections < self.threads {
-            return invalid(format!(
+            return Err(format!(
                 "{} connections are too few for {} threads: each thread needs one",
                 self.connections, self.threads
             ));
@@ -94,7 +112,7 @@ impl Plan {
             self.check_verified()?;
         }
         if self.prefix.contains(['{', '}']) || self.prefix.chars().any(char::is_control) {
-            return invalid(
+            return Err(
                 "the prefix of keys has braces, which would put all keys into one hash slot, or \
                           control characters"
                     .into(),
@@ -103,14 +121,13 @@ impl Plan {
         Ok(())
     }
 
-    fn check_verified(&self) -> Result<(), LoadError> {
-        let invalid = |words: String| Err(LoadError::Plan(words));
+    fn check_verified(&self) -> Result<(), String> {
         let in_flight = (self.connections * self.pipeline) as u64;
         if self.reads_percent == 0 {
-            return invalid("only reads are verified, and the workload has none".into());
+            return Err("only reads are verified, and the workload has none".into());
         }
         if self.value_bytes < STAMP_BYTES {
-            return invalid(format!(
+            return Err(format!(
                 "verified values contain key, version and checksum, which takes {STAMP_BYTES} bytes; \
                  {} are too few",
                 self.value_bytes
@@ -118,7 +135,7 @@ impl Plan {
         }
         // Each key can have one write in flight, and most attempts must find a key without one.
         if self.keys < 2 * in_flight || self.keys > VERIFIED_KEYS_MAX {
-            return invalid(format!(
+            return Err(format!(
                 "with {in_flight} requests in flight {} to {VERIFIED_KEYS_MAX} keys can be verified, not {}",
                 2 * in_flight,
                 self.keys

@@ -1,6 +1,5 @@
 //! Encodes requests from prepared templates.
 
-use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 
 use crate::value_pool::ValuePool;
@@ -20,11 +19,10 @@ pub(crate) struct Encoder {
     /// What comes between the name of the key and the value.
     value_header: Vec<u8>,
     pool: ValuePool,
-    rng: SmallRng,
 }
 
 impl Encoder {
-    pub(crate) fn new(prefix: &str, value_bytes: usize, seed: u64) -> Encoder {
+    pub(crate) fn new(prefix: &str, value_bytes: usize) -> Encoder {
         let name_bytes = prefix.len() + DIGITS;
         Encoder {
             prefix_bytes: prefix.len(),
@@ -33,7 +31,6 @@ impl Encoder {
             set: format!("*3\r\n$3\r\nSET\r\n${name_bytes}\r\n").into_bytes(),
             value_header: format!("\r\n${value_bytes}\r\n").into_bytes(),
             pool: ValuePool::new(value_bytes),
-            rng: SmallRng::seed_from_u64(seed),
         }
     }
 
@@ -55,12 +52,12 @@ impl Encoder {
     }
 
     /// Appends a SET of the current key with a random value, into which `stamp` may write.
-    pub(crate) fn set(&mut self, out: &mut Vec<u8>, stamp: impl FnOnce(&mut [u8])) {
+    pub(crate) fn set(&self, rng: &mut SmallRng, out: &mut Vec<u8>, stamp: impl FnOnce(&mut [u8])) {
         for part in [&self.set[..], &self.name, &self.value_header] {
             out.extend_from_slice(part);
         }
         let value = out.len();
-        out.extend_from_slice(self.pool.value(&mut self.rng));
+        out.extend_from_slice(self.pool.value(rng));
         stamp(&mut out[value..]);
         out.extend_from_slice(b"\r\n");
     }
@@ -79,6 +76,7 @@ mod tests {
     use super::*;
     use bytes::{Bytes, BytesMut};
     use flin_resp::{Limits, RequestDecoder};
+    use rand::SeedableRng as _;
 
     fn decoded(out: &[u8]) -> Vec<Vec<Bytes>> {
         let (mut input, mut decoder) =
@@ -88,12 +86,13 @@ mod tests {
 
     #[test]
     fn encoded_requests_are_decoded_by_a_server() {
-        let (mut encoder, mut out) = (Encoder::new("k:", 100, 1), Vec::new());
+        let (mut encoder, mut out) = (Encoder::new("k:", 100), Vec::new());
+        let mut rng = SmallRng::seed_from_u64(1);
         encoder.name(42);
         encoder.get(&mut out);
         encoder.name(KEY);
-        encoder.set(&mut out, |value| value[0] = 7);
-        encoder.set(&mut out, |_| {});
+        encoder.set(&mut rng, &mut out, |value| value[0] = 7);
+        encoder.set(&mut rng, &mut out, |_| {});
         encode(&["AUTH", "secret"], &mut out);
         let requests = decoded(&out);
         assert_eq!(requests[0], ["GET", "k:000000000042"]);

@@ -1,55 +1,23 @@
 //! A whole run: probe, connect, fill, warm up, measure.
 
+use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::error::LoadError;
-use crate::measurements::{Measurements, add_errors};
+use crate::measurements::{Outcome, add_errors};
 use crate::null_server::NullServer;
-use crate::plan::{End, Plan};
+use crate::plan::{End, Plan, Stage};
 use crate::probe::probe;
 use crate::versions::KeyVersions;
-use crate::worker::{PhaseProgress, Worker};
-use crate::workload::{Phase, Thread};
+use crate::worker::{StageProgress, Worker};
 
 /// How often progress is reported.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// How long [`ceiling`] warms up, and how long it measures.
 const CEILING_TIME: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
-
-/// The result of a run.
-#[derive(Clone, Debug)]
-pub struct Outcome {
-    /// The measurements of the measured stage. Errors and wrong values are those of the whole run.
-    pub measurements: Measurements,
-    /// The duration of the measured stage.
-    pub seconds: f64,
-    /// Responses before the measured stage: the fill and the warm-up.
-    pub answered_before: u64,
-    /// The processor time of the generator's threads in the measured stage.
-    pub cpu_seconds: f64,
-}
-
-impl Outcome {
-    /// Responses per second. Those that arrived after the end of the measured time do not count.
-    pub fn per_second(&self) -> f64 {
-        let in_time = self.measurements.reads.in_time + self.measurements.writes.in_time;
-        if self.seconds > 0.0 { in_time as f64 / self.seconds } else { 0.0 }
-    }
-}
-
-/// The stages of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    /// Writes every key once.
-    Fill,
-    /// Runs the workload without measuring it.
-    WarmUp,
-    /// Runs and measures the workload.
-    Measure,
-}
 
 /// The progress of a stage.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -71,56 +39,42 @@ pub struct Progress {
 /// # Errors
 /// [`LoadError`] if the run cannot start. Later errors are counted.
 pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, LoadError> {
-    plan.check()?;
+    plan.check().map_err(LoadError::Plan)?;
     let topology = probe(plan)?;
     // The start time distinguishes the values of this run from those of others.
     let id = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64;
     let versions = plan.verify.then(|| KeyVersions::new(id, plan.keys));
-    let progress = PhaseProgress::default();
-    let threads = (0..plan.threads).map(|index| Thread { index, count: plan.threads });
-    let mut workers = threads
+    let progress = StageProgress::default();
+    let mut workers = (0..plan.threads)
         .map(|thread| Worker::new(plan, thread, topology.clone(), versions.as_ref(), &progress))
-        .collect::<Result<Vec<_>, _>>()?;
-    run_parallel(&mut workers, |_, worker| worker.connect(), || {})
-        .into_iter()
-        .collect::<Result<(), _>>()?;
+        .collect::<io::Result<Vec<_>>>()
+        .map_err(LoadError::machine("watch connections"))?;
+    for connected in run_parallel(&mut workers, |worker| worker.connect(), || {}) {
+        connected?;
+    }
 
-    let mut stage = |stage: Stage, phase: &(dyn Fn(usize) -> Phase + Sync)| {
+    let mut run_stage = |stage: Stage| {
         let counters = [&progress.answered, &progress.slow, &progress.failed];
         counters.iter().for_each(|counter| counter.store(0, Relaxed));
         let began = Instant::now();
-        let done = run_parallel(
-            &mut workers,
-            |at, worker| worker.run(phase(at)),
-            || {
-                let [answered, slow, failed] = counters.map(|counter| counter.load(Relaxed));
-                watch(Progress { stage, elapsed: began.elapsed(), answered, slow, failed });
-            },
-        );
-        let (mut measurements, mut seconds, mut cpu_seconds) =
-            (Measurements::default(), 0.0_f64, 0.0);
-        for part in &done {
-            measurements.add(&part.measurements);
-            seconds = seconds.max(part.seconds);
-            cpu_seconds += part.cpu_seconds;
+        let report = || {
+            let [answered, slow, failed] = counters.map(|counter| counter.load(Relaxed));
+            watch(Progress { stage, elapsed: began.elapsed(), answered, slow, failed });
+        };
+
+        let mut outcome = Outcome::default();
+        for part in run_parallel(&mut workers, |worker| worker.run(stage), report) {
+            outcome.measurements.add(&part.measurements);
+            outcome.seconds = outcome.seconds.max(part.seconds);
+            outcome.cpu_seconds += part.cpu_seconds;
         }
-        Outcome { measurements, seconds, answered_before: 0, cpu_seconds }
+        outcome
     };
-    let mut before = Vec::new();
-    if plan.fill {
-        before.push(stage(Stage::Fill, &|_| Phase::Fill));
-    }
-    if !plan.warm_up.is_zero() {
-        before.push(stage(Stage::WarmUp, &|_| Phase::Time(plan.warm_up)));
-    }
-    let threads = plan.threads as u64;
-    let mut outcome = stage(Stage::Measure, &|at| match plan.end {
-        End::After(time) => Phase::Time(time),
-        End::Requests(count) => {
-            Phase::Requests(count / threads + u64::from((at as u64) < count % threads))
-        }
-    });
-    for Outcome { measurements, .. } in &before {
+    let fill = plan.fill.then(|| run_stage(Stage::Fill));
+    let warm_up = (!plan.warm_up.is_zero()).then(|| run_stage(Stage::WarmUp));
+    let mut outcome = run_stage(Stage::Measure);
+
+    for Outcome { measurements, .. } in fill.iter().chain(&warm_up) {
         outcome.answered_before += measurements.reads.answered + measurements.writes.answered;
         add_errors(&mut outcome.measurements.errors, &measurements.errors);
         add_errors(&mut outcome.measurements.wrong, &measurements.wrong);
@@ -155,20 +109,20 @@ pub fn ceiling(plan: &Plan) -> Result<Outcome, LoadError> {
 /// Runs `task` for all workers, each in its own thread, and calls `watch` until they are done.
 fn run_parallel<T: Send>(
     workers: &mut [Worker<'_>],
-    task: impl Fn(usize, &mut Worker<'_>) -> T + Sync,
+    task: impl Fn(&mut Worker<'_>) -> T + Sync,
     mut watch: impl FnMut(),
 ) -> Vec<T> {
     thread::scope(|scope| {
         // Closed when the last thread has ended, even by a panic.
         let (working, done) = channel::<()>();
-        let start = |(at, worker)| {
+        let start = |worker| {
             let (task, working) = (&task, working.clone());
             scope.spawn(move || {
                 let _working = working;
-                task(at, worker)
+                task(worker)
             })
         };
-        let threads: Vec<_> = workers.iter_mut().enumerate().map(start).collect();
+        let threads: Vec<_> = workers.iter_mut().map(start).collect();
         drop(working);
         while done.recv_timeout(WATCH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             watch();

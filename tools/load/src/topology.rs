@@ -124,7 +124,7 @@ fn ranges(answer: &Value, asked: &str) -> Option<Vec<(usize, usize, String)>> {
 /// Assigns connections evenly to the leaders, and moves as few as possible.
 ///
 /// `current` has the server of each connection so far; the result has the new one.
-pub(crate) fn assign(current: &[Option<usize>], leaders: &[usize]) -> Vec<usize> {
+pub(crate) fn assign(current: &[usize], leaders: &[usize]) -> Vec<usize> {
     let (share, mut extra) = (current.len() / leaders.len(), current.len() % leaders.len());
     let mut counts: BTreeMap<usize, usize> = leaders.iter().map(|server| (*server, 0)).collect();
     let mut admit = |server: usize| {
@@ -138,7 +138,7 @@ pub(crate) fn assign(current: &[Option<usize>], leaders: &[usize]) -> Vec<usize>
         admitted
     };
     let stays: Vec<Option<usize>> =
-        current.iter().map(|place| place.filter(|server| admit(*server))).collect();
+        current.iter().map(|&server| admit(server).then_some(server)).collect();
     let mut others = leaders.iter().copied().cycle();
     let mut next = || {
         others.find(|server| admit(*server)).expect("the leaders have room for every connection")
@@ -175,13 +175,14 @@ mod tests {
 
     #[test]
     fn connections_are_assigned_evenly_and_moved_rarely() {
-        assert_eq!(assign(&[None; 6], &[0, 1, 2]), [0, 1, 2, 0, 1, 2]);
-        assert_eq!(assign(&[None; 4], &[0, 1, 2]), [0, 1, 2, 0]);
-        assert_eq!(assign(&[None; 1], &[0, 1, 2]), [0]);
+        // The only server is gone.
+        assert_eq!(assign(&[9; 6], &[0, 1, 2]), [0, 1, 2, 0, 1, 2]);
+        assert_eq!(assign(&[9; 4], &[0, 1, 2]), [0, 1, 2, 0]);
+        assert_eq!(assign(&[9; 1], &[0, 1, 2]), [0]);
         // Server 2 is gone.
-        assert_eq!(assign(&[0, 1, 2, 0].map(Some), &[0, 1]), [0, 1, 1, 0]);
+        assert_eq!(assign(&[0, 1, 2, 0], &[0, 1]), [0, 1, 1, 0]);
         // Server 3 is new.
-        assert_eq!(assign(&[0, 1, 0, 1].map(Some), &[0, 1, 3]), [0, 1, 0, 3]);
-        assert_eq!(assign(&[Some(1); 4], &[0, 1]), [1, 1, 0, 0]);
+        assert_eq!(assign(&[0, 1, 0, 1], &[0, 1, 3]), [0, 1, 0, 3]);
+        assert_eq!(assign(&[1; 4], &[0, 1]), [1, 1, 0, 0]);
     }
 }

@@ -6,12 +6,13 @@
 //! effect at any later time, so its version is always allowed.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 
+use bytes::Buf as _;
+
 /// The length of the header of a verified value: run, key, version and checksum.
-pub const STAMP_BYTES: usize = 24;
+pub(crate) const STAMP_BYTES: usize = 24;
 
 /// The position of the checksum.
 const CHECKSUM: std::ops::Range<usize> = 20..STAMP_BYTES;
@@ -34,13 +35,16 @@ struct Key {
 }
 
 /// What is wrong with a value that was read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReadAnomaly {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ReadAnomaly {
     /// It is not a verified value, or its checksum is wrong.
+    #[error("not a verified value, or a damaged one")]
     Damaged,
     /// It belongs to this other key.
+    #[error("the value of key {0}")]
     WrongKey(u64),
     /// It is an old version.
+    #[error("version {found}, after version {acknowledged} was acknowledged")]
     Stale {
         /// The version that was read.
         found: u32,
@@ -48,32 +52,18 @@ pub enum ReadAnomaly {
         acknowledged: u32,
     },
     /// The key is absent, although this version was acknowledged before the read was sent.
+    #[error("absent, after version {0} was acknowledged")]
     Lost(u32),
 }
 
 impl ReadAnomaly {
     /// The name of the kind, by which anomalies are counted.
-    pub fn kind(&self) -> &'static str {
+    pub(crate) fn kind(&self) -> &'static str {
         match self {
             ReadAnomaly::Damaged => "damaged",
             ReadAnomaly::WrongKey(_) => "exchanged",
             ReadAnomaly::Stale { .. } => "older",
             ReadAnomaly::Lost(_) => "lost",
-        }
-    }
-}
-
-impl fmt::Display for ReadAnomaly {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ReadAnomaly::Damaged => write!(f, "not a verified value, or a damaged one"),
-            ReadAnomaly::WrongKey(key) => write!(f, "the value of key {key}"),
-            ReadAnomaly::Stale { found, acknowledged } => {
-                write!(f, "version {found}, after version {acknowledged} was acknowledged")
-            }
-            ReadAnomaly::Lost(version) => {
-                write!(f, "absent, after version {version} was acknowledged")
-            }
         }
     }
 }
@@ -137,13 +127,14 @@ impl KeyVersions {
         if value.len() < STAMP_BYTES || value[CHECKSUM] != checksum(value).to_le_bytes() {
             return Err(ReadAnomaly::Damaged);
         }
-        let of_key = number(&value[8..16]);
+
+        let mut stamp = value;
+        let (run, of_key, version) = (stamp.get_u64_le(), stamp.get_u64_le(), stamp.get_u32_le());
         if of_key != key {
             return Err(ReadAnomaly::WrongKey(of_key));
         }
         // Values of other runs are older than all of this run.
-        let ours = number(&value[..8]) == self.run;
-        let found = if ours { number(&value[16..20]) as u32 } else { 0 };
+        let found = if run == self.run { version } else { 0 };
         if found >= min_version
             || self.unknown.lock().expect("no holder of the lock panics").contains(&(key, found))
         {
@@ -158,10 +149,6 @@ fn checksum(value: &[u8]) -> u32 {
     hasher.update(&value[..CHECKSUM.start]);
     hasher.update(&value[CHECKSUM.end..]);
     hasher.finalize()
-}
-
-fn number(bytes: &[u8]) -> u64 {
-    bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 #[cfg(test)]

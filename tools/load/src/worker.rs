@@ -1,6 +1,6 @@
 //! A worker thread of the generator, with all of its connections in one event loop.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use rustix::time::ClockId;
 
 use crate::connection::Connection;
 use crate::error::LoadError;
-use crate::measurements::{Measurements, cpu_seconds};
+use crate::measurements::{Outcome, cpu_seconds};
 use crate::pipeline::Pipeline;
-use crate::plan::Plan;
+use crate::plan::{End, Plan, Stage};
 use crate::schedule::Schedule;
 use crate::timer::Timer;
 use crate::topology::{Topology, assign};
 use crate::versions::KeyVersions;
-use crate::workload::{Phase, Thread, Workload};
+use crate::workload::Workload;
 
 /// The largest number of events per poll.
 const EVENTS: usize = 256;
@@ -27,9 +27,9 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long it may take to establish all connections.
 const CONNECT_TIME: Duration = Duration::from_secs(5);
 
-/// The progress of a phase, summed over all threads.
+/// The progress of a stage, summed over all threads.
 #[derive(Debug, Default)]
-pub(crate) struct PhaseProgress {
+pub(crate) struct StageProgress {
     pub(crate) answered: AtomicU64,
     pub(crate) slow: AtomicU64,
     pub(crate) failed: AtomicU64,
@@ -41,58 +41,42 @@ pub(crate) struct Worker<'a> {
     timer: Timer,
     connections: Vec<Connection>,
     workload: Workload<'a>,
-    progress: &'a PhaseProgress,
-    /// What has been added to `progress` in this phase: responses, slow responses and errors.
+    progress: &'a StageProgress,
+    /// What has been added to `progress` in this stage: responses, slow responses and errors.
     published: [u64; 3],
     maintain_ns: u64,
     /// The intended starts of the requests on all connections of this thread.
     schedule: Option<Schedule>,
 }
 
-/// The result of a phase.
-pub(crate) struct PhaseResult {
-    pub(crate) measurements: Measurements,
-    /// The planned duration, or the time until the last response.
-    pub(crate) seconds: f64,
-    /// The processor time of this thread.
-    pub(crate) cpu_seconds: f64,
-}
-
 impl<'a> Worker<'a> {
     /// Creates the thread's share of the connections, without opening them.
     ///
     /// # Errors
-    /// [`LoadError::Machine`].
+    /// Those of the machine.
     pub(crate) fn new(
         plan: &'a Plan,
-        thread: Thread,
+        thread: usize,
         topology: Topology,
         versions: Option<&'a KeyVersions>,
-        progress: &'a PhaseProgress,
-    ) -> Result<Worker<'a>, LoadError> {
-        let error = LoadError::machine("watch connections");
-        let created = Poll::new().and_then(|poll| {
-            let timer = Timer::new(poll.registry(), TIMER)?;
-            Ok((poll, timer))
+        progress: &'a StageProgress,
+    ) -> io::Result<Worker<'a>> {
+        let poll = Poll::new()?;
+        let timer = Timer::new(poll.registry(), TIMER)?;
+
+        // Each thread starts with another server, so that all servers are used even if a thread has
+        // few connections.
+        let leaders = topology.leaders();
+        let own = (thread..plan.connections).step_by(plan.threads).count();
+        let connections = (0..own).map(|at| {
+            let server = leaders[(thread + at) % leaders.len()];
+            Connection::new(Token(at), server, Pipeline::new(plan.pipeline, None))
         });
-        let (poll, timer) = created.map_err(error)?;
-        let own = (thread.index..plan.connections).step_by(thread.count).count();
-        // Each thread starts with another server, so that all servers are used even if a thread has few
-        // connections.
-        let mut leaders = topology.leaders();
-        let first = thread.index % leaders.len();
-        leaders.rotate_left(first);
-        let connections = assign(&vec![None; own], &leaders).into_iter().enumerate();
-        let connections = connections
-            .map(|(at, server)| {
-                Connection::new(Token(at), server, Pipeline::new(plan.pipeline, None))
-            })
-            .collect();
         Ok(Worker {
             poll,
             events: Events::with_capacity(EVENTS),
             timer,
-            connections,
+            connections: connections.collect(),
             workload: Workload::new(plan, thread, topology, versions),
             progress,
             published: [0; 3],
@@ -122,40 +106,39 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Runs one phase, until all requests have responses.
-    pub(crate) fn run(&mut self, phase: Phase) -> PhaseResult {
+    /// Runs one stage, until all requests have responses.
+    pub(crate) fn run(&mut self, stage: Stage) -> Outcome {
         let cpu_before = cpu_seconds(ClockId::ThreadCPUTime);
-        let begin_ns = self.begin(phase);
+        let begin_ns = self.begin(stage);
         while !self.is_over() {
             self.poll_once();
         }
         self.publish_progress();
-        let seconds = match phase {
-            Phase::Time(time) => {
-                self.connections
-                    .iter()
-                    .for_each(|connection| self.workload.record_unsent(&connection.pipeline));
+
+        let seconds = match self.workload.plan.end_of(stage) {
+            End::After(time) => {
+                for connection in &mut self.connections {
+                    self.workload.record_unsent(&mut connection.pipeline);
+                }
                 time.as_secs_f64()
             }
-            _ => (self.workload.answered_ns - begin_ns) as f64 / 1e9,
+            End::Requests(_) => (self.workload.answered_ns - begin_ns) as f64 / 1e9,
         };
         let measurements = std::mem::take(&mut self.workload.measurements);
         let cpu_seconds = cpu_seconds(ClockId::ThreadCPUTime) - cpu_before;
-        PhaseResult { measurements, seconds, cpu_seconds }
+        Outcome { measurements, seconds, answered_before: 0, cpu_seconds }
     }
 
-    fn begin(&mut self, phase: Phase) -> u64 {
-        let begin_ns = self.workload.begin(phase);
+    fn begin(&mut self, stage: Stage) -> u64 {
+        let begin_ns = self.workload.begin(stage);
         self.published = [0; 3];
         let (plan, connections) = (self.workload.plan, self.connections.len());
         let share = connections as f64 / plan.connections as f64;
-        let rate = plan.rate.filter(|_| phase != Phase::Fill).map(|rate| f64::from(rate) * share);
+        let rate = plan.rate.filter(|_| stage != Stage::Fill).map(|rate| f64::from(rate) * share);
         self.schedule = rate.map(|rate| Schedule::new(begin_ns, rate));
         for (at, connection) in self.connections.iter_mut().enumerate() {
-            connection.pipeline = Pipeline::new(
-                plan.pipeline,
-                self.schedule.map(|schedule| schedule.of(at, connections)),
-            );
+            let schedule = self.schedule.map(|schedule| schedule.of(at, connections));
+            connection.pipeline = Pipeline::new(plan.pipeline, schedule);
             connection.send(&mut self.workload);
         }
         begin_ns
@@ -165,7 +148,7 @@ impl<'a> Worker<'a> {
         if self.workload.in_flight > 0 {
             return false;
         }
-        // A phase that ends with its last request must also end when no more requests can be sent.
+        // A stage that ends with its last request must also end when no more requests can be sent.
         let idle_max_ns = self.workload.plan.timeout.as_nanos() as u64
             + self.schedule.map_or(0, |schedule| schedule.interval_ns());
         let idle_ns = self.workload.now_ns().saturating_sub(self.workload.sent_ns);
@@ -217,12 +200,11 @@ impl<'a> Worker<'a> {
             let leaders = self.workload.topology.leaders();
             if !leaders.is_empty() {
                 let current: Vec<_> =
-                    self.connections.iter().map(|connection| Some(connection.target)).collect();
+                    self.connections.iter().map(|connection| connection.target).collect();
                 let targets = assign(&current, &leaders);
-                self.connections
-                    .iter_mut()
-                    .zip(targets)
-                    .for_each(|(connection, server)| connection.target = server);
+                for (connection, target) in self.connections.iter_mut().zip(targets) {
+                    connection.target = target;
+                }
             }
             if self.workload.topology_is_stale
                 && let Some(connection) =

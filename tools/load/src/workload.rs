@@ -1,6 +1,6 @@
 //! The workload of one thread: chooses the next requests for all of its connections, and records the responses.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use flin_resp::Value;
 use rand::rngs::SmallRng;
@@ -9,7 +9,7 @@ use rand::{Rng as _, SeedableRng as _};
 use crate::key_chooser::KeyChooser;
 use crate::measurements::{Measurements, add_error};
 use crate::pipeline::{Operation, Pipeline, Request};
-use crate::plan::Plan;
+use crate::plan::{End, Plan, Stage};
 use crate::reply::Reply;
 use crate::request::{Encoder, encode};
 use crate::topology::Topology;
@@ -17,24 +17,6 @@ use crate::versions::KeyVersions;
 
 /// How many keys are tried to find one that the server leads and that has no write in flight.
 const KEY_ATTEMPTS: usize = 10_000;
-
-/// The position of a worker thread among all of them.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Thread {
-    pub(crate) index: usize,
-    pub(crate) count: usize,
-}
-
-/// A phase of a run, for one thread.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
-    /// Write every key once.
-    Fill,
-    /// Run the planned workload for this time.
-    Time(Duration),
-    /// Run this many requests of the planned workload.
-    Requests(u64),
-}
 
 pub(crate) struct Workload<'a> {
     pub(crate) plan: &'a Plan,
@@ -48,15 +30,16 @@ pub(crate) struct Workload<'a> {
     pub(crate) sent_ns: u64,
     /// When the last response arrived.
     pub(crate) answered_ns: u64,
-    thread: Thread,
+    /// The position of this thread among those of the plan.
+    thread: usize,
     versions: Option<&'a KeyVersions>,
     encoder: Encoder,
     /// One per server in a cluster, otherwise one for all.
     keys: Vec<KeyChooser>,
     rng: SmallRng,
     clock: Instant,
-    phase: Phase,
-    /// When the phase ends; `u64::MAX` if it ends with its last request.
+    stage: Stage,
+    /// When the stage ends; `u64::MAX` if it ends with its last request.
     end_ns: u64,
     /// The number of requests that are left.
     left: u64,
@@ -65,11 +48,10 @@ pub(crate) struct Workload<'a> {
 impl<'a> Workload<'a> {
     pub(crate) fn new(
         plan: &'a Plan,
-        thread: Thread,
+        thread: usize,
         topology: Topology,
         versions: Option<&'a KeyVersions>,
     ) -> Workload<'a> {
-        let seed = rand::random();
         Workload {
             plan,
             topology,
@@ -80,11 +62,11 @@ impl<'a> Workload<'a> {
             answered_ns: 0,
             thread,
             versions,
-            encoder: Encoder::new(&plan.prefix, plan.value_bytes, seed),
+            encoder: Encoder::new(&plan.prefix, plan.value_bytes),
             keys: Vec::new(),
-            rng: SmallRng::seed_from_u64(seed),
+            rng: SmallRng::from_os_rng(),
             clock: Instant::now(),
-            phase: Phase::Requests(0),
+            stage: Stage::Fill,
             end_ns: 0,
             left: 0,
         }
@@ -95,31 +77,32 @@ impl<'a> Workload<'a> {
         self.clock.elapsed().as_nanos() as u64
     }
 
-    /// Starts a phase and returns the current time.
-    pub(crate) fn begin(&mut self, phase: Phase) -> u64 {
+    /// Starts a stage and returns the current time.
+    pub(crate) fn begin(&mut self, stage: Stage) -> u64 {
         let now_ns = self.now_ns();
-        (self.end_ns, self.left) = match phase {
-            Phase::Fill => (u64::MAX, u64::MAX),
-            Phase::Time(time) => (now_ns + time.as_nanos() as u64, u64::MAX),
-            Phase::Requests(count) => (u64::MAX, count),
+        let (thread, threads) = (self.thread as u64, self.plan.threads as u64);
+        (self.end_ns, self.left) = match self.plan.end_of(stage) {
+            End::After(time) => (now_ns + time.as_nanos() as u64, u64::MAX),
+            // The requests are dealt out to the threads in turns.
+            End::Requests(count) => (u64::MAX, count.saturating_sub(thread).div_ceil(threads)),
         };
-        (self.phase, self.sent_ns, self.answered_ns) = (phase, now_ns, now_ns);
+        (self.stage, self.sent_ns, self.answered_ns) = (stage, now_ns, now_ns);
         self.measurements = Measurements::default();
         self.keys.clear();
         now_ns
     }
 
-    /// Whether connections to `servers` have no more requests to send in this phase.
+    /// Whether connections to `servers` have no more requests to send in this stage.
     pub(crate) fn is_sent(&self, mut servers: impl Iterator<Item = usize>) -> bool {
         let filled = |server| {
             self.keys.get(self.chooser_index(server)).is_some_and(KeyChooser::is_exhausted)
         };
         self.left == 0
             || self.now_ns() >= self.end_ns
-            || (self.phase == Phase::Fill && servers.all(filled))
+            || (self.stage == Stage::Fill && servers.all(filled))
     }
 
-    /// Whether the phase ends at a certain time.
+    /// Whether the stage ends at a certain time.
     pub(crate) fn is_timed(&self) -> bool {
         self.end_ns != u64::MAX
     }
@@ -212,8 +195,8 @@ impl<'a> Workload<'a> {
 
     /// Records the requests that were due on a connection before the end and never sent, with the time that
     /// they had waited.
-    pub(crate) fn record_unsent(&mut self, pipeline: &Pipeline) {
-        for start_ns in pipeline.unsent(self.end_ns) {
+    pub(crate) fn record_unsent(&mut self, pipeline: &mut Pipeline) {
+        while let Some(start_ns) = pipeline.skip_unsent(self.end_ns) {
             let stats = if self.choose_read() {
                 &mut self.measurements.reads
             } else {
@@ -243,7 +226,7 @@ impl<'a> Workload<'a> {
 
     /// Appends the next request for `server`; `None` if there is none now.
     fn next(&mut self, server: usize, out: &mut Vec<u8>) -> Option<Operation> {
-        let reads = self.phase != Phase::Fill && self.choose_read();
+        let reads = self.stage != Stage::Fill && self.choose_read();
         for _ in 0..KEY_ATTEMPTS {
             let key = self.choose_key(server)?;
             if !self.topology.leads(server, self.encoder.name(key)) {
@@ -251,17 +234,15 @@ impl<'a> Workload<'a> {
             }
             if reads {
                 self.encoder.get(out);
-                return Some(Operation::Read(
-                    key,
-                    self.versions.map_or(0, |versions| versions.min_version(key)),
-                ));
+                let min_version = self.versions.map_or(0, |versions| versions.min_version(key));
+                return Some(Operation::Read(key, min_version));
             }
             let Some(versions) = self.versions else {
-                self.encoder.set(out, |_| {});
+                self.encoder.set(&mut self.rng, out, |_| {});
                 return Some(Operation::Write(key, 0));
             };
             if let Some(version) = versions.begin(key) {
-                self.encoder.set(out, |value| versions.stamp(key, version, value));
+                self.encoder.set(&mut self.rng, out, |value| versions.stamp(key, version, value));
                 return Some(Operation::Write(key, version));
             }
         }
@@ -269,22 +250,19 @@ impl<'a> Workload<'a> {
     }
 
     fn choose_read(&mut self) -> bool {
-        match self.plan.reads_percent {
-            0 => false,
-            percent => self.rng.random_range(0..100) < percent,
-        }
+        self.plan.reads_percent > 0 && self.rng.random_range(0..100) < self.plan.reads_percent
     }
 
     fn choose_key(&mut self, server: usize) -> Option<u64> {
-        let (plan, Thread { index, count }) = (self.plan, self.thread);
-        let chooser = self.chooser_index(server);
+        let (plan, chooser) = (self.plan, self.chooser_index(server));
         while self.keys.len() <= chooser {
-            self.keys.push(match self.phase {
-                Phase::Fill => KeyChooser::each_once(plan.keys, index, count),
-                _ => KeyChooser::new(plan.distribution, plan.keys, index, count, self.rng.random()),
+            let share = (self.thread as u64..plan.keys).step_by(plan.threads);
+            self.keys.push(match self.stage {
+                Stage::Fill => KeyChooser::EachOnce(share),
+                _ => KeyChooser::new(plan.distribution, plan.keys, share),
             });
         }
-        self.keys[chooser].next()
+        self.keys[chooser].next(&mut self.rng)
     }
 
     fn chooser_index(&self, server: usize) -> usize {
