@@ -32,9 +32,7 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result<()
     require_end(&mut file)?;
     file.rewind().map_err(Error::File)?;
     monitor.update(|progress| progress.stage = Stage::Copying);
-    load(&target.endpoint, monitor, &|_| {}, |loader| {
-        read_file(&mut file, |event| loader.write(event))
-    })?;
+    load(&target.endpoint, monitor, &|_| {}, |emit| read_file(&mut file, emit))?;
     if !target.compare {
         return Ok(());
     }

@@ -1,7 +1,6 @@
 //! What a running migration and its caller tell each other.
 
 use std::collections::{BTreeMap, HashSet};
-use std::fmt;
 use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -49,20 +48,28 @@ impl From<Stage> for SourceProgress {
 }
 
 /// Something that the user must know.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Notice {
     /// This was not carried over.
+    #[error("not carried over: {0}")]
     Omitted(String),
     /// The source is scanned, because it does not replicate for this reason.
+    #[error(
+        "the source does not replicate ({0}); it is scanned, which can miss writes that happen meanwhile"
+    )]
     Scanning(String),
     /// This key differs between source and target.
+    #[error("differs: {0}")]
     Differs(String),
     /// The target has what was read from the source, but could not be shown to equal the source as
     /// it is now, for this reason.
+    #[error("the target equals the source as it was read, but {0}")]
     ComparedAsRead(String),
     /// The comparison is not possible, for this reason.
+    #[error("source and target are not compared: {0}")]
     NotCompared(String),
     /// The user of the source lacks these rights, which later writes may make necessary.
+    #[error("the import may fail later or be incomplete, because {0}")]
     LacksRights(String),
 }
 
@@ -203,26 +210,4 @@ impl Monitor {
 pub(crate) fn key_name(database: u64, name: &[u8]) -> String {
     let name = name[..name.len().min(NAME_BYTES_MAX)].escape_ascii();
     format!("key \"{name}\" of database {database}")
-}
-
-impl fmt::Display for Notice {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Omitted(what) => write!(out, "not carried over: {what}"),
-            Self::Differs(what) => write!(out, "differs: {what}"),
-            Self::ComparedAsRead(reason) => {
-                write!(out, "the target equals the source as it was read, but {reason}")
-            }
-            Self::NotCompared(reason) => {
-                write!(out, "source and target are not compared: {reason}")
-            }
-            Self::LacksRights(reason) => {
-                write!(out, "the import may fail later or be incomplete, because {reason}")
-            }
-            Self::Scanning(reason) => write!(
-                out,
-                "the source does not replicate ({reason}); it is scanned, which can miss writes that happen meanwhile"
-            ),
-        }
-    }
 }

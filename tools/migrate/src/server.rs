@@ -83,7 +83,7 @@ fn require_same_shards(client: &mut Client, before: &[Shard]) -> Result<(), Erro
 fn check_again(sources: &[Endpoint], before: &[Health]) -> Result<bool, Error> {
     let mut is_unwritten = true;
     for (source, before) in sources.iter().zip(before) {
-        is_unwritten &= before.check_again(&mut Client::lazy(source))?.is_unwritten_since(before);
+        is_unwritten &= before.check_again(&mut Client::lazy(source))?;
     }
     Ok(is_unwritten)
 }
@@ -104,12 +104,12 @@ fn copy_once(
 ) -> Result<Ledger, Error> {
     monitor.set_source(&source.address, Stage::Copying);
     let mut ledger = Ledger::new();
-    load(&target.endpoint, monitor, &|_| {}, |loader| {
+    load(&target.endpoint, monitor, &|_| {}, |write| {
         let mut emit = |event| {
             if target.compare {
                 ledger.record(&event);
             }
-            loader.write(event)
+            write(event)
         };
         if method == Method::Snapshot {
             match Replica::start(source, false)

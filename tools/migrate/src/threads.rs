@@ -2,12 +2,13 @@
 
 use crate::error::Error;
 
-/// The error that has caused the others.
-pub(crate) fn root_cause(
-    results: impl IntoIterator<Item = Result<(), Error>>,
-) -> Result<(), Error> {
-    let errors = results.into_iter().filter_map(Result::err);
-    errors.min_by_key(|error| matches!(error, Error::Aborted)).map_or(Ok(()), Err)
+/// All values in their order, or the error that has caused the others.
+pub(crate) fn root_cause<T>(
+    results: impl IntoIterator<Item = Result<T, Error>>,
+) -> Result<Vec<T>, Error> {
+    let mut results = Vec::from_iter(results);
+    results.sort_by_key(|result| matches!(result, Err(Error::Aborted)));
+    results.into_iter().collect()
 }
 
 /// Runs `task` for each item on a thread of its own, and returns the results in their order.
@@ -15,16 +16,28 @@ pub(crate) fn in_parallel<I: Send, T: Send>(
     items: impl IntoIterator<Item = I>,
     task: impl Fn(I) -> Result<T, Error> + Sync,
 ) -> Result<Vec<T>, Error> {
-    let (task, mut results) = (&task, Vec::new());
+    let task = &task;
     std::thread::scope(|scope| {
         let threads: Vec<_> =
             items.into_iter().map(|item| scope.spawn(move || task(item))).collect();
-        root_cause(threads.into_iter().map(|thread| join(thread).map(|one| results.push(one))))
-    })?;
-    Ok(results)
+        root_cause(threads.into_iter().map(join))
+    })
 }
 
 /// Waits for a thread, and passes its panic on.
 pub(crate) fn join<T>(thread: std::thread::ScopedJoinHandle<'_, T>) -> T {
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn abort_is_the_root_cause_only_if_there_is_no_other_error() {
+        let results = [Ok(1), Err(Error::Aborted), Err(Error::Resharding), Err(Error::SameServer)];
+        assert!(matches!(root_cause(results), Err(Error::Resharding)));
+        assert!(matches!(root_cause([Err(Error::Aborted), Ok(1)]), Err(Error::Aborted)));
+        assert_eq!(root_cause([Ok(2), Ok(1)]).unwrap(), [2, 1]);
+    }
 }

@@ -89,11 +89,8 @@ impl<'a> Checker<'a> {
             });
             drop(senders);
 
-            let mut parts = Vec::new();
-            let results =
-                workers.into_iter().map(|worker| join(worker).map(|part| parts.push(part)));
-            root_cause(results.chain([result]))?;
-            Ok(Findings::merge(parts))
+            let sent = result.map(|()| Findings::default());
+            root_cause(workers.into_iter().map(join).chain([sent])).map(Findings::merge)
         })
     }
 
@@ -130,10 +127,9 @@ impl<'a> Checker<'a> {
         let inexact: Vec<_> = inexact.map(|(print, _)| print.key.name.clone()).collect();
         if let Some(source) = mend_from.filter(|_| !inexact.is_empty()) {
             let (source, database) = (&mut Client::lazy(source), batch[0].key.database);
-            load(self.target, self.monitor, &|_| {}, |loader| {
-                scan::read_keys(source, database, &inexact, Form::Dump, &mut |event| {
-                    loader.write(event)
-                })
+            let keys = scan::describe(source, database, &inexact)?;
+            load(self.target, self.monitor, &|_| {}, |emit| {
+                scan::read_described(source, database, keys, Form::Dump, emit)
             })?;
             differences = self.differences(client, batch)?;
         }

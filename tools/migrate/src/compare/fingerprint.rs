@@ -43,7 +43,7 @@ impl Fingerprinter {
                 *self = Self::default();
                 self.current.key = key.clone();
             }
-            Event::Element(Element::ExpiringHash) | Event::Library(_) | Event::Property(..) => {}
+            Event::Library(_) | Event::Property(..) => {}
             Event::Element(element) => self.add(element),
             Event::Unsupported(reason) => self.current.failure = Some(reason.clone()),
             Event::EndOfKey => {
@@ -70,7 +70,8 @@ impl Fingerprinter {
                 self.current.expiring.push((*ms, hash(0, [name, value])));
                 ("hash", 0, 0)
             }
-            Element::ExpiringHash => ("hash", 0, 0),
+            // It only tells the encoding.
+            Element::ExpiringHash => return,
             Element::Entry(id, fields) => {
                 ("stream", hash(hash(0, [id.0.to_le_bytes()]), fields), 0)
             }

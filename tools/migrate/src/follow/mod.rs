@@ -101,7 +101,7 @@ impl<'a> Followers<'a> {
             stale.lock().unwrap_or_else(PoisonError::into_inner).insert(key.database, &key.name)
         };
         let mut database = 0;
-        load(&self.target.endpoint, self.monitor, &mark, |loader| {
+        load(&self.target.endpoint, self.monitor, &mark, |emit| {
             replica.read_snapshot(|event| {
                 match &event {
                     // A source that is a replica itself does not begin its writes with SELECT.
@@ -111,7 +111,7 @@ impl<'a> Followers<'a> {
                     Event::Library(_) => return Ok(()),
                     _ => {}
                 }
-                loader.write(self.expiries.postponed(event))
+                emit(self.expiries.postponed(event))
             })
         })?;
         Ok(Replayer {

@@ -53,8 +53,8 @@ pub(super) fn copy_all(replayer: &mut Replayer<'_>, monitor: &Monitor) -> Result
             copy(replayer, database, names, keys, monitor)?;
         }
     }
-    load(&replayer.target.endpoint, monitor, &|_| {}, |loader| {
-        scan::read_libraries(&mut replayer.source, &mut |event| loader.write(event))
+    load(&replayer.target.endpoint, monitor, &|_| {}, |emit| {
+        scan::read_libraries(&mut replayer.source, emit)
     })
 }
 
@@ -69,8 +69,8 @@ fn copy(
     // What the target refuses to delete, it does not have.
     let deletions: Vec<_> = names.iter().map(|name| request!["DEL", name]).collect();
     replayer.target.pipeline(database, &deletions)?;
-    load(&replayer.target.endpoint, monitor, &|_| {}, |loader| {
-        let emit = &mut |event| loader.write(replayer.expiries.postponed(event));
+    load(&replayer.target.endpoint, monitor, &|_| {}, |write| {
+        let emit = &mut |event| write(replayer.expiries.postponed(event));
         scan::read_described(&mut replayer.source, database, keys, Form::Dump, emit)
     })?;
     for name in names.iter().filter(|name| monitor.is_omitted(database, name)) {

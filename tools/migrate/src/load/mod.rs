@@ -92,13 +92,13 @@ fn library_name(code: &[u8]) -> String {
     words.find(|word| !word.is_empty()).unwrap_or_default().to_owned()
 }
 
-/// Writes what `source` passes to the loader, and returns when all of it is acknowledged. A key
-/// that cannot be written is removed, named to the monitor, and passed to `on_omitted`.
+/// Writes what `source` emits, and returns when all of it is acknowledged. A key that cannot be
+/// written is removed, named to the monitor, and passed to `on_omitted`.
 pub(crate) fn load(
     target: &Endpoint,
     monitor: &Monitor,
     on_omitted: &(dyn Fn(&Key) + Sync),
-    source: impl FnOnce(&mut Loader<'_>) -> Result<(), Error>,
+    source: impl FnOnce(Emit<'_>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     thread::scope(|scope| {
         let start_worker = |_| {
@@ -108,14 +108,14 @@ pub(crate) fn load(
         };
         let (batchers, workers): (_, Vec<_>) = (0..CONNECTIONS).map(start_worker).unzip();
         let mut loader = Loader { client: Client::lazy(target), monitor, batchers, current: None };
-        let result = source(&mut loader)
-            .and_then(|()| loader.batchers.iter_mut().try_for_each(Batcher::flush));
+        let emitted = source(&mut |event| loader.write(event));
+        let result = emitted.and_then(|()| loader.batchers.iter_mut().try_for_each(Batcher::flush));
         drop(loader);
-        root_cause(workers.into_iter().map(join).chain([result]))
+        root_cause(workers.into_iter().map(join).chain([result])).map(drop)
     })
 }
 
-pub(crate) struct Loader<'a> {
+struct Loader<'a> {
     client: Client,
     monitor: &'a Monitor,
     batchers: Vec<Batcher>,
@@ -123,7 +123,7 @@ pub(crate) struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    pub(crate) fn write(&mut self, event: Event) -> Result<(), Error> {
+    fn write(&mut self, event: Event) -> Result<(), Error> {
         self.monitor.check_aborted()?;
         let mut send = |piece: Piece| self.batchers[connection_of(&piece.key)].push(piece);
         match (event, &mut self.current) {

@@ -46,7 +46,7 @@ pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Resul
             }
             read_described(client, database, page.collections, form, emit)
         });
-        root_cause([join(fetcher), emitted])
+        root_cause([join(fetcher), emitted]).map(drop)
     })
 }
 

@@ -47,17 +47,13 @@ impl Health {
     }
 
     /// As [`Health::check`], and also fails after a restart, which ends a scan early.
-    pub(crate) fn check_again(&self, client: &mut Client) -> Result<Self, Error> {
+    /// Returns whether the server is known to have had no writes since this state.
+    pub(crate) fn check_again(&self, client: &mut Client) -> Result<bool, Error> {
         let now = Self::check(client)?;
         if now.run_id != self.run_id {
             return Err(client.endpoint.incomplete("it has restarted meanwhile\ncopy again"));
         }
-        Ok(now)
-    }
-
-    /// Whether the server is known to have had no writes since `earlier`.
-    pub(crate) fn is_unwritten_since(&self, earlier: &Self) -> bool {
-        self.write_counters.is_some() && self.write_counters == earlier.write_counters
+        Ok(now.write_counters.is_some() && now.write_counters == self.write_counters)
     }
 }
 

@@ -34,7 +34,8 @@ pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Resul
     let mut listed = BTreeMap::<u64, u64>::new();
     client.scan(|client, database, names| {
         *listed.entry(database).or_default() += names.len() as u64;
-        read_keys(client, database, names, form, emit)
+        let keys = describe(client, database, names)?;
+        read_described(client, database, keys, form, emit)
     })?;
     if !may_hide_keys(client)? {
         return Ok(());
@@ -66,18 +67,6 @@ pub(crate) fn read_libraries(client: &mut Client, emit: Emit<'_>) -> Result<(), 
         Ok(libraries) => libraries.into_iter().map(Event::Library).try_for_each(emit),
         Err(reason) => emit(Event::Unsupported(format!("functions, if there are any: {reason}"))),
     }
-}
-
-/// Emits those of the keys that exist.
-pub(crate) fn read_keys(
-    client: &mut Client,
-    database: u64,
-    names: &[Bytes],
-    form: Form,
-    emit: Emit<'_>,
-) -> Result<(), Error> {
-    let keys = describe(client, database, names)?;
-    read_described(client, database, keys, form, emit)
 }
 
 /// Emits those of the keys that still exist. One that has another type by now is unsupported.
