@@ -189,20 +189,18 @@ fn check_order(backups: &[Manifest]) -> Result<()> {
         return Ok(());
     };
     let later = backups.iter().rfind(|backup| backup.log_entries() > last.log_entries());
-    later.map_or(Ok(()), |later| {
-        Err(Error::Refused(format!(
-            "the backup {} is dated in the future, and {} has later writes: name the backup that you mean",
-            last.name, later.name
-        )))
-    })
+    let Some(later) = later else { return Ok(()) };
+    Err(Error::Refused(format!(
+        "the backup {} is dated in the future, and {} has later writes: name the backup that you mean",
+        last.name, later.name
+    )))
 }
 
 /// Refuses to guess which of several clusters is meant.
 pub(crate) fn check_one_cluster<'a>(mut ids: impl Iterator<Item = &'a String>) -> Result<()> {
     let Some(first) = ids.next() else { return Ok(()) };
-    ids.find(|id| *id != first).map_or(Ok(()), |other| {
-        Err(Error::Refused(format!(
-            "the store has such backups of several clusters: give a cluster id, such as {first} or {other}"
-        )))
-    })
+    let Some(other) = ids.find(|id| *id != first) else { return Ok(()) };
+    Err(Error::Refused(format!(
+        "the store has such backups of several clusters: give a cluster id, such as {first} or {other}"
+    )))
 }

@@ -79,7 +79,7 @@ impl Repository {
                 take(state.encode())?;
                 read_pages(view, partition, take)?
             })?;
-            log.put_checkpoint(objects, Vec::new(), &at, &at.ends)?;
+            log.put(objects, Vec::new(), Some(&at), &at.ends)?;
             Ok(Content { snapshots: vec![snapshot], floors: at.indexes(), time_ms })
         });
         Ok(created?.backup)

@@ -60,11 +60,7 @@ impl LogWriter {
     pub fn catch_up(&mut self, source: &dyn Source, objects: &Objects<'_>) -> Result<()> {
         let ends = self.positions(source)?.ends;
         let runs = self.copy(source, objects, &ends)?;
-        if runs.is_empty() {
-            Ok(())
-        } else {
-            self.put(objects, Chunk { runs, checkpoint: None }, None, &ends)
-        }
+        if runs.is_empty() { Ok(()) } else { self.put(objects, runs, None, &ends) }
     }
 
     /// Makes the present time restorable, and returns it.
@@ -74,21 +70,31 @@ impl LogWriter {
         self.copy_users(source, objects)?;
         let ends = self.positions(source)?.ends;
         let runs = self.copy(source, objects, &ends)?;
-        self.put_checkpoint(objects, runs, &ceilings, &ends)?;
+        self.put(objects, runs, Some(&ceilings), &ends)?;
         Ok(ceilings.time_ms)
     }
 
-    pub fn put_checkpoint(
+    /// Stores `runs`, which end at `reached`, as the next chunk. With `ceilings` the chunk ends in
+    /// a checkpoint of their time.
+    pub fn put(
         &mut self,
         objects: &Objects<'_>,
         runs: Vec<Run>,
-        ceilings: &Positions,
-        ends: &[Position],
+        ceilings: Option<&Positions>,
+        reached: &[Position],
     ) -> Result<()> {
-        let users = self.users.as_ref().map(|(_, path)| path.clone());
-        let checkpoint =
-            Some(Checkpoint { ceilings: ceilings.indexes(), ends: ends.to_vec(), users });
-        self.put(objects, Chunk { runs, checkpoint }, Some(ceilings.time_ms), ends)
+        let name = ChunkName { time_ms: ceilings.map(|ceilings| ceilings.time_ms), ..self.next };
+        let checkpoint = ceilings.map(|ceilings| Checkpoint {
+            ceilings: ceilings.indexes(),
+            ends: reached.to_vec(),
+            users: self.users.as_ref().map(|(_, path)| path.clone()),
+        });
+
+        // Also after an error: the store may still get that object.
+        self.next.sequence += 1;
+        objects.put(&name.path(), Chunk { runs, checkpoint })?;
+        self.stored = reached.to_vec();
+        Ok(())
     }
 
     /// The number of users at the last checkpoint.
@@ -150,33 +156,13 @@ impl LogWriter {
                     bytes += prost::Message::encoded_len(&run);
                     runs.push(run);
                     if bytes >= PAYLOAD_BYTES {
-                        self.put(
-                            objects,
-                            Chunk { runs: mem::take(&mut runs), checkpoint: None },
-                            None,
-                            &reached,
-                        )?;
+                        self.put(objects, mem::take(&mut runs), None, &reached)?;
                         bytes = 0;
                     }
                 }
             }
         }
         Ok(runs)
-    }
-
-    fn put(
-        &mut self,
-        objects: &Objects<'_>,
-        chunk: Chunk,
-        time_ms: Option<u64>,
-        reached: &[Position],
-    ) -> Result<()> {
-        let name = ChunkName { time_ms, ..self.next };
-        // Also after an error: the store may still get that object.
-        self.next.sequence += 1;
-        objects.put(&name.path(), chunk)?;
-        self.stored = reached.to_vec();
-        Ok(())
     }
 }
 

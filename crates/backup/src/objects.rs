@@ -136,17 +136,8 @@ impl<'a> Objects<'a> {
     }
 
     /// Calls `take` once with each entry from the snapshots on to the first checkpoint at or after `time_ms`, which it returns.
+    /// It calls `visit` with each checkpoint on the way.
     pub fn read_log(
-        &self,
-        manifest: &Manifest,
-        time_ms: u64,
-        take: impl FnMut(PartitionId, u64, Bytes) -> Result<()>,
-    ) -> Result<Checkpoint> {
-        self.read_log_and_checkpoints(manifest, time_ms, take, |_| {})
-    }
-
-    /// As [`Objects::read_log`], and calls `visit` with each checkpoint on the way.
-    pub fn read_log_and_checkpoints(
         &self,
         manifest: &Manifest,
         time_ms: u64,

@@ -40,12 +40,8 @@ impl Repository {
         let stored = self.read_manifest(cluster_id, name)?.filter(|(stored, _)| stored == manifest);
         let (_, envelope) =
             stored.ok_or_else(|| Error::Refused(format!("the backup {name} was deleted")))?;
-        Ok(Objects::new(
-            &*self.store,
-            cluster_id,
-            id,
-            envelope.key(manifest, self.passphrase.as_ref())?,
-        ))
+        let key = envelope.key(manifest, self.passphrase.as_ref())?;
+        Ok(Objects::new(&*self.store, cluster_id, id, key))
     }
 
     /// The objects of a backup, to list and delete.

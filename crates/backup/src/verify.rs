@@ -11,7 +11,7 @@ use crate::format::payload::{Part, Users};
 use crate::objects::{ChunkName, Objects, part_path};
 use crate::parallel;
 use crate::repository::Repository;
-use crate::restore::decode_command;
+use crate::restore::decode_entry;
 
 /// What a reading of all objects of a backup has shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,11 +47,11 @@ impl Repository {
     fn decode_all(&self, backup: &Manifest, objects: &Objects<'_>) -> Result<()> {
         self.progress.begin(backup.partitions());
         let mut user_paths = BTreeSet::new();
-        objects.read_log_and_checkpoints(
+        objects.read_log(
             backup,
             self.restorable_until_ms(backup)?,
             |partition, _, entry| {
-                decode_command(partition, entry).and_then(|_| self.progress.check())
+                decode_entry(partition, entry).and_then(|_| self.progress.check())
             },
             |checkpoint| user_paths.extend(checkpoint.users.clone()),
         )?;

@@ -3,18 +3,17 @@
 use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
-use flin_data::apply::Digest;
 use flin_data::command::Command;
 use flin_data::envelope::Envelope;
 use flin_data::operation::Write;
 use flin_data::restore::RestoreWrite;
 use flin_data::transaction::{TransactionId, TransactionWrite};
-use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
+use flin_storage::ids::{PartitionId, Timestamp};
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::objects::Objects;
-use crate::restore::scratch::Scratch;
+use crate::restore::scratch::{ReplayEntry, Scratch};
 
 /// The entries after the snapshots.
 pub(super) struct Log<'a> {
@@ -23,15 +22,6 @@ pub(super) struct Log<'a> {
     pub cut: Vec<u64>,
     /// No id and no version was made of a greater index.
     pub index_max: u64,
-}
-
-/// What an entry of the log has for one partition.
-pub(crate) struct LoggedCommand {
-    pub command: Command,
-    /// See [`flin_data::envelope::Section::link`].
-    pub link: u64,
-    /// What its leader has computed. Entries below level 3 have no digest.
-    pub digest: Option<Digest>,
 }
 
 /// What is stored by partition and index: commands, and the transactions that take each kind of step.
@@ -54,13 +44,10 @@ impl<'a> Log<'a> {
         let mut cut = backup.floors.clone();
         let mut offset =
             backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
-        let checkpoint = objects.read_log(backup, time_ms, |partition, index, encoded| {
+        let store = |partition: PartitionId, index: u64, encoded: Bytes| -> Result<()> {
             scratch.put(key(Table::Commands, partition, index).into(), encoded.clone())?;
-            let Some(LoggedCommand { command: Command { stamp, writes }, link, .. }) =
-                decode_command(partition, encoded)?
-            else {
-                return Ok(());
-            };
+            let ReplayEntry { command, link, .. } = decode_entry(partition, encoded)?;
+            let Some(Command { stamp, writes }) = command else { return Ok(()) };
             if stamp.0 <= time_ms {
                 let last = &mut cut[usize::from(partition.0)];
                 *last = index.max(*last);
@@ -79,7 +66,9 @@ impl<'a> Log<'a> {
                 scratch.put([key(table, partition, index), id].concat().into(), Bytes::new())?;
             }
             Ok(())
-        })?;
+        };
+        let checkpoint = objects.read_log(backup, time_ms, store, |_| {})?;
+
         let cut = cut.into_iter().zip(checkpoint.ceilings).map(|(last, ceiling)| last.min(ceiling));
         let end = checkpoint.ends.iter().map(|end| end.index).fold(0, u64::max);
         // One more for the entry that finishes prepared transactions.
@@ -91,17 +80,16 @@ impl<'a> Log<'a> {
         (0..).map(PartitionId).zip(self.cut.iter().copied()).collect()
     }
 
-    /// Visits the commands of a partition up to the cut, with their levels and sizes.
-    pub fn commands(
+    /// Visits the entries of a partition up to the cut, with their sizes.
+    pub fn entries(
         &self,
         partition: PartitionId,
-        mut visit: impl FnMut(FeatureLevel, Option<LoggedCommand>, usize) -> Result<()>,
+        mut visit: impl FnMut(ReplayEntry, usize) -> Result<()>,
     ) -> Result<()> {
         let [from, to] = [0, self.cut[usize::from(partition.0)] + 1]
             .map(|index| key(Table::Commands, partition, index));
-        self.scratch.scan(&from, &to, |_, command| {
-            let decoded = decode_command(partition, Bytes::copy_from_slice(command))?;
-            visit(Envelope::level_of(command), decoded, command.len())
+        self.scratch.scan(&from, &to, |_, encoded| {
+            visit(decode_entry(partition, Bytes::copy_from_slice(encoded))?, encoded.len())
         })
     }
 
@@ -127,31 +115,35 @@ impl<'a> Log<'a> {
     }
 }
 
-/// The command in an entry of the log of `partition`, unless the entry is empty.
-pub(crate) fn decode_command(
-    partition: PartitionId,
-    encoded: Bytes,
-) -> Result<Option<LoggedCommand>> {
+/// Decodes an entry of the log of `partition`. Entries below level 3 have no link and no digest.
+pub(crate) fn decode_entry(partition: PartitionId, encoded: Bytes) -> Result<ReplayEntry> {
     let newer = |error| Error::Refused(format!("the log needs a newer version of Flin: {error}"));
-    if encoded.is_empty() {
-        return Ok(None);
-    }
+    let level = Envelope::level_of(&encoded);
     if !Envelope::is_envelope(&encoded) {
-        let command = Command::decode(encoded).map_err(newer)?;
-        return Ok(Some(LoggedCommand { command, link: 0, digest: None }));
+        let command =
+            if encoded.is_empty() { None } else { Some(Command::decode(encoded).map_err(newer)?) };
+        return Ok(ReplayEntry { level, command, link: 0, digest: None });
     }
 
     let Envelope { stamp, sections, .. } = Envelope::decode(encoded).map_err(newer)?;
     match &sections[..] {
         [own] if own.partition == partition => {
-            let command = Command { stamp, writes: own.writes().map_err(newer)? };
-            Ok(Some(LoggedCommand { command, link: own.link, digest: Some(own.digest) }))
+            let writes = own.writes().map_err(newer)?;
+            // Only a section with a `Prepare` has to give its digest. A difference in another one
+            // does not stop a restore, as it does not stop a follower.
+            let digest = writes.iter().any(is_prepare).then_some(own.digest);
+            let command = Some(Command { stamp, writes });
+            Ok(ReplayEntry { level, command, link: own.link, digest })
         }
         _ => Err(Error::damaged(
             format!("an entry of partition {partition}"),
             "it has the section of another one",
         )),
     }
+}
+
+fn is_prepare(write: &Write) -> bool {
+    matches!(write, Write::Transaction { write: TransactionWrite::Prepare(_), .. })
 }
 
 fn step(write: &Write) -> Option<(Table, TransactionId)> {

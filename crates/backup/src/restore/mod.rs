@@ -28,7 +28,7 @@ use crate::parallel;
 use crate::repository::Repository;
 use ingest::{EarlierAttempt, Ingest};
 use log::Log;
-pub(crate) use log::decode_command;
+pub(crate) use log::decode_entry;
 use replay::Replay;
 use scratch::Scratch;
 pub use users::RestoredUsers;

@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use bytes::Bytes;
-use flin_data::apply::Digest;
 use flin_data::command::Command;
 use flin_data::database::Database;
 use flin_data::keys::{EngineKey, PartitionState, partition_range};
@@ -29,7 +28,7 @@ use crate::format::payload::Part;
 use crate::objects::{Objects, part_path};
 use crate::progress::Progress;
 use crate::restore::ingest::Ingest;
-use crate::restore::log::{Log, LoggedCommand};
+use crate::restore::log::Log;
 use crate::restore::scratch::{ReplayEntry, Scratch};
 
 /// The bytes of commands that are applied together.
@@ -52,8 +51,8 @@ impl Replay<'_> {
     pub fn run(&self, snapshot: &Snapshot) -> Result<PartitionState> {
         let partition = snapshot.partition;
         let (mut touched, mut last_stamp) = (TouchedKeys::new(), Timestamp(0));
-        self.log.commands(snapshot.partition, |_, logged, _| {
-            if let Some(Command { stamp, writes }) = logged.map(|logged| logged.command) {
+        self.log.entries(partition, |entry, _| {
+            if let Some(Command { stamp, writes }) = entry.command {
                 last_stamp = last_stamp.max(stamp);
                 writes.iter().for_each(|write| touched.add(write));
             }
@@ -61,9 +60,8 @@ impl Replay<'_> {
         })?;
         let mut state = self.read_snapshot(snapshot, touched, last_stamp)?;
         let (mut run, mut run_bytes) = (Vec::new(), 0);
-        self.log.commands(snapshot.partition, |level, logged, bytes| {
-            let digest = logged.as_ref().and_then(required_digest);
-            run.push(ReplayEntry { level, command: logged.map(|logged| logged.command), digest });
+        self.log.entries(partition, |entry, bytes| {
+            run.push(entry);
             run_bytes += bytes;
             if run_bytes >= RUN_BYTES {
                 run_bytes = 0;
@@ -195,22 +193,14 @@ impl Replay<'_> {
     ) -> Result<()> {
         let level = if state.is_separate() { FeatureLevel::THIRD } else { FeatureLevel::FIRST };
         let command = Some(Command { stamp: Timestamp(0), writes });
-        self.scratch.apply(partition, state, [ReplayEntry { level, command, digest: None }])
+        let entry = ReplayEntry { level, command, link: 0, digest: None };
+        self.scratch.apply(partition, state, [entry])
     }
 
     fn send_rows(&self, rows: Vec<Row>) -> Result<()> {
         self.progress.add_bytes(rows.iter().map(Row::size_bytes).sum())?;
         if rows.is_empty() { Ok(()) } else { self.ingest.send(rows) }
     }
-}
-
-/// The digest of a section with a `Prepare`. A difference in another one does not stop a restore,
-/// as it does not stop a follower.
-fn required_digest(logged: &LoggedCommand) -> Option<Digest> {
-    let is_prepare = |write: &Write| {
-        matches!(write, Write::Transaction { write: TransactionWrite::Prepare(_), .. })
-    };
-    logged.digest.filter(|_| logged.command.writes.iter().any(is_prepare))
 }
 
 fn decode(origin: &str, page: Bytes) -> Result<Vec<Row>> {

@@ -24,10 +24,12 @@ pub(super) struct Scratch<'a> {
 }
 
 /// An entry of a partition that is to be applied.
-pub(super) struct ReplayEntry {
+pub(crate) struct ReplayEntry {
     pub level: FeatureLevel,
     /// `None` for an empty entry.
     pub command: Option<Command>,
+    /// See [`flin_data::envelope::Section::link`].
+    pub link: u64,
     /// The digest that the command has to give, if that is checked.
     pub digest: Option<Digest>,
 }
@@ -82,7 +84,7 @@ impl<'a> Scratch<'a> {
         let (mut index, term, mut batch) =
             (state.applied, state.applied_term, WriteBatch::default());
         let mut run = Apply::begin(&self.engine, partition, state.clone());
-        for ReplayEntry { level, command, digest } in entries {
+        for ReplayEntry { level, command, digest, .. } in entries {
             if run.is_full() {
                 run.finish(&mut batch, |_, after| *state = after)?;
                 self.engine.write(mem::take(&mut batch))?;
