@@ -10,7 +10,7 @@ use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
 /// What [`replace_file`] appends to the name of a file for its draft. A crash may leave the draft.
-pub(crate) const DRAFT_SUFFIX: &str = ".new";
+pub const DRAFT_SUFFIX: &str = ".new";
 
 /// The file system of the machine.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use flin_engine::data_dir::ROTATIONS_FILE;
+use flin_engine::disk::{DRAFT_SUFFIX, if_exists, sync_dir};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -120,9 +121,9 @@ impl Reloader {
         }
         rotations.retain(|_, rotation| *rotation != Rotation::default());
         if rotations != self.stored && *self.has_identity.borrow() {
-            let path = self.settings.data_dir.join(ROTATIONS_FILE);
-            store(&path, &rotations)
-                .map_err(|error| format!("write {}: {error}", path.display()))?;
+            let dir = &self.settings.data_dir;
+            let path = dir.join(ROTATIONS_FILE);
+            store(dir, &rotations).map_err(|error| format!("write {}: {error}", path.display()))?;
             self.stored = rotations;
         }
         outcome
@@ -142,19 +143,19 @@ impl Reloader {
 }
 
 fn load(path: &Path) -> io::Result<Rotations> {
-    match fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Rotations::new()),
-        bytes => Ok(serde_json::from_slice(&bytes?)?),
-    }
+    let Some(bytes) = if_exists(fs::read(path))? else { return Ok(Rotations::new()) };
+    Ok(serde_json::from_slice(&bytes)?)
 }
 
-fn store(path: &Path, rotations: &Rotations) -> io::Result<()> {
-    let draft = path.with_extension("json.new");
+/// Replaces the file in the data directory `dir` durably. Only its owner may read it.
+fn store(dir: &Path, rotations: &Rotations) -> io::Result<()> {
+    let draft = dir.join(format!("{ROTATIONS_FILE}{DRAFT_SUFFIX}"));
     let mut file =
         OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
     file.write_all(&serde_json::to_vec(rotations)?)?;
     file.sync_all()?;
-    fs::rename(draft, path)
+    fs::rename(draft, dir.join(ROTATIONS_FILE))?;
+    sync_dir(dir)
 }
 
 fn now_ms() -> u64 {
