@@ -32,8 +32,8 @@ impl Command {
         out.into()
     }
 
-    /// The inverse of [`Command::encode`]; keys and values share the memory of `bytes`. The log of a node also has entries with
-    /// sections: [`LoggedCommand::decode`](crate::envelope::LoggedCommand::decode) reads both.
+    /// The inverse of [`Command::encode`]; keys and values share the memory of `bytes`. The log of
+    /// a node also has entries with sections, which are [envelopes](crate::envelope::Envelope).
     ///
     /// # Errors
     /// [`Malformed`] for an unknown version or operation and for damage. If the entry is committed, the node

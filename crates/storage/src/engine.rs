@@ -1,7 +1,7 @@
 //! The traits of the engine that stores the state: ordered keys and atomic write batches.
 //!
-//! `flin-engine` implements them twice: with RocksDB, and in memory with a `crash` that loses
-//! what was not flushed.
+//! `flin-engine` implements them with RocksDB. `flin-fakes` implements them in memory for tests,
+//! with a `crash` that loses what was not flushed.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
