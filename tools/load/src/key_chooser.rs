@@ -56,7 +56,7 @@ impl KeyChooser {
         matches!(self, KeyChooser::EachOnce(keys) if keys.clone().next().is_none())
     }
 
-    /// The next key; `None` if all have been chosen once, or the share is empty.
+    /// The next key; `None` if all have been chosen once.
     pub(crate) fn next(&mut self, rng: &mut SmallRng) -> Option<u64> {
         match self {
             KeyChooser::Uniform(keys) => Some(rng.random_range(keys.clone())),

@@ -31,7 +31,7 @@ pub(crate) fn first(input: &[u8]) -> Result<Option<(Reply<'_>, usize)>, ReplyErr
         return Ok(Some((Reply::Done, end + 1)));
     }
     let digits = std::str::from_utf8(&input[1..end]).unwrap_or_default().trim_end();
-    let Ok(len) = digits.parse::<usize>() else {
+    let Ok(len) = digits.parse::<u32>().map(|len| len as usize) else {
         return if digits == "-1" { Ok(Some((Reply::Missing, end + 1))) } else { other(input) };
     };
     let body = end + 1..end + 1 + len;
@@ -79,7 +79,8 @@ mod tests {
 
     #[test]
     fn other_protocols_are_rejected() {
-        for bytes in [&b"HTTP/1.1 400 Bad Request\r\n"[..], b"\0\0\x06\x04", b"$3\r\nabcdef"] {
+        let (http, endless) = (b"HTTP/1.1 400 Bad Request\r\n", b"$18446744073709551615\r\n");
+        for bytes in [&http[..], b"\0\0\x06\x04", b"$3\r\nabcdef", endless] {
             assert!(first(bytes).is_err(), "{}", bytes.escape_ascii());
         }
     }

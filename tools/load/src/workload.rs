@@ -256,10 +256,12 @@ impl<'a> Workload<'a> {
     fn choose_key(&mut self, server: usize) -> Option<u64> {
         let (plan, chooser) = (self.plan, self.chooser_index(server));
         while self.keys.len() <= chooser {
-            let share = (self.thread as u64..plan.keys).step_by(plan.threads);
+            let share = |first: u64| (first..plan.keys).step_by(plan.threads);
+            let thread = self.thread as u64;
             self.keys.push(match self.stage {
-                Stage::Fill => KeyChooser::EachOnce(share),
-                _ => KeyChooser::new(plan.distribution, plan.keys, share),
+                Stage::Fill => KeyChooser::EachOnce(share(thread)),
+                // Each thread needs a key, also if there are fewer keys than threads.
+                _ => KeyChooser::new(plan.distribution, plan.keys, share(thread % plan.keys)),
             });
         }
         self.keys[chooser].next(&mut self.rng)

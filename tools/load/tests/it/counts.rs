@@ -26,6 +26,14 @@ fn every_request_is_counted_once() {
 }
 
 #[test]
+fn every_thread_sends_its_requests_with_fewer_keys_than_threads() {
+    let server = Server::correct();
+    let distribution = KeyDistribution::Sequential;
+    let plan = Plan { keys: 1, threads: 2, distribution, ..plan(&server.address, 100) };
+    assert_eq!(run_plan(&plan).measurements.all().answered, 100);
+}
+
+#[test]
 fn every_request_of_a_fixed_rate_is_sent() {
     let server = Server::correct();
     let plan = Plan { rate: Some(20_000), fill: false, ..plan(&server.address, 1_000) };
