@@ -223,8 +223,8 @@ impl<'a, 't> Tx<'a, 't> {
         })
     }
 
-    /// Executes operations of different partitions that do not depend on each other. Any partition
-    /// may refuse its write, as for a queue with shards. A run with rows then keeps none of them.
+    /// Executes operations that do not depend on each other. Any partition may refuse its write,
+    /// as for a queue with shards. A run with rows then keeps none of them.
     pub(crate) fn execute_each(&mut self, operations: Vec<Operation>) -> Result<Vec<Reply>> {
         operations.iter().try_for_each(Operation::check)?;
         if self.is_dry() {

@@ -47,8 +47,11 @@ impl ApplyContext<'_> {
 
     /// Takes the keys that have no record out of a deletion. Job queues delete several such keys
     /// with each job. They then need no room in the buffer or the log, and no look of a follower.
-    pub(crate) fn drop_absent_keys(&mut self, write: &mut Write) -> Result<()> {
-        let (true, Write::Delete { keys }) = (self.accepts(write), write) else { return Ok(()) };
+    /// None of the `keys` may be locked.
+    pub(crate) fn drop_absent_keys(&mut self, keys: &mut Vec<Bytes>) -> Result<()> {
+        if !self.accepts_writes() {
+            return Ok(());
+        }
 
         let mut kept = 0;
         for position in 0..keys.len() {
@@ -61,16 +64,14 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// Whether the partition would apply `write`.
-    fn accepts(&self, write: &Write) -> bool {
-        !self.state.restore.is_running
-            && !self.command.has_met_lock
-            && !is_locked(self.state, write)
+    /// Whether the partition would apply a write of keys that are not locked.
+    fn accepts_writes(&self) -> bool {
+        !self.state.restore.is_running && !self.command.has_met_lock
     }
 
     /// The record at `key` if it is of `kind` and alive, and the partition accepts `write`.
     fn target(&mut self, write: &Write, key: &Bytes, kind: Kind) -> Result<Option<Record>> {
-        if !self.accepts(write) {
+        if !self.accepts_writes() || is_locked(self.state, write) {
             return Ok(None);
         }
 

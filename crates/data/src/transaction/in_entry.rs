@@ -163,8 +163,8 @@ impl Scope for InEntry<'_, '_> {
 
     fn write(&mut self, keys: &[Bytes], mut write: Write, call: Call<'_>) -> Result<Reply, Abort> {
         let partition = self.admit(keys, Some(&write))?;
-        if let Write::Delete { .. } = write {
-            let dropped = self.entry.context(partition).drop_absent_keys(&mut write);
+        if let Write::Delete { keys } = &mut write {
+            let dropped = self.entry.context(partition).drop_absent_keys(keys);
             self.in_time(dropped)?;
         }
 

@@ -263,10 +263,7 @@ fn set_all(tx: &mut Tx, pairs: &[[Bytes; 2]], must_exist: Option<bool>, expiry: 
         }
     }
 
-    tx.write(write(&pairs[0]))?;
-    for pair in &pairs[1..] {
-        tx.write_or_roll_back(write(pair))?;
-    }
+    tx.execute_each(pairs.iter().map(write).map(Operation::Write).collect())?;
     Ok(Value::Integer(1))
 }
 
