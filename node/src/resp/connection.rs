@@ -46,6 +46,8 @@ use crate::listener::Socket;
 
 /// The most requests answered together.
 const PIPELINE_REQUESTS_MAX: usize = 1_024;
+/// A pipeline has room for as many requests as the last one, up to this.
+const RESERVED_REQUESTS_MAX: usize = 64;
 /// A pipeline takes no more requests once it holds this many bytes of arguments.
 const PIPELINE_BYTES_MAX: usize = 4 << 20;
 /// How many values a pipeline asks for at first. Their sizes are known only afterwards, so the number grows
@@ -88,6 +90,7 @@ pub(super) async fn run(
         after_exec: Vec::new(),
         is_paused: false,
         reads_max: READS_MIN,
+        last_pipeline_len: 0,
         reservation: port.options.memory.reservation_above(INPUT_BYTES_MIN as u64),
         backlog: None,
         progress_timeout: progress_timeout(port.options.stall),
@@ -109,6 +112,7 @@ struct Connection<'a> {
     input: BytesMut,
     output: BytesMut,
     reads_max: usize,
+    last_pipeline_len: usize,
     sampler: Sampler,
     /// A request that was received with others and has to be answered by itself.
     postponed: Option<Vec<Bytes>>,
@@ -237,6 +241,8 @@ impl Connection<'_> {
         if !self.session.renew(&options.auth, pipeline.topology()) {
             return (pipeline, Flow::Drop);
         }
+        pipeline.reserve(self.last_pipeline_len.min(RESERVED_REQUESTS_MAX));
+
         let mut bytes = 0;
         while pipeline.len() < PIPELINE_REQUESTS_MAX
             && pipeline.reads() < self.reads_max
@@ -252,10 +258,11 @@ impl Connection<'_> {
             };
             match next {
                 Ok(None) => break,
-                Ok(Some(arguments)) => {
+                Ok(Some(mut arguments)) => {
                     bytes += arguments.iter().map(Bytes::len).sum::<usize>();
-                    match self.take(&mut pipeline, &arguments) {
-                        Flow::Go if self.end_request(&arguments[0]) => {
+                    let is_client_command = arguments[0].eq_ignore_ascii_case(b"client");
+                    match self.take(&mut pipeline, &mut arguments) {
+                        Flow::Go if self.end_request(is_client_command) => {
                             self.muted.push(pipeline.len() - 1)
                         }
                         Flow::Go => {}
@@ -282,6 +289,7 @@ impl Connection<'_> {
         self.begin_pipeline(&mut pipeline).await;
         let stats = &self.port.options.stats;
         let (reads, requests) = (pipeline.reads(), pipeline.len());
+        self.last_pipeline_len = requests;
         // Until the last reply is sent.
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
         let client =

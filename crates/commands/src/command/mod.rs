@@ -7,6 +7,8 @@ pub(crate) mod row;
 pub(crate) mod syntax;
 pub(crate) mod tx;
 
+use std::iter;
+
 use bytes::Bytes;
 
 use self::arguments::Args;
@@ -233,9 +235,10 @@ impl Command {
     }
 
     /// Where [`Command::keys`] are.
+    #[inline]
     pub fn key_positions(&self, arguments: &[Bytes]) -> impl Iterator<Item = usize> + use<> {
         let count_at = |at: usize| str::from_utf8(arguments.get(at)?).ok()?.parse::<usize>().ok();
-        let (range, step) = match self.keys {
+        let (mut range, step) = match self.keys {
             Keys::Counted { at, .. } => {
                 let count = count_at(at).filter(|count| *count < arguments.len() - at).unwrap_or(0);
                 (at + 1..at + 1 + count, 1)
@@ -260,7 +263,12 @@ impl Command {
         };
         let has_destination =
             matches!(self.keys, Keys::Counted { destination: true, .. }) && arguments.len() > 1;
-        has_destination.then_some(1).into_iter().chain(range.step_by(step))
+
+        // `step_by` would begin with a division, which costs more than all the rest.
+        let mut destination = has_destination.then_some(1);
+        iter::from_fn(move || {
+            destination.take().or_else(|| range.next().inspect(|_| range.start += step - 1))
+        })
     }
 }
 

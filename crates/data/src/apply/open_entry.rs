@@ -98,6 +98,16 @@ impl<'a> OpenEntry<'a> {
         }
     }
 
+    /// Makes room for so many `writes` of so many `bytes` in all, unless it has writes already.
+    /// Growing would move them several times.
+    pub fn reserve(&mut self, writes: usize, bytes: usize) {
+        if self.writes.is_empty() && bytes > 0 {
+            self.writes.reserve(writes.min(STEPS_MAX));
+            self.apply.reserve(writes.min(STEPS_MAX));
+            self.encoded.reserve(bytes.min(WRITE_BYTES_MAX));
+        }
+    }
+
     /// Whether its group serves `partition`.
     pub fn has(&self, partition: PartitionId) -> bool {
         self.state(partition).is_some()

@@ -89,6 +89,7 @@ impl Part {
             let error = RequestError::Unknown("the reply of the leader is malformed".into());
             return Err(StepError::Failed { count, error });
         };
+        self.finished.reserve(done);
         answers.into_iter().for_each(|answer| self.answer_first(answer));
         Ok((done, is_handed_back))
     }

@@ -150,6 +150,7 @@ impl Part {
 
     /// Takes the replies of the first `count` requests, whose last runs are committed.
     fn finish_first(&mut self, count: usize) {
+        self.finished.reserve(count);
         for mut request in self.requests.drain(..count) {
             let output = request.take_output();
             self.has_published |= output.outcome.has_published;

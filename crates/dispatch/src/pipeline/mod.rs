@@ -86,6 +86,12 @@ impl Pipeline {
         }
     }
 
+    /// Makes room for so many `requests`. They are large, and growing would move them.
+    pub fn reserve(&mut self, requests: usize) {
+        self.replies.reserve_exact(requests);
+        self.requests.reserve_exact(requests);
+    }
+
     /// The cluster as it was when the pipeline began.
     pub fn topology(&self) -> &Arc<Topology> {
         &self.topology

@@ -275,11 +275,15 @@ impl Execution<'_> {
     /// that no request overtakes another. Returns false as [`Execution::run_writes`] does.
     fn run_job(&mut self, submitted: SubmittedJob, since_ms: u64) -> Result<bool, Fatal> {
         let mut job = lock(&submitted.job);
-        let Some(memory) = self.reserve(job.request_bytes()) else {
+        let (bytes, jobs) = (job.request_bytes(), self.waiting.len() + 1);
+        let Some(memory) = self.reserve(bytes) else {
             drop(job);
             self.waiting.push_front(WaitingRequest { request: Request::Job(submitted), since_ms });
             return Ok(false);
         };
+        // The jobs that wait are probably like this one.
+        self.entry.reserve(job.count() * jobs, bytes * jobs);
+
         let ran = match job.is_bulk() {
             true => self.executor.blocking.run(|| self.run_requests(&mut *job, &submitted))?,
             false => self.run_requests(&mut *job, &submitted)?,

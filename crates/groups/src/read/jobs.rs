@@ -26,7 +26,7 @@ use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::RequestError;
 
 /// A step ends after about so long. The executor and other clients may wait for the same event loop.
-const STEP_MS: u64 = 2;
+const STEP_US: u64 = 2_000;
 
 /// Why this node's replica may answer.
 pub(crate) enum ReadAccess {
@@ -67,14 +67,26 @@ impl From<Abort> for Miss {
     }
 }
 
+/// What the requests of one step share.
+///
+/// All have arrived before it begins. So the clocks of that moment are right for each of them: a
+/// lease that covers the moment proves that no other leader had acknowledged a write by then.
+struct Step<'p> {
+    reader: &'p LocalReader,
+    access: &'p ReadAccess,
+    now: Timestamp,
+    boot_us: u64,
+    /// A record with nothing but the time of the partition that is read.
+    unlocked: PartitionState,
+}
+
 /// One request while it runs.
 struct Reading<'a, 'p> {
     job: &'a mut dyn Job,
     position: usize,
-    reader: &'p LocalReader,
+    step: &'a mut Step<'p>,
     /// The partitions of its keys, in ascending order.
-    open: &'a [OpenPartition<'p>],
-    now: Timestamp,
+    open: &'a [OpenPartition<'a>],
 }
 
 impl ReadsDone {
@@ -93,18 +105,17 @@ impl Partitions {
     /// Runs some of the first `count` requests of `job`.
     pub(crate) fn read(&self, job: &mut dyn Job, count: usize, access: &ReadAccess) -> ReadsDone {
         let Some(reader) = self.reader() else { return ReadsDone::NotAllowed };
+        let (now, boot_us) = (reader.clock.now(), reader.clock.boot_us());
+        let step = &mut Step { reader, access, now, boot_us, unlocked: PartitionState::blank() };
+
         let (mut done, mut reply_bytes) = (0, 0);
-        let mut began = None;
         let end = loop {
-            if done == count || reply_bytes >= STEP_BYTES_MAX {
-                break ReadsDone::Paused(done);
-            }
-            let now = reader.clock.now();
-            if now.0.abs_diff(*began.get_or_insert(now.0)) > STEP_MS {
+            let is_late = || done > 0 && reader.clock.boot_us() > boot_us + STEP_US;
+            if done == count || reply_bytes >= STEP_BYTES_MAX || is_late() {
                 break ReadsDone::Paused(done);
             }
 
-            match self.read_request(reader, job, done, now, access) {
+            match self.read_request(step, job, done) {
                 Ok(bytes) => (done, reply_bytes) = (done + 1, reply_bytes + bytes),
                 Err(Miss::NotAllowed) if done == 0 => break ReadsDone::NotAllowed,
                 Err(Miss::Declined) => break ReadsDone::Declined(done),
@@ -122,11 +133,9 @@ impl Partitions {
     /// Runs one request, and returns the bytes of its reply.
     fn read_request(
         &self,
-        reader: &LocalReader,
+        step: &mut Step<'_>,
         job: &mut dyn Job,
         position: usize,
-        now: Timestamp,
-        access: &ReadAccess,
     ) -> Result<usize, Miss> {
         // Partitions are opened in ascending order, so that two readers never wait for each other.
         let (mut keys, first, mut others) = (0, job.partition(position), Vec::new());
@@ -134,7 +143,7 @@ impl Partitions {
             others.extend((partition != first).then_some(partition));
             keys += 1;
         });
-        let open = |partition| self.open_for(reader, partition, access).ok_or(Miss::NotAllowed);
+        let open = |partition| self.open_for(step, partition).ok_or(Miss::NotAllowed);
         let (one, many);
         let open = if others.is_empty() {
             one = open(first)?;
@@ -147,7 +156,8 @@ impl Partitions {
             &many[..]
         };
 
-        let mut reading = Reading { job, position, reader, open, now };
+        let access = step.access;
+        let mut reading = Reading { job, position, step, open };
         let bytes = reading.in_memory(keys).unwrap_or_else(|| reading.on_disk())?;
 
         let is_valid = |it: &OpenPartition<'_>| it.is_valid() && self.is_at(it.partition, access);
@@ -161,16 +171,11 @@ impl Partitions {
         Ok(bytes)
     }
 
-    fn open_for(
-        &self,
-        reader: &LocalReader,
-        partition: PartitionId,
-        access: &ReadAccess,
-    ) -> Option<OpenPartition<'_>> {
-        self.open(partition, |served_by, lease| match access {
-            ReadAccess::Lease => is_leased(lease, reader.clock.boot_us()),
-            ReadAccess::Fresh => is_fresh(lease, reader.clock.boot_us()),
-            ReadAccess::Positions(_) => self.is_at(partition, access),
+    fn open_for(&self, step: &Step<'_>, partition: PartitionId) -> Option<OpenPartition<'_>> {
+        self.open(partition, |served_by, lease| match step.access {
+            ReadAccess::Lease => is_leased(lease, step.boot_us),
+            ReadAccess::Fresh => is_fresh(lease, step.boot_us),
+            ReadAccess::Positions(_) => self.is_at(partition, step.access),
             ReadAccess::Confirmed(role) => Role::of(served_by, lease) == *role,
         })
     }
@@ -188,7 +193,7 @@ impl Partitions {
 impl Reading<'_, '_> {
     /// Runs a request that names so many `keys`; `None` unless all its rows are in memory.
     fn in_memory(&mut self, keys: usize) -> Option<Result<usize, Miss>> {
-        let engine = &*self.reader.engine;
+        let engine = &*self.step.reader.engine;
         if keys == 1
             && let Ok(result) = self.run(&MemoryReader(engine), 1)
         {
@@ -206,7 +211,7 @@ impl Reading<'_, '_> {
 
     /// If the engine fails, the executor stops the node.
     fn on_disk(&mut self) -> Result<usize, Miss> {
-        let (reader, mut result) = (self.reader, Err(Abort::Unavailable));
+        let (reader, mut result) = (self.step.reader, Err(Abort::Unavailable));
         let _permit = reader.disk_reads.try_acquire().map_err(|_| Miss::NeedsExecutor)?;
         let mut run = |view: &dyn Reader| self.run(view, usize::MAX).map(|it| result = it);
         let read = reader.blocking.run(|| reader.engine.with_snapshot(&mut run));
@@ -216,22 +221,29 @@ impl Reading<'_, '_> {
 
     /// Runs the request on `view`, which is consistent for so many `reads_max`.
     fn run(&mut self, view: &dyn Reader, reads_max: usize) -> EngineResult<Result<usize, Abort>> {
-        let Reading { position, reader, open, now, .. } = *self;
+        let Reading { position, open, .. } = *self;
+        let Step { reader, now, ref mut unlocked, .. } = *self.step;
         let (mut reads, mut refusal, mut bytes, mut stored) = (0, None::<RequestError>, 0, None);
         let mut read = |rows: &dyn Reader, partition: PartitionId, read: &Read| {
             let Some(open) = open.iter().find(|it| it.partition == partition) else {
                 return Ok(None);
             };
-            let state = open.state().filter(|_| !needs_record(read));
-            reads += if state.is_some() { 1 } else { 2 };
+            let last_time = open.time_if_unlocked().filter(|_| !needs_record(read));
+            reads += if last_time.is_some() { 1 } else { 2 };
             if reads > reads_max {
                 return Err(not_in_memory());
             }
 
-            if state.is_none() && stored.as_ref().is_none_or(|(of, _)| *of != partition) {
-                stored = PartitionState::load(rows, partition)?.map(|state| (partition, state));
-            }
-            let reply = match state.as_ref().or(stored.as_ref().map(|(_, state)| state)) {
+            let state = if let Some(last_time) = last_time {
+                unlocked.last_time = last_time;
+                Some(&*unlocked)
+            } else {
+                if stored.as_ref().is_none_or(|(of, _)| *of != partition) {
+                    stored = PartitionState::load(rows, partition)?.map(|state| (partition, state));
+                }
+                stored.as_ref().map(|(_, state)| state)
+            };
+            let reply = match state {
                 Some(state) => read_unlocked(rows, partition, state, now, read)?,
                 None => None,
             };

@@ -215,11 +215,10 @@ pub(super) struct OpenPartition<'a> {
 }
 
 impl OpenPartition<'_> {
-    /// What reads of keys use of the partition's record; `None` while it has locks, which only the
-    /// whole record tells.
-    pub(super) fn state(&self) -> Option<PartitionState> {
-        let last_time = self.last_time;
-        (!self.has_locks).then(|| PartitionState { last_time, ..PartitionState::blank() })
+    /// All that reads of keys use of the partition's record; `None` while it has locks, which only
+    /// the whole record tells.
+    pub(super) fn time_if_unlocked(&self) -> Option<Timestamp> {
+        (!self.has_locks).then_some(self.last_time)
     }
 
     /// Whether what was read since it was opened may be returned.

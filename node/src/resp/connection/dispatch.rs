@@ -1,5 +1,7 @@
 //! Decides what becomes of a request: it is refused, queued for EXEC, answered at once, or added to the pipeline.
 
+use std::mem;
+
 use bytes::Bytes;
 use flin_commands::errors::{self, NOAUTH};
 use flin_commands::{Call, Command, Exec, Step};
@@ -13,8 +15,9 @@ use crate::resp::commands::{LaterReply, local, server};
 use crate::resp::transaction::QueuedRequests;
 
 impl Connection<'_> {
-    /// Takes one request into the pipeline, or answers it on the spot.
-    pub(super) fn take(&mut self, pipeline: &mut Pipeline, arguments: &[Bytes]) -> Flow {
+    /// Takes one request into the pipeline, or answers it on the spot. Its `arguments` are left as
+    /// they are if it has to be taken [alone](Flow::Alone).
+    pub(super) fn take(&mut self, pipeline: &mut Pipeline, arguments: &mut Vec<Bytes>) -> Flow {
         let name = &arguments[0];
         // A browser made to post to this port would be executing commands from the body.
         if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
@@ -81,28 +84,36 @@ impl Connection<'_> {
             pipeline.push_reply(position, protocol, answer);
             return Flow::Go;
         }
-        let flow = self.dispatch(pipeline, position, command, arguments);
-        if flow != Flow::Alone {
+
+        let flow = self.take_without_keys(pipeline, position, command, arguments);
+        if flow != Some(Flow::Alone) {
             self.feed_monitors(command, arguments);
         }
-        flow
+        if let Some(flow) = flow {
+            return flow;
+        }
+
+        let stale_reads = self.note_request(command, arguments);
+        let (database, arguments) = (self.session.database, mem::take(arguments));
+        pipeline.push_call(position, protocol, Call { command, database, arguments }, stale_reads);
+        Flow::Go
     }
 
-    /// Takes a request that is allowed and not queued.
-    fn dispatch(
+    /// Takes a request that is allowed and not queued; `None` if it is a command on keys.
+    fn take_without_keys(
         &mut self,
         pipeline: &mut Pipeline,
         position: Option<usize>,
         command: &'static Command,
         arguments: &[Bytes],
-    ) -> Flow {
-        let protocol = self.session.protocol;
-        if let Some(flow) = self.take_pubsub(pipeline, position, command, &arguments[1..]) {
-            return flow;
+    ) -> Option<Flow> {
+        let (protocol, rest) = (self.session.protocol, &arguments[1..]);
+        if let Some(flow) = self.take_pubsub(pipeline, position, command, rest) {
+            return Some(flow);
         }
         if command.name == "monitor" {
             self.start_monitor(pipeline, position);
-            return Flow::Go;
+            return Some(Flow::Go);
         }
         if command.name == "exec" {
             match self.session.take_transaction() {
@@ -110,11 +121,13 @@ impl Connection<'_> {
                 Ok(queued) => self.execute(pipeline, position, queued),
             }
             self.session.update_labels();
-            return Flow::Go;
+            return Some(Flow::Go);
         }
-        match local::reply(self.port, &mut self.session, pipeline.topology(), command, arguments) {
+
+        let topology = pipeline.topology();
+        match local::reply(self.port, &mut self.session, topology, command, arguments) {
             Some(Value::Verbatim(sections))
-                if command.name == "info" && server::is_wanted("Keyspace", &arguments[1..]) =>
+                if command.name == "info" && server::is_wanted("Keyspace", rest) =>
             {
                 pipeline.push_info(position, command, protocol, sections);
             }
@@ -122,24 +135,12 @@ impl Connection<'_> {
                 self.session.update_labels();
                 pipeline.push_reply(position, self.session.protocol, value);
             }
-            None => match local::reply_later(
-                self.port,
-                &self.session,
-                pipeline.topology(),
-                command,
-                &arguments[1..],
-            ) {
-                Some(Ok(reply)) => pipeline.push_future(position, protocol, reply),
-                Some(Err(error)) => pipeline.push_reply(position, protocol, error),
-                None => {
-                    let stale_reads = self.note_request(command, arguments);
-                    let (database, arguments) = (self.session.database, arguments.to_vec());
-                    let call = Call { command, database, arguments };
-                    pipeline.push_call(position, protocol, call, stale_reads);
-                }
+            None => match local::reply_later(self.port, &self.session, topology, command, rest)? {
+                Ok(reply) => pipeline.push_future(position, protocol, reply),
+                Err(error) => pipeline.push_reply(position, protocol, error),
             },
         }
-        if command.name == "quit" { Flow::Close } else { Flow::Go }
+        Some(if command.name == "quit" { Flow::Close } else { Flow::Go })
     }
 
     /// Appends the requests since MULTI to the pipeline.

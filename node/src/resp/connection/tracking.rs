@@ -18,10 +18,9 @@ impl Connection<'_> {
     }
 
     /// Follows a request that was taken. Returns whether its reply is left out.
-    pub(super) fn end_request(&mut self, name: &[u8]) -> bool {
+    pub(super) fn end_request(&mut self, is_client_command: bool) -> bool {
         if let Some(tracking) = &mut self.session.tracking {
-            tracking.has_exception &=
-                self.session.transaction.is_open() || name.eq_ignore_ascii_case(b"client");
+            tracking.has_exception &= self.session.transaction.is_open() || is_client_command;
         }
         self.session.reply_mode.advance()
     }
