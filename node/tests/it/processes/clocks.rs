@@ -1,6 +1,7 @@
 //! Wall clocks of real processes that jump.
 
 use std::fs::{self, File};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -32,17 +33,24 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 }
 "#;
 
+/// Compiles `code` in C to a library in `folder`, which a node can preload.
+pub(super) fn compile_library(folder: &Path, code: &str) -> PathBuf {
+    let (source, library) = (folder.join("preload.c"), folder.join("preload.so"));
+    fs::write(&source, code).expect("it is written");
+
+    let mut compile = Command::new("cc");
+    compile.args(["-shared", "-fPIC", "-o"]).args([&library, &source]);
+    assert!(compile.status().expect("cc links Rust programs too").success());
+    library
+}
+
 struct Clocks(TempDir);
 
 impl Clocks {
     /// Three nodes whose clocks can be set.
     async fn start() -> (Clocks, Cluster) {
         let folder = tempfile::tempdir().expect("a directory");
-        let (source, library) = (folder.path().join("clock.c"), folder.path().join("clock.so"));
-        fs::write(&source, SHIFTED_CLOCK).expect("it is written");
-        let mut compile = Command::new("cc");
-        compile.args(["-shared", "-fPIC", "-o"]).args([&library, &source]);
-        assert!(compile.status().expect("cc links Rust programs too").success());
+        let library = compile_library(folder.path(), SHIFTED_CLOCK);
 
         let places = (0..3).map(|_| Place::default()).collect();
         let mut cluster = Cluster::new(Version::Current, places, 4, &[]);

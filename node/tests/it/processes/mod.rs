@@ -14,6 +14,7 @@ mod followers;
 mod forwarded_transactions;
 mod forwarding;
 mod groups;
+mod liveness;
 mod monitor;
 mod overload;
 pub mod place;

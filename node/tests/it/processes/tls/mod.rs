@@ -21,7 +21,7 @@ fn authority() -> Authority {
 }
 
 /// A certificate of a new CA.
-fn certificate() -> Pem {
+pub(super) fn certificate() -> Pem {
     authority().issue(&["127.0.0.1"], valid_for(DAY)).expect("a certificate")
 }
 

@@ -1,0 +1,342 @@
+//! A stalled drain, a slow command and a wave of TLS handshakes cause no election and fail no
+//! probe (ADR 8). The nodes have one event loop, and the default election timeout of 0.8 to 1.6
+//! seconds.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use flin_proto::admin::ListPartitionsRequest;
+use flin_proto::admin::admin_client::AdminClient;
+use flin_tls::{Connector, Mode, Stream};
+use futures::future::join_all;
+use redis::AsyncCommands;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tempfile::TempDir;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::clocks::compile_library;
+use super::cluster::{Cluster, TIMEOUT};
+use super::place::Place;
+use super::pubsub::connect;
+use super::retried;
+use super::tls::certificate;
+use super::version::Version;
+use crate::resp::wire::{Wire, encode, shown};
+
+const NODES: usize = 3;
+
+/// The liveness and the readiness probe, with their timeouts in `operator/src/desired/pod.rs`.
+const PROBES: [(&str, Duration); 2] =
+    [("/healthz", Duration::from_secs(5)), ("/readyz", Duration::from_secs(2))];
+/// Kubernetes probes less often, and would miss most of what these tests do.
+const PROBE_PERIOD: Duration = Duration::from_millis(200);
+
+/// For so long a write stands still behind a stalled drain.
+const STALL_TIME: Duration = Duration::from_secs(5);
+
+/// A library that holds up the syncs of RocksDB's tables while a file exists. No flush ends then,
+/// and a drain waits for the flush before it. The log is not affected.
+const STALLED_FLUSHES: &str = r#"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+static int is_table(int file) {
+    char link[64], path[4096];
+    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    ssize_t length = readlink(link, path, sizeof path);
+    return length >= 4 && memcmp(path + length - 4, ".sst", 4) == 0;
+}
+
+static int stalled(long call, int file) {
+    while (access(getenv("STALL_FILE"), F_OK) == 0 && is_table(file)) usleep(10000);
+    return syscall(call, file);
+}
+
+int fdatasync(int file) { return stalled(SYS_fdatasync, file); }
+int fsync(int file) { return stalled(SYS_fsync, file); }
+"#;
+
+/// Nodes that are not started yet.
+fn new_cluster() -> Cluster {
+    let places = (0..NODES).map(|_| Place::default()).collect();
+    Cluster::new(Version::Current, places, 4, &[("event-loops", "1")])
+}
+
+/// Starts the nodes, and returns the leader of their only Raft group once it is the preferred one.
+async fn form(cluster: &mut Cluster) -> usize {
+    cluster.form().await;
+    cluster.regroup(1).await;
+    cluster.leader(0).await
+}
+
+/// The latest term of that group on any node. A transfer of the leadership raises it too.
+async fn latest_term(cluster: &Cluster) -> u64 {
+    let mut latest = 0;
+    for node in 0..NODES {
+        let mut admin = AdminClient::new(cluster.channel(node));
+        let listed = admin.list_partitions(ListPartitionsRequest {}).await.expect("answered");
+        latest = latest.max(listed.into_inner().partitions[0].term);
+    }
+    latest
+}
+
+/// Probes all nodes during `work`, and once more a whole period after it.
+async fn probed<T>(cluster: &Cluster, work: impl Future<Output = T>) -> T {
+    let done = CancellationToken::new();
+    let work = async {
+        let output = work.await;
+        done.cancel();
+        output
+    };
+    let probes = async {
+        let mut is_last = false;
+        while !is_last {
+            is_last = done.is_cancelled();
+            sleep(PROBE_PERIOD).await;
+            join_all((0..NODES).map(|node| probe(cluster, node))).await;
+        }
+    };
+
+    let (output, ()) = tokio::join!(work, probes);
+    output
+}
+
+/// Sends both probes at once, so that the more patient one cannot hide a pause from the other.
+async fn probe(cluster: &Cluster, node: usize) {
+    let probes = PROBES.map(|(path, limit)| async move {
+        let answer = timeout(limit, cluster.http(node, path)).await;
+        let answer = answer.unwrap_or_else(|_| format!("no answer within {limit:?}"));
+        assert!(answer.starts_with("HTTP/1.1 200"), "{path} of node {node}: {answer}");
+    });
+    join_all(probes).await;
+}
+
+/// Stalls the drains of single nodes.
+struct Drains(TempDir);
+
+impl Drains {
+    /// Prepares nodes that are not started yet. They drain after about 1.5 MiB of writes.
+    fn of(cluster: &mut Cluster) -> Drains {
+        let drains = Drains(tempfile::tempdir().expect("a directory"));
+        let library = compile_library(drains.0.path(), STALLED_FLUSHES);
+        for node in 0..NODES {
+            cluster.set(node, "write-buffer-bytes", "1MiB".to_owned());
+            cluster.set_variable(node, "LD_PRELOAD", library.clone());
+            cluster.set_variable(node, "STALL_FILE", drains.stall_file(node));
+        }
+        drains
+    }
+
+    fn stall(&self, node: usize) {
+        fs::write(self.stall_file(node), "").expect("it is written");
+    }
+
+    fn resume(&self, node: usize) {
+        fs::remove_file(self.stall_file(node)).expect("the node was stalled");
+    }
+
+    fn stall_file(&self, node: usize) -> PathBuf {
+        self.0.path().join(node.to_string())
+    }
+}
+
+/// A value of 32 KiB.
+fn value(number: usize) -> String {
+    format!("{number:08}").repeat(4 << 10)
+}
+
+/// Writes one key after the other, until a write has stood still for [`STALL_TIME`]. Returns the
+/// number of those before it, which are acknowledged.
+async fn write_until_stalled(writer: &mut Wire) -> usize {
+    for number in 0..1_000 {
+        writer.send(encode(&["SET".to_owned(), format!("k{number}"), value(number)])).await;
+        let Ok(reply) = timeout(STALL_TIME, writer.reply()).await else { return number };
+        assert_eq!(shown(&reply.expect("the connection stays")), "OK");
+    }
+    panic!("the writes have filled the table many times, so its drain is not stalled");
+}
+
+/// Reads `key` on a new connection while the executor stands still.
+///
+/// A read that finds no lease waits for the executor. But it makes the leader renew the lease, so
+/// it is given up, and the next one is answered.
+async fn get_under_lease(cluster: &Cluster, leader: usize, key: &str) -> String {
+    // Less than a lease lasts.
+    const PATIENCE: Duration = Duration::from_millis(250);
+
+    let (request, deadline) = (format!("GET {key}"), Instant::now() + TIMEOUT);
+    loop {
+        let get = async { connect(cluster, leader).await.ask(&request).await };
+        if let Ok(reply) = timeout(PATIENCE, get).await {
+            return reply;
+        }
+        assert!(Instant::now() < deadline, "no read is answered");
+    }
+}
+
+/// A node gives up on a request after ten seconds, which a busy machine may need.
+fn is_unknown(reply: &str) -> bool {
+    reply.starts_with("-UNKNOWNOUTCOME ")
+}
+
+/// The only write is in the executor, and no request waits behind it. So the executor does not
+/// count as stuck, however long the stall lasts.
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_drain_causes_no_election_and_fails_no_probe() {
+    let mut cluster = new_cluster();
+    let drains = Drains::of(&mut cluster);
+    let leader = form(&mut cluster).await;
+    let mut writer = connect(&cluster, leader).await;
+    assert_eq!(writer.ask("SET cached here").await, "OK");
+    let term = latest_term(&cluster).await;
+
+    drains.stall(leader);
+    let stall = async {
+        let acknowledged = write_until_stalled(&mut writer).await;
+        assert_eq!(get_under_lease(&cluster, leader, "cached").await, r#""here""#);
+        drains.resume(leader);
+
+        let reply = shown(&writer.reply().await.expect("the connection stays"));
+        assert!(reply == "OK" || is_unknown(&reply), "{reply}");
+        acknowledged + usize::from(reply == "OK")
+    };
+    let acknowledged = probed(&cluster, stall).await;
+    assert_eq!(latest_term(&cluster).await, term);
+
+    let mut redis = cluster.redis(leader).await;
+    for number in 0..acknowledged {
+        let found: Option<String> = redis.get(format!("k{number}")).await.expect("answered");
+        assert!(found == Some(value(number)), "k{number} is not what was written");
+    }
+}
+
+/// A request that waits for two election timeouts makes the executor count as stuck.
+#[tokio::test(flavor = "multi_thread")]
+async fn write_behind_a_stalled_drain_moves_the_leadership_and_fails_no_probe() {
+    let mut cluster = new_cluster();
+    let drains = Drains::of(&mut cluster);
+    let leader = form(&mut cluster).await;
+    let (mut writer, redis) = (connect(&cluster, leader).await, cluster.redis(leader).await);
+    let term = latest_term(&cluster).await;
+
+    drains.stall(leader);
+    let stall = async {
+        write_until_stalled(&mut writer).await;
+        retried(|| async { redis.clone().set::<_, _, ()>("behind", 1).await }).await;
+    };
+    probed(&cluster, stall).await;
+
+    cluster.wait_for_log(leader, "the engine takes no writes").await;
+    assert!(latest_term(&cluster).await > term);
+}
+
+/// An `EXEC` of plain commands on one key has no time slice. Unlike a bulk script it is not
+/// foreseen to be slow, so it keeps the event loop as well as the executor.
+#[tokio::test(flavor = "multi_thread")]
+async fn command_of_seconds_causes_no_election_and_fails_no_probe() {
+    const LIST_LENGTH: usize = 200_000;
+    // Longer than any election timeout, and than the readiness probe waits.
+    const LONG_ENOUGH: Duration = Duration::from_millis(2_500);
+    const AIMED_AT: Duration = Duration::from_secs(3);
+
+    let mut cluster = new_cluster();
+    let leader = form(&mut cluster).await;
+    let mut wire = connect(&cluster, leader).await;
+    let push: Vec<&str> = [vec!["RPUSH", "list"], vec!["x"; LIST_LENGTH]].concat();
+    wire.send(encode(&push)).await;
+    assert_eq!(shown(&wire.reply().await.expect("a reply")), format!(":{LIST_LENGTH}"));
+    let term = latest_term(&cluster).await;
+    let runs = cluster.metric(leader, "flin_transaction_runs_total").await;
+
+    let mut searches: usize = 50;
+    loop {
+        assert_eq!(wire.ask("MULTI").await, "OK");
+        for _ in 0..searches {
+            assert_eq!(wire.ask("LREM list 0 absent").await, "QUEUED");
+        }
+
+        // For 100 ms after a slow turn the executor leaves its loop. The last probes outlast that.
+        let exec = async {
+            let began = Instant::now();
+            let reply = wire.ask("EXEC").await;
+            assert!(reply.starts_with("[:0 :0 ") || is_unknown(&reply), "{reply}");
+            began.elapsed()
+        };
+        let took = probed(&cluster, exec).await;
+        eprintln!("{searches} searches took {took:?}");
+        if took >= LONG_ENOUGH {
+            break;
+        }
+        searches = (searches as f64 * AIMED_AT.div_duration_f64(took).min(8.0)) as usize;
+    }
+
+    assert_eq!(latest_term(&cluster).await, term);
+    let runs_after = cluster.metric(leader, "flin_transaction_runs_total").await;
+    assert_eq!(runs_after, runs, "it ran as a transaction, which may leave the executor");
+}
+
+/// Does the handshake and a `PING`, and returns the open connection.
+async fn ping(connector: Connector, tcp: TcpStream, address: String) -> io::Result<Wire<Stream>> {
+    let mut wire = Wire::new(connector.upgrade(tcp, &address).await?);
+    wire.stream.write_all(b"PING\r\n").await?;
+    wire.stream.flush().await?;
+    assert_eq!(shown(&wire.try_reply().await?), "PONG");
+    Ok(wire)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
+    const CONNECTIONS: usize = 5_000;
+
+    // A node leaves a little more than a quarter of its files to each port for clients.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let has_files = maximum.is_none_or(|files| files >= 4 * CONNECTIONS as u64);
+    assert!(has_files, "SKIPPED: the limit of open files is too low for {CONNECTIONS} clients");
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("it is allowed");
+
+    // The harness asks without TLS, so that is optional.
+    let (pem, files) = (certificate(), tempfile::tempdir().expect("a directory"));
+    pem.write(files.path(), Mode::Optional).expect("files");
+    let mut cluster = new_cluster();
+    for node in 0..NODES {
+        cluster.set(node, "tls-dir", files.path().display().to_string());
+    }
+    let leader = form(&mut cluster).await;
+    let connector = Connector::from_ca_pem(&pem.ca).expect("a CA");
+    let (address, term) = (cluster.resp_address(leader), latest_term(&cluster).await);
+
+    // The sockets are opened first. Otherwise the listener's backlog would overflow, and the
+    // kernel's retries would spread the handshakes over many seconds.
+    let wave = async {
+        let mut sockets = Vec::with_capacity(CONNECTIONS);
+        for _ in 0..CONNECTIONS {
+            sockets.push(TcpStream::connect(&address).await.expect("the node listens"));
+        }
+        let mut clients = JoinSet::new();
+        for tcp in sockets {
+            clients.spawn(ping(connector.clone(), tcp, address.clone()));
+        }
+        timeout(TIMEOUT, clients.join_all()).await.expect("each is served or refused")
+    };
+    let clients = probed(&cluster, wave).await;
+    assert_eq!(latest_term(&cluster).await, term);
+
+    // The only reason for a refusal is a handshake of ten seconds, on a busy machine.
+    let errors = Vec::from_iter(clients.iter().filter_map(|client| client.as_ref().err()));
+    eprintln!("{} were refused, the first with {:?}", errors.len(), errors.first());
+    assert!(errors.len() < CONNECTIONS, "none was served");
+    if !errors.is_empty() {
+        let timeouts = r#"flin_tls_refusals_total{port="resp",reason="timeout"}"#;
+        cluster.wait_for_metric(leader, timeouts, errors.len() as f64).await;
+    }
+    let open = cluster.metric(leader, r#"flin_tls_connections{port="resp"}"#).await;
+    assert_eq!(open as usize, CONNECTIONS - errors.len());
+}
