@@ -14,6 +14,7 @@ mod actions;
 mod annotations;
 mod claims;
 mod deadline;
+mod deletion_guard;
 mod dry_run;
 mod leader_service;
 mod monitoring;
@@ -25,6 +26,7 @@ mod status_writer;
 
 pub use deadline::Failures;
 pub(crate) use deadline::{requeue_after_error, run_with_deadline};
+pub(crate) use deletion_guard::guarded_client;
 pub(crate) use status_writer::{publish, replace_status, write_error};
 
 use std::collections::BTreeMap;
@@ -223,6 +225,8 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action, Error>
         // The garbage collector deletes its objects.
         return Ok(Action::await_change());
     }
+
+    let context = &Context { client: guarded_client(&context.client, cluster), ..context.clone() };
     let rejection = match validate(cluster, &context.defaults) {
         Ok(validated) => match Box::pin(follow(cluster, validated, context)).await {
             Err(Error::SpecRefused(message)) => Rejection::ByKubernetes { message },

@@ -20,7 +20,7 @@ use crate::error_chain::error_chain;
 use crate::metrics::Metrics;
 use crate::nodes::NodeError;
 use crate::observe::{ClusterAccess, ClusterEndpoint, find_cluster};
-use crate::reconcile::{Error, Failures, replace_status, run_with_deadline};
+use crate::reconcile::{Error, Failures, guarded_client, replace_status, run_with_deadline};
 use crate::secrets::random_password;
 use crate::status::{ConditionState, ConditionStatus, with_stalled};
 
@@ -76,7 +76,7 @@ async fn apply(
     endpoint: &ClusterEndpoint,
     context: &Context,
 ) -> Result<Passwords, SyncError> {
-    let secret = secret::read(&context.client, user).await?;
+    let secret = secret::read(&guarded_client(&context.client, user), user).await?;
     let stored = secret.stored().and_then(|it| secret::passwords(user, it, Timestamp::now()));
     let (passwords, problem) = next_passwords(user, stored, &context.client).await?;
     let put = context.users.put(endpoint, put_request(user, &passwords)).await;

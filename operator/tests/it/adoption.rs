@@ -1,7 +1,7 @@
 use flin_crds::{BootstrapPhase, Phase};
 use serde_json::{Value, json};
 
-use crate::test_cluster::{DEMO, STATEFULSET, TestCluster, requeued};
+use crate::test_cluster::{DEMO, STATEFULSET, TestCluster, claim_path, requeued};
 
 fn put_claim(test: &TestCluster, ordinal: usize, annotations: &Value) {
     let path = format!("/api/v1/namespaces/flin/persistentvolumeclaims/data-demo-{ordinal}");
@@ -123,4 +123,52 @@ async fn bootstrap_waits_for_objects_of_an_earlier_cluster() {
     test.api.remove(STATEFULSET);
     test.passes(1).await;
     assert_eq!(test.status().phase, Some(Phase::Forming));
+}
+
+/// The objects that have an owner.
+fn owned_objects(test: &TestCluster) -> Vec<String> {
+    let core = ["services", "configmaps", "secrets", "serviceaccounts", "persistentvolumeclaims"];
+    let mut collections = core.map(|kind| format!("/api/v1/namespaces/flin/{kind}")).to_vec();
+    collections.push("/apis/apps/v1/namespaces/flin/statefulsets".into());
+    collections.push("/apis/policy/v1/namespaces/flin/poddisruptionbudgets".into());
+
+    let mut paths = Vec::new();
+    for collection in collections {
+        for object in test.api.all(&collection) {
+            let metadata = &object["metadata"];
+            if metadata["ownerReferences"].as_array().is_some_and(|owners| !owners.is_empty()) {
+                paths.push(format!("{collection}/{}", metadata["name"].as_str().expect("a name")));
+            }
+        }
+    }
+    paths
+}
+
+#[tokio::test]
+async fn pass_gives_no_orphan_back_to_a_cluster_that_was_deleted_meanwhile() {
+    let is_deleted = |test: &TestCluster| {
+        let since = json!("2026-01-01T00:00:00Z");
+        test.api.change(DEMO, |demo| demo["metadata"]["deletionTimestamp"] = since);
+    };
+    let is_gone = |test: &TestCluster| test.api.remove(DEMO);
+    let is_another = |test: &TestCluster| {
+        test.api.change(DEMO, |demo| demo["metadata"]["uid"] = json!("another"));
+    };
+
+    for delete in [is_deleted, is_gone, is_another] {
+        let test = TestCluster::running().await;
+        test.change_spec(|spec| spec["storage"]["retain"] = json!("Delete"));
+        (0..3).for_each(|ordinal| test.put_claim(ordinal));
+        test.passes(2).await;
+        let (at_start_of_pass, owned) = (test.demo(), owned_objects(&test));
+        assert!(owned.contains(&claim_path(0)) && owned.contains(&STATEFULSET.to_owned()));
+
+        delete(&test);
+        for path in owned {
+            test.api.change(&path, |object| object["metadata"]["ownerReferences"] = Value::Null);
+        }
+        let error = test.reconcile_object(at_start_of_pass).await.expect_err("it cannot write");
+        assert!(format!("{error:?}").contains("was deleted during the pass"), "{error:?}");
+        assert_eq!(owned_objects(&test), [""; 0]);
+    }
 }
