@@ -90,7 +90,7 @@ async fn run_within(
     let mut signals = Signals::listen().map_err(ServerError::Start)?;
     let has_identity = reload::start(&settings, &context.metrics, &context.tasks, &context.stop);
     context.tasks.spawn(context.auth.clone().write_audit_log(context.stop.clone()));
-    let console_slot = ports::open_http(&settings, context).await?;
+    let console_slot = ports::open_http(&settings, context)?;
     let prepared = tokio::select! {
         prepared = prepare(context, &settings, &bootstrap, data_dir) => prepared?,
         signal = signals.received() => {
@@ -113,7 +113,7 @@ async fn run_within(
         started => started?,
     };
 
-    let mut ports = ports::open(&node, console_slot).await?;
+    let mut ports = ports::open(&node, console_slot)?;
     let ended = node.serve(&mut ports, &mut signals, &damage).await;
     let orderly = matches!(
         ended,

@@ -1,5 +1,7 @@
 //! The five ports of a node.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use flin_dispatch::{Dependencies, Services};
 use flin_groups::routing::in_flight::InFlightBytes;
 use flin_proto::peer::peer_server::PeerServer;
 use flin_resp::Limits;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::service::InterceptorLayer;
@@ -38,6 +40,9 @@ use crate::transport::{
     STREAM_WINDOW_BYTES,
 };
 
+/// How many new connections may wait. Beyond that a client repeats its attempt only after a second,
+/// and all clients of a failed node come at once. The system may allow fewer.
+const LISTEN_BACKLOG: u32 = 4_096;
 /// How long a client that holds memory may make no progress.
 const STALL: Duration = Duration::from_secs(30);
 /// The most arguments of one request.
@@ -64,11 +69,11 @@ impl Ports {
 }
 
 /// Opens the HTTP port; it answers until the process ends. The console has data once [`open`] has filled its slot.
-pub(super) async fn open_http(
+pub(super) fn open_http(
     settings: &Settings,
     context: &NodeContext,
 ) -> Result<ConsoleSlot, ServerError> {
-    let listener = listen(PortKind::Http, settings, &context.metrics).await?;
+    let listener = listen(PortKind::Http, settings, &context.metrics)?;
     let routes = http::routes(context.readiness.clone(), context.metrics.registry.clone());
     let routes =
         if settings.http_auth { auth::guard(routes, context.auth.clone()) } else { routes };
@@ -80,12 +85,12 @@ pub(super) async fn open_http(
 }
 
 /// Opens every other port of `node`. Peers are served until the process ends, clients until `stop_clients`.
-pub(super) async fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, ServerError> {
+pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, ServerError> {
     let settings = &node.settings;
-    let peer = listen(PortKind::Peer, settings, &node.metrics).await?;
-    let rpc = listen(PortKind::Grpc, settings, &node.metrics).await?;
-    let resp = listen(PortKind::Resp, settings, &node.metrics).await?;
-    let cluster = listen(PortKind::ClusterResp, settings, &node.metrics).await?;
+    let peer = listen(PortKind::Peer, settings, &node.metrics)?;
+    let rpc = listen(PortKind::Grpc, settings, &node.metrics)?;
+    let resp = listen(PortKind::Resp, settings, &node.metrics)?;
+    let cluster = listen(PortKind::ClusterResp, settings, &node.metrics)?;
 
     let (engine, log) = (node.data.engine.clone(), node.data.log.clone());
     let replicas =
@@ -168,11 +173,7 @@ fn follow_users(node: &Node) {
     node.spawn(auth::follow(node.auth.clone(), store));
 }
 
-async fn listen(
-    kind: PortKind,
-    settings: &Settings,
-    metrics: &Metrics,
-) -> Result<Listener, ServerError> {
+fn listen(kind: PortKind, settings: &Settings, metrics: &Metrics) -> Result<Listener, ServerError> {
     let address = match kind {
         PortKind::Resp => settings.resp_address,
         PortKind::Grpc => settings.grpc_address,
@@ -181,8 +182,15 @@ async fn listen(
         PortKind::ClusterResp => settings.cluster_resp_address,
     };
     let failed = |source| ServerError::Listen { setting: kind.setting(), address, source };
-    let tcp = TcpListener::bind(address).await.map_err(failed)?;
+    let tcp = bind(address).map_err(failed)?;
     Ok(Listener::new(tcp, kind, settings.tls.clone(), &metrics.tls, metrics.client_memory.clone()))
+}
+
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(LISTEN_BACKLOG)
 }
 
 async fn run<E: std::error::Error>(

@@ -283,8 +283,9 @@ async fn command_of_seconds_causes_no_election_and_fails_no_probe() {
     assert_eq!(runs_after, runs, "it ran as a transaction, which may leave the executor");
 }
 
-/// Does the handshake and a `PING`, and returns the open connection.
-async fn ping(connector: Connector, tcp: TcpStream, address: String) -> io::Result<Wire<Stream>> {
+/// Connects, does the handshake and a `PING`, and returns the open connection.
+async fn ping(connector: Connector, address: String) -> io::Result<Wire<Stream>> {
+    let tcp = TcpStream::connect(&address).await.expect("the node listens");
     let mut wire = Wire::new(connector.upgrade(tcp, &address).await?);
     wire.stream.write_all(b"PING\r\n").await?;
     wire.stream.flush().await?;
@@ -313,16 +314,10 @@ async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
     let connector = Connector::from_ca_pem(&pem.ca).expect("a CA");
     let (address, term) = (cluster.resp_address(leader), latest_term(&cluster).await);
 
-    // The sockets are opened first. Otherwise the listener's backlog would overflow, and the
-    // kernel's retries would spread the handshakes over many seconds.
     let wave = async {
-        let mut sockets = Vec::with_capacity(CONNECTIONS);
-        for _ in 0..CONNECTIONS {
-            sockets.push(TcpStream::connect(&address).await.expect("the node listens"));
-        }
         let mut clients = JoinSet::new();
-        for tcp in sockets {
-            clients.spawn(ping(connector.clone(), tcp, address.clone()));
+        for _ in 0..CONNECTIONS {
+            clients.spawn(ping(connector.clone(), address.clone()));
         }
         timeout(TIMEOUT, clients.join_all()).await.expect("each is served or refused")
     };
