@@ -6,15 +6,18 @@
 // Unless these are more than CONCURRENCY, the worker asks for its jobs one after the other.
 // A PREFIX with a hash tag, such as {bull}, puts all keys into one partition.
 // --json also prints how many jobs were completed in all. The variable CREDENTIALS may hold the keys of a FlinUser's Secret as JSON.
+// With BACKEND=postgres the port is that of a PostgreSQL which trusts the user postgres, and PREFIX has no effect.
 
 const { setTimeout: sleep } = require("node:timers/promises");
-const { Queue, Worker } = require("bullmq");
+const { Queue, Worker, createPostgresBackend, setDefaultBackendFactory } = require("bullmq");
 
 const WARM_UP_MS = 2000;
 
 const asJson = process.argv[2] === "--json";
 const words = process.argv.slice(asJson ? 3 : 2);
 const { username, password, "ca.crt": ca } = JSON.parse(process.env.CREDENTIALS ?? "null") ?? {};
+const isPostgres = process.env.BACKEND === "postgres";
+if (isPostgres) setDefaultBackendFactory(createPostgresBackend);
 
 function fail(error) {
   console.error(error);
@@ -25,7 +28,8 @@ async function measure(port, seconds = 10, concurrency = 64, prefix = "bull", un
   if (![port, seconds, concurrency, unfinished].every((number) => number > 0)) {
     fail("usage: node bullmq-throughput.js [--json] PORT [SECONDS] [CONCURRENCY] [PREFIX] [UNFINISHED]");
   }
-  const connection = { host: "127.0.0.1", port, username, password, ...(ca && { tls: { ca } }) };
+  const options = isPostgres ? { user: "postgres", migrate: true } : { username, password, ...(ca && { tls: { ca } }) };
+  const connection = { host: "127.0.0.1", port, ...options };
   const queue = new Queue(`throughput-${process.pid}`, { connection, prefix }).on("error", fail);
   const add = () => queue.add("job", { text: "x".repeat(100) }, { removeOnComplete: true }).catch(fail);
   const worker = new Worker(queue.name, async () => {}, { connection, prefix, concurrency }).on("error", fail);
