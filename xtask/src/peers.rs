@@ -1,6 +1,8 @@
-//! Servers to compare with that are no Go modules: Kvrocks from conda-forge, Kafka from Maven's registry, RabbitMQ from Debian's
-//! packages, without the service that an installed package would start; and the program that puts the last two under load.
+//! Servers to compare with that are no Go modules: Kvrocks and PostgreSQL from conda-forge, Kafka
+//! from Maven's registry, RabbitMQ from Debian's packages, without the service that an installed
+//! package would start; and the program that puts the last two under load.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -9,22 +11,54 @@ use crate::conda;
 use crate::gotools::build;
 use crate::programs::fetch_jars;
 use crate::progress::Step;
-use crate::shell::run;
+use crate::shell::{is_root, run};
 use crate::workspace::{Key, Workspace, fill_once, remove_older};
 
 const KVROCKS: &str = "2.14";
+const POSTGRES: &str = "18";
 
-/// Makes sure of Kvrocks, and says where its program is. It is large and no test needs it, so it has an environment of its own.
+/// Stands in for a cache that only root can enter.
+const SYSTEM_CACHE: &str = "/var/cache/flin";
+
+/// Makes sure of Kvrocks, and says where its program is.
 pub(crate) fn ensure_kvrocks(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    let prefix = workspace.cache.join(format!("peers/kvrocks-{KVROCKS}"));
-    let program = prefix.join("bin/kvrocks");
-    if program.is_file() {
+    let programs = ensure_conda(&workspace.cache, step, ("kvrocks", KVROCKS), "kvrocks")?;
+    Ok(programs.join("kvrocks"))
+}
+
+/// Makes sure of PostgreSQL, and says in which folder its programs are.
+pub(crate) fn ensure_postgres(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
+    ensure_conda(&postgres_cache(workspace), step, ("postgresql", POSTGRES), "postgres")
+}
+
+/// The cache for the programs and data of PostgreSQL. It refuses to run as root, and the user that
+/// runs it instead cannot enter root's home.
+pub(crate) fn postgres_cache(workspace: &Workspace) -> PathBuf {
+    let others_may_enter =
+        |folder: &Path| folder.metadata().is_ok_and(|it| it.permissions().mode() & 0o001 != 0);
+    if is_root() && !workspace.cache.ancestors().all(others_may_enter) {
+        return PathBuf::from(SYSTEM_CACHE);
+    }
+    workspace.cache.clone()
+}
+
+/// Installs a package unless its `program` is there, and returns the folder of that program.
+/// These packages are large and no test needs them, so each has an environment of its own.
+fn ensure_conda(
+    cache: &Path,
+    step: &Step,
+    (package, version): (&str, &str),
+    program: &str,
+) -> Result<PathBuf> {
+    let prefix = cache.join(format!("peers/{package}-{version}"));
+    let programs = prefix.join("bin");
+    if programs.join(program).is_file() {
         step.note("cached");
     } else {
-        let is_installed = conda::install(&prefix, &[("kvrocks", &format!("={KVROCKS}"))], step)?;
-        anyhow::ensure!(is_installed, "Kvrocks comes from conda-forge: install micromamba");
+        let is_installed = conda::install(&prefix, &[(package, &format!("={version}"))], step)?;
+        anyhow::ensure!(is_installed, "{package} comes from conda-forge: install micromamba");
     }
-    Ok(program)
+    Ok(programs)
 }
 
 /// Makes sure of RabbitMQ, and says in which folder it is.

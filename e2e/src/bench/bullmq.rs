@@ -33,7 +33,15 @@ pub(super) struct BullMq {
     bullmq: PathBuf,
 }
 
-/// What it prints.
+/// What keeps the jobs.
+#[derive(Clone, Copy)]
+pub(super) enum Backend<'a> {
+    /// Redis or Flin, with the credentials that it asks for.
+    Redis(Option<&'a Credentials>),
+    Postgres,
+}
+
+/// What the program prints.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Jobs {
@@ -50,7 +58,7 @@ impl BullMq {
     pub(super) fn run(
         &self,
         port: u16,
-        credentials: Option<&Credentials>,
+        backend: Backend<'_>,
         seconds: u64,
         unfinished: u32,
     ) -> Result<Jobs> {
@@ -58,7 +66,12 @@ impl BullMq {
         node.arg(&self.bullmq).arg("--json");
         node.args([port.into(), seconds, CONCURRENCY.into()].map(|number| number.to_string()));
         node.args(["bull", &unfinished.to_string()]);
-        node.env("CREDENTIALS", serde_json::to_string(&credentials)?);
+        match backend {
+            Backend::Redis(credentials) => {
+                node.env_remove("BACKEND").env("CREDENTIALS", serde_json::to_string(&credentials)?)
+            }
+            Backend::Postgres => node.env("BACKEND", "postgres"),
+        };
         serde_json::from_str(&output(&mut node)?).context("understand the figures of BullMQ")
     }
 }
@@ -83,10 +96,11 @@ pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Resul
     let Options { seconds, rounds, .. } = *options;
     let credentials = demo_credentials(kubernetes).await?;
     let port = DEMO_RESP.parse::<SocketAddr>()?.port();
+    let backend = Backend::Redis(Some(&credentials));
     let mut per_second = [Vec::new(), Vec::new()];
     for round in 1..=rounds {
         for (unfinished, rates) in UNFINISHED.into_iter().zip(&mut per_second) {
-            let jobs = options.bullmq.run(port, Some(&credentials), seconds, unfinished)?;
+            let jobs = options.bullmq.run(port, backend, seconds, unfinished)?;
             println!("round {round}  BullMQ, {unfinished} unfinished  {:.0}/s", jobs.per_second);
             rates.push(jobs.per_second);
         }

@@ -25,6 +25,9 @@ use crate::workspace::Workspace;
 /// The module that is etcd, in the Go module of the node image.
 const ETCD: &str = "go.etcd.io/etcd/server/v3";
 
+/// The length of a measurement, unless the benchmark or the user asks for another.
+const SECONDS: u32 = 5;
+
 /// The benchmarks that do not take the options of `--scaling`.
 const OTHER_THAN_SCALING: [&str; 6] =
     ["kind", "local", "redis", "elements", "larger_than_memory", "embedded"];
@@ -39,7 +42,7 @@ pub(crate) struct Options {
     /// Measure nodes and a Redis on loopback, without Kubernetes
     #[arg(long)]
     local: bool,
-    /// Measure commands, scripts and BullMQ on one node and three, beside Redis 8 and the least that a synced write costs
+    /// Measure commands, scripts and BullMQ on one node and three, beside Redis 8, PostgreSQL and the least that a synced write costs
     #[arg(long, conflicts_with = "peers")]
     redis: bool,
     /// Measure the commands that name one element on small and large keys, beside Redis 8
@@ -66,7 +69,7 @@ pub(crate) struct Options {
     /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1, T1 or T2 with --local, a row such as set-pipe with --redis, a data type with --elements, values, keys or collections with --scaling
     #[arg(long)]
     only: Option<String>,
-    /// Length of each measurement; 20 with --kind, 10 with --local, else 3. With --scaling, the most that a step may take: 600
+    /// Length of each measurement; 20 with --kind, 10 with --local, else 5. With --scaling, the most that a step may take: 600
     #[arg(long)]
     seconds: Option<u32>,
     /// How often everything is measured, in alternation
@@ -125,12 +128,16 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     if options.scaling {
         return scaling(workspace, progress, options);
     }
+
+    // All stores of a benchmark must have their data on one disk.
+    let cache =
+        if options.redis { peers::postgres_cache(workspace) } else { workspace.cache.clone() };
     let program = |name: &str, seconds| {
         let bench = options.program(workspace, &format!("bench-{name}"), seconds, name);
-        bench.arg("--data").arg(workspace.cache.join("bench"))
+        bench.arg("--data").arg(cache.join("bench"))
     };
     if options.embedded {
-        return Ok(program("embedded", 3));
+        return Ok(program("embedded", SECONDS));
     }
 
     progress.step("Redis 8", |step| conda::ensure(workspace, step))?;
@@ -139,13 +146,16 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     let redis = redis_8.or_else(|| packages::redis_server().filter(|_| options.local));
     let redis = redis.with_context(|| format!("Redis 8 is missing: {}", conda::REMEDY))?;
     let bench = if options.redis {
-        let bench = with_bullmq(workspace, progress, program("redis", 3))?;
+        let postgres =
+            progress.step("PostgreSQL", |step| peers::ensure_postgres(workspace, step))?;
+        let bench = program("redis", SECONDS).arg("--postgres").arg(postgres);
+        let bench = with_bullmq(workspace, progress, bench)?;
         bench.arg("--redis-benchmark").arg(redis.with_file_name("redis-benchmark"))
     } else if options.elements {
-        program("elements", 3)
+        program("elements", SECONDS)
     } else if options.larger_than_memory {
         let kvrocks = progress.step("Kvrocks", |step| peers::ensure_kvrocks(workspace, step))?;
-        program("larger-than-memory", 3).arg("--kvrocks").arg(kvrocks)
+        program("larger-than-memory", SECONDS).arg("--kvrocks").arg(kvrocks)
     } else {
         with_peers(workspace, progress, options, program("local", 10))?
     };

@@ -12,6 +12,7 @@ pub(crate) mod floor;
 pub(crate) mod larger_than_memory;
 mod messaging;
 mod plot;
+mod postgres;
 mod process;
 mod program;
 pub(crate) mod redis;
@@ -230,7 +231,7 @@ mod tests {
         };
         let all: Vec<&str> = ids(None, &[System::EtcdThree]).expect("a plan");
         assert!(all.contains(&"S1") && all.contains(&"C2"));
-        assert_eq!(ids(Some("c2"), &[System::NatsThree]).expect("a plan"), ["C2"; 5]);
+        assert_eq!(ids(Some("c2"), &[System::NatsThree]).expect("a plan"), ["C2"; 4]);
         assert_eq!(ids(Some("S2"), &[]).expect("a plan"), ["S2"]);
         assert_eq!(ids(Some("Q1"), &[System::NatsThree]).expect("a plan"), ["Q1"; 2]);
         assert!(ids(Some("S2"), &[System::NatsThree]).is_err());

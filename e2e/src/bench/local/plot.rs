@@ -152,7 +152,7 @@ mod tests {
     fn each_store_that_was_measured_is_a_line_of_its_points() {
         let mut runs = Vec::new();
         for (title, per_second) in
-            [("SET 256 B, 64 connections", 6_000.0), ("SET 256 B, 1 connection", 900.0)]
+            [("SET 256 B, 16 connections", 6_000.0), ("SET 256 B, 1 connection", 900.0)]
         {
             runs.push(run(System::FlinThree, 1, per_second));
             runs.last_mut().expect("it was pushed").title = title.to_owned();

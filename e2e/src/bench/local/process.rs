@@ -24,15 +24,20 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    /// Of one process, with the children that it has had.
+    /// Of one process and its children, running or ended. PostgreSQL has one for each connection.
     ///
     /// # Errors
     /// When it is gone.
     pub(super) fn of(process: u32) -> Result<Usage> {
-        let path = format!("/proc/{process}/stat");
-        let stat = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-        let cpu_us = ticks(&stat).context("a process has used time")? * TICK_US;
-        Ok(Usage { cpu_us, ..Usage::default() })
+        loop {
+            let running = children(process)?;
+            let own_us = cpu_time_us(process)?;
+
+            // The time of a child that ends meanwhile moves to its parent, so all are read again.
+            if let Ok(children_us) = running.into_iter().map(cpu_time_us).sum::<Result<u64>>() {
+                return Ok(Usage { cpu_us: own_us + children_us, ..Usage::default() });
+            }
+        }
     }
 
     pub(super) fn plus(self, other: Usage) -> Usage {
@@ -50,6 +55,13 @@ impl Usage {
             syncs: difference(self.syncs, before.syncs),
         }
     }
+}
+
+/// The processor time of a process and of the children that it has waited for.
+fn cpu_time_us(process: u32) -> Result<u64> {
+    let path = format!("/proc/{process}/stat");
+    let stat = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
+    Ok(ticks(&stat).context("a process has used time")? * TICK_US)
 }
 
 fn difference(now: Option<u64>, before: Option<u64>) -> Option<u64> {
@@ -84,11 +96,24 @@ pub(super) fn memory_kib(process: u32, name: &str) -> Result<u64> {
     Ok(kib.trim().parse()?)
 }
 
+/// The running child of `parent` that was started with this argument.
+///
+/// # Errors
+/// When there is none.
+pub(super) fn child_with_argument(parent: u32, argument: &str) -> Result<u32> {
+    let has_argument = |child: &u32| {
+        let arguments = std::fs::read_to_string(format!("/proc/{child}/cmdline"));
+        arguments.unwrap_or_default().split('\0').any(|own| own == argument)
+    };
+    let child = children(parent)?.into_iter().find(has_argument);
+    child.with_context(|| format!("process {parent} has started no child with {argument}"))
+}
+
 /// The processes that `parent` has started and that run still.
 ///
 /// # Errors
 /// When the kernel does not know it.
-pub(super) fn children(parent: u32) -> Result<Vec<u32>> {
+fn children(parent: u32) -> Result<Vec<u32>> {
     let mut children = Vec::new();
     for entry in std::fs::read_dir("/proc").context("list the processes")? {
         let path = entry?.path();
@@ -122,6 +147,9 @@ fn ticks(stat: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+    use std::process::{Command, Stdio};
+
     use super::*;
 
     #[test]
@@ -129,6 +157,22 @@ mod tests {
         let stat = "77 (a (b) c) S 5 77 77 0 -1 4194560 1 2 3 4 100 20 3 1 20 0 9 0 55 1 2";
         assert_eq!(fields(stat).nth(1), Some(5));
         assert_eq!(ticks(stat), Some(124));
+    }
+
+    #[test]
+    fn running_child_is_found_and_its_time_counts() {
+        // The inner shell computes, says so, and then runs until its input is closed.
+        let inner = "i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done; echo; read line";
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "sh -c \"$0\" inner; true", inner]);
+        let mut parent = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        parent.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+
+        let child = child_with_argument(parent.id(), "inner").unwrap();
+        let child_us = cpu_time_us(child).unwrap();
+        let usage = Usage::of(parent.id()).unwrap();
+        parent.wait().unwrap();
+        assert!(child_us > 0 && usage.cpu_us >= child_us, "{child_us} µs of {usage:?}");
     }
 
     #[test]

@@ -11,6 +11,7 @@ use clap::Args;
 
 use super::beside;
 use super::messaging::{self, versioned};
+use super::postgres::Postgres;
 use super::system::{Ports, System};
 
 /// Servers that are not ours, and what all servers are started with.
@@ -37,6 +38,9 @@ pub(super) struct Programs {
     /// The program of Kvrocks, for `bench-larger-than-memory`.
     #[arg(long)]
     kvrocks: Option<PathBuf>,
+    /// The folder with the programs of PostgreSQL: `bench-redis` also measures BullMQ on it.
+    #[arg(long)]
+    pub(super) postgres: Option<PathBuf>,
     /// A library that is preloaded into every server.
     #[arg(skip)]
     pub(super) preload: Option<PathBuf>,
@@ -70,6 +74,10 @@ impl Programs {
         for (name, program, mark) in programs {
             versions.insert(name.to_owned(), version(program, mark)?);
         }
+        if self.postgres.is_some() {
+            let server = self.postgres()?.program("postgres");
+            versions.insert("PostgreSQL".to_owned(), version(server, "(PostgreSQL) ")?);
+        }
         if let Some(folder) = &self.rabbitmq {
             let (_, version) = versioned(folder, "rabbitmq_server-", "")?;
             versions.insert("RabbitMQ".to_owned(), version);
@@ -86,6 +94,14 @@ impl Programs {
     /// When it was not named.
     pub(super) fn load(&self) -> Result<&Path> {
         self.load.as_deref().context("no program was named that puts others under load")
+    }
+
+    /// The installation of PostgreSQL.
+    ///
+    /// # Errors
+    /// When it was not named.
+    pub(super) fn postgres(&self) -> Result<Postgres> {
+        Postgres::new(self.postgres.as_deref().context("no PostgreSQL was named")?)
     }
 
     /// What starts a store that keeps its data in `folder`, one command for each process.
@@ -126,6 +142,7 @@ impl Programs {
                 (0..system.nodes()).map(process).collect()
             }
             System::Kvrocks => Ok(vec![self.kvrocks(ports.client(0), folder)?]),
+            System::Postgres => self.postgres()?.commands(ports, folder),
             System::EtcdThree => {
                 let program = self.etcd.as_ref().context("no program of etcd was named")?;
                 let member = |node: u16| {

@@ -17,7 +17,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::beside;
 use super::disk;
 use super::messaging;
-use super::process::{Usage, await_idle, children, memory_kib};
+use super::postgres::Postgres;
+use super::process::{Usage, await_idle, child_with_argument, memory_kib};
 use super::program::Programs;
 use super::system::{PORTS_PER_NODE, Ports, System};
 use super::workload::Workload;
@@ -43,10 +44,12 @@ pub(super) struct Store {
     folder: PathBuf,
     /// What was started.
     children: Vec<Child>,
-    /// The processes that serve: those, or what they have started.
+    /// The processes that serve: those, or what they have started. In the order of the nodes.
     processes: Vec<u32>,
     /// What puts a store under load that no program of ours can talk to.
     foreign_load: Option<PathBuf>,
+    /// The programs that talk to it, if it is PostgreSQL.
+    pub(super) postgres: Option<Postgres>,
 }
 
 impl Store {
@@ -64,6 +67,7 @@ impl Store {
         let log = File::options().create(true).append(true).open(folder.join("log"))?;
         let foreign_load =
             system.is_foreign().then(|| programs.load()).transpose()?.map(Path::to_owned);
+        let postgres = (system == System::Postgres).then(|| programs.postgres()).transpose()?;
         let mut store = Store {
             system,
             ports,
@@ -71,6 +75,7 @@ impl Store {
             children: Vec::new(),
             processes: Vec::new(),
             foreign_load,
+            postgres,
         };
         for mut command in commands {
             command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?);
@@ -81,7 +86,10 @@ impl Store {
         store.await_ready()?;
         for child in &store.children {
             if system.is_flin() {
-                store.processes.extend(children(child.id())?);
+                for node in 0..system.nodes() {
+                    let name = format!("--node-name=node-{node}");
+                    store.processes.push(child_with_argument(child.id(), &name)?);
+                }
             } else {
                 store.processes.push(child.id());
             }
@@ -94,13 +102,27 @@ impl Store {
         self.ports.client(0)
     }
 
-    /// The port for clients on the node that leads the first slot. Three nodes have one Raft group, so it leads all.
+    /// The port for clients on the leader.
     ///
     /// # Errors
-    /// When no node leads it.
+    /// When there is no leader.
     pub(super) fn leader_port(&self) -> Result<u16> {
+        Ok(self.ports.client(self.leader()?))
+    }
+
+    /// The process of the leader.
+    ///
+    /// # Errors
+    /// When there is no leader.
+    pub(super) fn leader_process(&self) -> Result<u32> {
+        Ok(self.processes[usize::from(self.leader()?)])
+    }
+
+    /// The node that gets the load. Three nodes of Flin have one Raft group, so the leader of the
+    /// first slot leads all.
+    fn leader(&self) -> Result<u16> {
         if self.system != System::FlinThree {
-            return Ok(self.port());
+            return Ok(0);
         }
         let slots =
             redis::cmd("CLUSTER").arg("SLOTS").query(&mut connect(self.ports.cluster(0))?)?;
@@ -109,10 +131,10 @@ impl Store {
         let leader = topology.owner(0).context("no node leads the first slot")?;
         let leads = |node: &u16| leader.ends_with(&format!(":{}", self.ports.cluster(*node)));
         let node = (0..self.system.nodes()).find(leads);
-        Ok(self.ports.client(node.with_context(|| format!("{leader} is none of the nodes"))?))
+        node.with_context(|| format!("{leader} is none of the nodes"))
     }
 
-    /// A connection to that port.
+    /// A connection to the leader.
     ///
     /// # Errors
     /// When it is refused.
@@ -185,7 +207,9 @@ impl Store {
             System::EtcdThree => "etcd",
             System::NatsThree => "nats",
             System::FlinThree if workload.has_messages() => "flin",
-            System::RabbitmqThree | System::KafkaThree => bail!("nothing was named to load it"),
+            System::RabbitmqThree | System::KafkaThree | System::Postgres => {
+                bail!("nothing was named to load it")
+            }
             System::FlinOne
             | System::FlinThree
             | System::RedisAlways
@@ -288,6 +312,9 @@ impl Store {
             }
             System::FloorOne | System::FloorThree => {
                 ask(self.port(), "*1\r\n$4\r\nPING\r\n", "+OK").is_ok()
+            }
+            System::Postgres => {
+                self.postgres.as_ref().is_some_and(|it| it.has_synchronous_standby(self.port()))
             }
             // Both say so once there is a leader that they follow.
             System::EtcdThree => nodes

@@ -23,6 +23,8 @@ pub(super) enum System {
     FloorThree,
     /// A Kvrocks that syncs before it answers.
     Kvrocks,
+    /// A PostgreSQL whose commits wait until it and one standby have synced them.
+    Postgres,
     /// Three members of etcd.
     EtcdThree,
     /// Three servers of NATS that sync before they answer, each key on all of them.
@@ -34,7 +36,7 @@ pub(super) enum System {
 }
 
 impl System {
-    pub(super) const ALL: [System; 11] = [
+    pub(super) const ALL: [System; 12] = [
         System::FlinOne,
         System::FlinThree,
         System::RedisAlways,
@@ -42,6 +44,7 @@ impl System {
         System::FloorOne,
         System::FloorThree,
         System::Kvrocks,
+        System::Postgres,
         System::EtcdThree,
         System::NatsThree,
         System::RabbitmqThree,
@@ -62,6 +65,7 @@ impl System {
             System::FloorOne => "floor, one process",
             System::FloorThree => "floor, three processes",
             System::Kvrocks => "Kvrocks",
+            System::Postgres => "PostgreSQL, synchronous standby",
             System::EtcdThree => "etcd, three members",
             System::NatsThree => "NATS, three servers",
             System::RabbitmqThree => "RabbitMQ, three servers",
@@ -76,6 +80,7 @@ impl System {
             | System::RedisEverySecond
             | System::FloorOne
             | System::Kvrocks => 1,
+            System::Postgres => 2,
             System::FlinThree
             | System::FloorThree
             | System::EtcdThree
@@ -91,7 +96,7 @@ impl System {
 
     /// Whether it keeps values by their keys.
     pub(super) const fn has_keys(self) -> bool {
-        !self.is_foreign()
+        !self.is_foreign() && !matches!(self, System::Postgres)
     }
 
     /// Whether workers can lease messages from it, which three nodes keep.

@@ -42,6 +42,7 @@ pub(super) const KEYS: u32 = 100_000;
 pub(super) const FILL: Workload = Workload::new("", "", 256, 1, 0, 100);
 
 /// One node, and three; a Redis beside both, and the clusters of others beside the latter.
+/// `SET` and `GET` with 64 connections are left to [`redis`](super::redis).
 pub(super) const SETTINGS: [Setting; 2] = [
     Setting {
         systems: &[System::FlinOne, System::RedisAlways, System::RedisEverySecond],
@@ -59,12 +60,9 @@ pub(super) const SETTINGS: [Setting; 2] = [
         workloads: &[
             Workload::new("C1", "SET 256 B, 1 connection", 1, 1, 256, 0),
             Workload::new("C1", "SET 256 B, 16 connections", 16, 1, 256, 0),
-            Workload::new("C1", "SET 256 B, 64 connections", 64, 1, 256, 0),
             Workload::new("C1", "SET 256 B, 256 connections", 256, 1, 256, 0),
-            Workload::new("C1", "SET 256 B, 64 connections, pipeline 16", 64, 16, 256, 0),
             Workload::new("C2", "GET 256 B, 1 connection", 1, 1, 256, 100),
             Workload::new("C2", "GET 256 B, 16 connections", 16, 1, 256, 100),
-            Workload::new("C2", "GET 256 B, 64 connections", 64, 1, 256, 100),
             Workload::new("C2", "GET 256 B, 256 connections", 256, 1, 256, 100),
             Workload::new("C2", "GET 256 B, 64 connections, pipeline 16", 64, 16, 256, 100),
             Workload::new("C3", "95% GET, 5% SET 256 B, 64 connections", 64, 1, 256, 95),

@@ -1,5 +1,6 @@
 //! What programs written for Redis send: single commands, pipelines, scripts and BullMQ jobs. One node and three are measured
 //! beside a Redis that syncs every write, and beside the [floor](super::floor).
+//! BullMQ is also measured on [PostgreSQL](super::postgres).
 
 mod table;
 mod workload;
@@ -14,16 +15,23 @@ use clap::Args;
 use self::table::{Report, Row, Sample};
 use self::workload::{Load, PREFIX, SLOW_SYNC_US, VALUE_BYTES, WORKLOADS, Workload};
 use super::disk;
+use super::process::Usage;
 use super::program::Programs;
 use super::store::Store;
 use super::system::System;
 use super::workload::KEYS;
-use crate::bench::bullmq::BullMq;
+use crate::bench::bullmq::{Backend, BullMq};
 use crate::bench::environment::Host;
 use crate::bench::{output, write};
 
-const SYSTEMS: [System; 5] =
-    [System::RedisAlways, System::FlinOne, System::FloorOne, System::FlinThree, System::FloorThree];
+const SYSTEMS: [System; 6] = [
+    System::RedisAlways,
+    System::FlinOne,
+    System::FloorOne,
+    System::FlinThree,
+    System::FloorThree,
+    System::Postgres,
+];
 
 /// Options of `bench-redis`.
 #[derive(Debug, Args)]
@@ -44,16 +52,21 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let local = &options.local;
     local.prepare()?;
-    let is_wanted = |it: &&Workload| local.only.as_ref().is_none_or(|only| it.is_called(only));
+    let is_wanted = |it: &&Workload| match &local.only {
+        Some(only) => it.is_called(only),
+        None => it.is_published,
+    };
     let (slow, fast): (Vec<_>, Vec<_>) =
         WORKLOADS.iter().filter(is_wanted).partition(|workload| workload.has_slow_disk);
     let names = WORKLOADS.map(|workload| workload.name).join(", ");
     ensure!(slow.len() + fast.len() > 0, "there is no such row; they are called {names}");
 
+    let mut versions = local.programs.versions()?;
     let mut report = Report {
         host: Host::read()?,
         flin: env!("CARGO_PKG_VERSION").to_owned(),
-        redis: local.programs.versions()?.remove("Redis").unwrap_or_default(),
+        redis: versions.remove("Redis").unwrap_or_default(),
+        postgres: versions.remove("PostgreSQL"),
         sync_us: disk::sync_us(&local.data)?,
         seconds: local.seconds,
         rounds: local.rounds,
@@ -91,9 +104,16 @@ fn measure_rows(
     options: &Options,
 ) -> Result<Vec<Row>> {
     let mut stores = Vec::new();
-    for system in SYSTEMS.into_iter().filter(|it| workloads.iter().any(|load| load.suits(*it))) {
+    for system in SYSTEMS {
+        let is_installed = system != System::Postgres || programs.postgres.is_some();
+        if !is_installed || !workloads.iter().any(|workload| workload.suits(system)) {
+            continue;
+        }
+
         let store = Store::start(system, &options.local.data, programs)?;
-        store.fill(PREFIX, KEYS, VALUE_BYTES)?;
+        if system.has_keys() {
+            store.fill(PREFIX, KEYS, VALUE_BYTES)?;
+        }
         if programs.preload.is_some() {
             ensure_slow(&store)?;
         }
@@ -105,11 +125,9 @@ fn measure_rows(
         for (workload, row) in workloads.iter().zip(&mut rows) {
             for store in stores.iter().filter(|store| workload.suits(store.system)) {
                 let run = format!("round {round} {} on {}", workload.name, store.system.title());
-                let samples = row.samples.entry(store.system).or_default();
-                let sample = measure(store, workload.load, samples.last(), options);
-                let sample = sample.with_context(|| run.clone())?;
+                let sample = measure(store, workload.load, options).with_context(|| run.clone())?;
                 println!("{run}: {:.0}/s, {:.0} µs", sample.per_second, sample.cpu_us);
-                samples.push(sample);
+                row.samples.entry(store.system).or_default().push(sample);
             }
         }
         let turn = stores.len().min(1);
@@ -121,6 +139,10 @@ fn measure_rows(
 
 /// The library delays only the syncs that go through libc. A store that had others would look fast.
 fn ensure_slow(store: &Store) -> Result<()> {
+    if let Some(postgres) = &store.postgres {
+        return postgres.ensure_slow(store.leader_port()?, SLOW_SYNC_US);
+    }
+
     let mut connection = store.connect()?;
     for _ in 0..10 {
         let began = Instant::now();
@@ -131,7 +153,7 @@ fn ensure_slow(store: &Store) -> Result<()> {
     Ok(())
 }
 
-fn measure(store: &Store, load: Load, last: Option<&Sample>, options: &Options) -> Result<Sample> {
+fn measure(store: &Store, load: Load, options: &Options) -> Result<Sample> {
     let (port, seconds) = (store.leader_port()?, options.local.seconds);
     match load {
         Load::Requests { connections, pipeline, command } => {
@@ -145,25 +167,46 @@ fn measure(store: &Store, load: Load, last: Option<&Sample>, options: &Options) 
                 let table = output(generator.args(command))?;
                 rate(&table).with_context(|| format!("redis-benchmark printed {table:?}"))
             };
-            // It takes a number of requests and no time, so an earlier rate says how many to send.
             let least = u64::from(connections * pipeline * 50).max(500);
-            let expected = last.map_or_else(|| send(least), |last| Ok(last.per_second))?;
-            let requests = (expected * f64::from(seconds)) as u64;
-            sample(store, || Ok((send(requests)?, requests)))
+            sample(store, || send_for(seconds.into(), least, send))
         }
         Load::Jobs { unfinished } => sample(store, || {
-            let jobs = options.bullmq.run(port, None, seconds.into(), unfinished)?;
+            let backend = match store.system {
+                System::Postgres => Backend::Postgres,
+                _ => Backend::Redis(None),
+            };
+            let jobs = options.bullmq.run(port, backend, seconds.into(), unfinished)?;
             Ok((jobs.per_second, jobs.completed))
         }),
     }
 }
 
+/// Sends requests for at least `seconds`, and returns their rate and their number.
+///
+/// `redis-benchmark` takes a number of requests and no time. So `send`, which returns its rate,
+/// first gets `least` of them, and then as many as should fill the remaining time.
+fn send_for(seconds: f64, least: u64, send: impl Fn(u64) -> Result<f64>) -> Result<(f64, u64)> {
+    let (mut sent, mut elapsed, mut requests) = (0, 0.0, least);
+    while elapsed < seconds {
+        let per_second = send(requests)?;
+        sent += requests;
+        elapsed += requests as f64 / per_second;
+        requests = least.max(((seconds - elapsed) * per_second) as u64);
+    }
+    Ok((sent as f64 / elapsed, sent))
+}
+
 /// Runs a load, which returns its rate and how many requests it has sent in all.
 fn sample(store: &Store, load: impl FnOnce() -> Result<(f64, u64)>) -> Result<Sample> {
-    let before = store.usage()?;
+    let leader = store.leader_process()?;
+    let (all_before, leader_before) = (store.usage()?, Usage::of(leader)?);
+
     let (per_second, requests) = load()?;
-    let cpu_us = store.usage()?.since(&before).cpu_us as f64 / requests.max(1) as f64;
-    Ok(Sample { per_second, cpu_us })
+
+    let per_request = |usage: Usage| usage.cpu_us as f64 / requests.max(1) as f64;
+    let leader_cpu_us = Some(per_request(Usage::of(leader)?.since(&leader_before)));
+    let cpu_us = per_request(store.usage()?.since(&all_before));
+    Ok(Sample { per_second, cpu_us, leader_cpu_us })
 }
 
 /// The second column in the last line of `redis-benchmark --csv`.
@@ -175,6 +218,13 @@ fn rate(table: &str) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn round_lasts_its_time_although_the_first_requests_were_slow() {
+        let send = |requests: u64| anyhow::Ok(if requests == 100 { 100.0 } else { 400.0 });
+        // 100 requests take 1 s, 400 another, and 1,200 the remaining three.
+        assert_eq!(send_for(5.0, 100, send).unwrap(), (340.0, 1_700));
+    }
 
     #[test]
     fn rate_is_found_after_a_command_with_commas() {

@@ -22,6 +22,8 @@ pub(super) struct Report {
     pub(super) host: Host,
     pub(super) flin: String,
     pub(super) redis: String,
+    /// The version of PostgreSQL, if it was measured.
+    pub(super) postgres: Option<String>,
     /// What writing one page and syncing it takes on this disk.
     pub(super) sync_us: u64,
     pub(super) seconds: u32,
@@ -44,6 +46,8 @@ pub(super) struct Sample {
     pub(super) per_second: f64,
     /// Processor time of all servers for each request or job.
     pub(super) cpu_us: f64,
+    /// The leader's part of that. A file of figures may lack it.
+    pub(super) leader_cpu_us: Option<f64>,
 }
 
 impl Row {
@@ -51,34 +55,40 @@ impl Row {
         Row { name: name.to_owned(), title: title.to_owned(), samples: BTreeMap::new() }
     }
 
-    fn rounds(&self, system: System) -> impl Iterator<Item = &Sample> {
-        self.samples.get(&system).into_iter().flatten()
+    /// The median of a figure over the rounds.
+    fn median(&self, system: System, figure: fn(&Sample) -> Option<f64>) -> Option<f64> {
+        Some(Spread::of(self.samples.get(&system)?.iter().filter_map(figure))?.median)
     }
 
-    /// Ratios are those of single rounds, because the speed of a machine changes between them.
+    /// The rate, and its ratio to the rate in the column of Redis.
     fn rate(&self, system: System) -> Option<String> {
-        let rate = Spread::of(self.rounds(system).map(|it| it.per_second))?.median;
+        let rate = self.median(system, |it| Some(it.per_second))?;
         if system == System::RedisAlways {
             return Some(format!("{rate:.0}"));
         }
-        let pairs = self.rounds(system).zip(self.rounds(System::RedisAlways));
-        let ratio = Spread::of(pairs.map(|(own, redis)| own.per_second / redis.per_second))?.median;
-        Some(format!("{rate:.0} ({ratio:.2}x)"))
+        let redis = self.median(System::RedisAlways, |it| Some(it.per_second))?;
+        Some(format!("{rate:.0} ({:.2}x)", rate / redis))
     }
 
+    /// The processor time of all servers, and that of the leader where there are several.
     fn cpu(&self, system: System) -> Option<String> {
-        Some(format!("{:.1}", Spread::of(self.rounds(system).map(|it| it.cpu_us))?.median))
+        let all = self.median(system, |it| Some(it.cpu_us))?;
+        match self.median(system, |it| it.leader_cpu_us) {
+            Some(leader) if system.nodes() > 1 => Some(format!("{all:.1} ({leader:.1})")),
+            _ => Some(format!("{all:.1}")),
+        }
     }
 }
 
 pub(super) fn figures(report: &Report) -> String {
-    let Report { host, flin, redis, sync_us, seconds, rounds, rows } = report;
+    let Report { host, flin, redis, postgres, sync_us, seconds, rounds, rows } = report;
+    let postgres = postgres.as_ref().map(|it| format!(", PostgreSQL {it}")).unwrap_or_default();
     format!(
-        "{}; Flin {flin}, Redis {redis}.\n\n\
+        "{}; Flin {flin}, Redis {redis}{postgres}.\n\n\
          {KEYS} keys, values of {VALUE_BYTES} bytes; medians of {rounds} rounds of {seconds} s. A page is written and synced in {}; \
          on the slow disk each sync takes {} longer.\n\n\
          Requests or jobs per second, and the ratio to Redis:\n\n{}\n\
-         Processor time of all servers for one request or job, in µs:\n\n{}",
+         Processor time for one request or job in µs, of all servers and in brackets of the leader:\n\n{}",
         host.summary(),
         latency(*sync_us),
         latency(SLOW_SYNC_US),
@@ -110,13 +120,23 @@ mod tests {
         page_shows("redis.json", PART, figures);
     }
 
-    #[test]
-    fn ratio_is_the_median_of_the_ratios_of_the_rounds() {
-        let samples = |rates: [f64; 3]| rates.map(|per_second| Sample { per_second, cpu_us: 1.0 });
+    fn row() -> Row {
+        let sample = |per_second| Sample { per_second, cpu_us: 9.0, leader_cpu_us: Some(4.0) };
         let mut row = Row::new("set", "SET");
-        row.samples.insert(System::FlinThree, samples([10.0, 60.0, 40.0]).into());
-        row.samples.insert(System::RedisAlways, samples([100.0, 200.0, 800.0]).into());
-        let text = table(&[row], Row::rate);
-        assert!(text.ends_with("| set | SET | 200 | - | - | 40 (0.10x) | - |\n"), "{text}");
+        row.samples.insert(System::FlinThree, [10.0, 60.0, 40.0].map(sample).into());
+        row.samples.insert(System::RedisAlways, [100.0, 200.0, 800.0].map(sample).into());
+        row
+    }
+
+    #[test]
+    fn ratio_is_the_quotient_of_the_columns() {
+        let text = table(&[row()], Row::rate);
+        assert!(text.ends_with("| set | SET | 200 | - | - | 40 (0.20x) | - | - |\n"), "{text}");
+    }
+
+    #[test]
+    fn time_of_the_leader_is_shown_where_there_are_several_servers() {
+        let text = table(&[row()], Row::cpu);
+        assert!(text.ends_with("| set | SET | 9.0 | - | - | 9.0 (4.0) | - | - |\n"), "{text}");
     }
 }

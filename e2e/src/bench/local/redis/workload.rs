@@ -14,6 +14,8 @@ pub(super) struct Workload {
     pub(super) title: &'static str,
     pub(super) load: Load,
     pub(super) has_slow_disk: bool,
+    /// Whether it runs without `--only`. The page shows each workload in one table only.
+    pub(super) is_published: bool,
 }
 
 /// What the clients do.
@@ -38,11 +40,15 @@ const FORTY_CALLS: &str =
 
 pub(super) const WORKLOADS: [Workload; 12] = [
     row("get", "`GET`", requests(&["GET", KEY])),
-    row(
-        "set-1",
-        "`SET`, one connection",
-        Load::Requests { connections: 1, pipeline: 1, command: SET },
-    ),
+    // C1 has this workload, with its latency and beside the peers.
+    Workload {
+        is_published: false,
+        ..row(
+            "set-1",
+            "`SET`, one connection",
+            Load::Requests { connections: 1, pipeline: 1, command: SET },
+        )
+    },
     row("set", "`SET`", requests(SET)),
     row(
         "set-pipe",
@@ -83,14 +89,20 @@ impl Workload {
     }
 
     /// The floor replies `OK` to everything, so it stands only for the commands that do so.
+    /// PostgreSQL takes no commands of Redis, but BullMQ has a backend for it.
     pub(super) fn suits(&self, system: System) -> bool {
-        !matches!(system, System::FloorOne | System::FloorThree)
-            || matches!(self.load, Load::Requests { command: ["SET" | "MSET", ..], .. })
+        match system {
+            System::FloorOne | System::FloorThree => {
+                matches!(self.load, Load::Requests { command: ["SET" | "MSET", ..], .. })
+            }
+            System::Postgres => matches!(self.load, Load::Jobs { .. }),
+            _ => true,
+        }
     }
 }
 
 const fn row(name: &'static str, title: &'static str, load: Load) -> Workload {
-    Workload { name, title, load, has_slow_disk: false }
+    Workload { name, title, load, has_slow_disk: false, is_published: true }
 }
 
 const fn requests(command: &'static [&'static str]) -> Load {
