@@ -252,6 +252,9 @@ pub trait Engine: Reader + Send + Sync + 'static {
     /// The value of `key` that would survive a power failure now.
     fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>>;
 
+    /// Announces reads of `keys`, so that their memory is fetched at the same time.
+    fn prefetch(&self, _keys: &mut dyn Iterator<Item = &[u8]>) {}
+
     /// Whether the record of `key` was read since the last call, as far as the engine knows.
     fn was_read(&self, _key: &[u8]) -> bool {
         false

@@ -60,6 +60,7 @@ use flin_storage::engine::{
     DiskBytes, Edit, Engine, KeyRange, ReadView, Reader, Result, Stage, Visit, WriteBatch, contains,
 };
 
+use self::index::PREFETCHED_KEYS;
 use self::row::Row;
 use self::shared::Shared;
 use self::snapshot::Snapshot;
@@ -242,6 +243,12 @@ impl<E: Engine> Engine for Table<E> {
 
     fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.shared.engine.get_persisted(key)
+    }
+
+    fn prefetch(&self, keys: &mut dyn Iterator<Item = &[u8]>) {
+        let index = &self.shared.index;
+        let hashes = Vec::from_iter(keys.map(|key| index.hash(key)));
+        hashes.chunks(PREFETCHED_KEYS).for_each(|hashes| index.prefetch(hashes));
     }
 
     fn was_read(&self, key: &[u8]) -> bool {

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use super::admission::{JobAdmission, Stop, too_large};
 use super::job::{JobOutcome, OtherPartitions, SubmittedJob};
 use super::leader::{ExecutedRequest, Expiring, HeldReply, Leader, WaitingRequest};
+use super::prefetch::Prefetch;
 use super::progress::{Proposal, TransactionStep};
 use super::sweep::EXPIRED_PER_COMMAND;
 use super::task::{Permit, Request};
@@ -124,6 +125,8 @@ impl Executor {
     ) -> Result<bool, Fatal> {
         let machine = &self.groups[&group];
         let Leader { waiting, parked, expiring, uncommitted, .. } = leader;
+        Prefetch::of(waiting.iter().map(|waiting| &waiting.request)).run(&*self.engine);
+
         uncommitted.index();
         let overlay = uncommitted.over(&*self.engine);
         let reader = MeteredReader::new(&overlay);

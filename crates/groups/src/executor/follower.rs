@@ -20,6 +20,7 @@ use flin_storage::membership::Configuration;
 use super::change_feed::ChangeFeeds;
 use super::decoding::{AppliedConfigurations, Logged, decode_entry};
 use super::effects::{Effects, FeedRecord};
+use super::prefetch::Prefetch;
 use crate::clock::Clock;
 use crate::error::Fatal;
 use crate::read::partitions::Partitions;
@@ -121,8 +122,15 @@ impl Follower<'_> {
 
     fn apply_sections(&mut self, run: &mut Apply<'_>, envelope: &Envelope) -> Result<(), Fatal> {
         self.state.is_separate |= !envelope.sections.is_empty();
+        let (mut decoded, mut prefetch) = (Vec::new(), Prefetch::default());
         for section in &envelope.sections {
             let writes = section.writes().map_err(|error| self.unreadable(error))?;
+            prefetch.add_writes(section.partition, &writes);
+            decoded.push((section, writes));
+        }
+        prefetch.run(self.engine);
+
+        for (section, writes) in decoded {
             let Section { partition, index, digest, .. } = *section;
             let record = self.prepare(run, partition, index, &writes)?;
             run.section(section, envelope.stamp, writes)?;

@@ -71,6 +71,7 @@ mod follower;
 pub(crate) mod job;
 mod leader;
 mod ownership;
+mod prefetch;
 pub(crate) mod progress;
 pub(crate) mod queue;
 mod reads;
