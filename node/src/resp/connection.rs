@@ -191,13 +191,13 @@ impl Connection<'_> {
             while !self.input.is_empty() || self.postponed.is_some() {
                 let began = Instant::now();
                 self.session.info.received(began);
-                let (pipeline, flow) = self.decode();
+                let (mut pipeline, flow) = self.decode();
                 if flow == Flow::Drop {
                     return Ok(());
                 }
                 let more = !pipeline.is_empty();
                 if more {
-                    self.answer(pipeline, began).await?;
+                    self.answer(&mut pipeline, began).await?;
                 }
                 let is_last = flow == Flow::Close || self.is_closing();
                 if is_last {
@@ -285,8 +285,8 @@ impl Connection<'_> {
     }
 
     /// Runs a pipeline and encodes its replies. Many are sent at once, the last ones by the caller.
-    async fn answer(&mut self, mut pipeline: Pipeline, began: Instant) -> io::Result<()> {
-        self.begin_pipeline(&mut pipeline).await;
+    async fn answer(&mut self, pipeline: &mut Pipeline, began: Instant) -> io::Result<()> {
+        self.begin_pipeline(pipeline).await;
         let stats = &self.port.options.stats;
         let (reads, requests) = (pipeline.reads(), pipeline.len());
         self.last_pipeline_len = requests;

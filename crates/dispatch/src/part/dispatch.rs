@@ -1,4 +1,7 @@
 //! The client's node brings each part to where it can run, and looks for the leader meanwhile.
+//!
+//! A future is as large as the largest one that it awaits, and is copied at each level. So all but
+//! the steps on this node are boxed.
 
 use std::collections::BTreeMap;
 
@@ -28,14 +31,20 @@ impl Part {
             {
                 self.run_first(count, reservation).await;
             } else {
-                let parts = self.split_front(count).into_parts().map(|mut part| async move {
-                    part.run_first(part.requests.len(), reservation).await;
-                    part.finished
-                });
-                self.finished.extend(join_all(parts).await.into_iter().flatten());
+                let finished = Box::pin(self.split_front(count).run_by_group(reservation)).await;
+                self.finished.extend(finished.into_iter().flatten());
             }
         }
         self.finished
+    }
+
+    /// Runs the requests of all groups at the same time.
+    async fn run_by_group(self, reservation: &MemoryReservation) -> Vec<Vec<Finished>> {
+        let parts = self.into_parts().map(|mut part| async move {
+            part.run_first(part.requests.len(), reservation).await;
+            part.finished
+        });
+        join_all(parts).await
     }
 
     /// One part for each group.
@@ -90,7 +99,7 @@ impl Part {
 
             let (location, seen) = (self.requests[0].location, self.topology.clone());
             let partition = location.partition.unwrap_or_default();
-            if let Err(error) = search.pause(partition, &seen, &reason).await {
+            if let Err(error) = Box::pin(search.pause(partition, &seen, &reason)).await {
                 // The next requests of the group would only wait as long again.
                 let requests = self.requests.iter();
                 let count = match error {
@@ -138,7 +147,9 @@ impl Part {
         }
         match self.forwardable(count) {
             0 => Box::pin(self.run_optimistically(1)).await,
-            count if services.router.takes_parts(leader) => self.forward(leader, count).await,
+            count if services.router.takes_parts(leader) => {
+                Box::pin(self.forward(leader, count)).await
+            }
             count => Box::pin(self.forward_to_old_leader(leader, count)).await,
         }
     }

@@ -79,7 +79,7 @@ impl Pipeline {
             });
         }
         if !yields.is_empty() {
-            join_all(yields).await;
+            Box::pin(join_all(yields)).await;
         }
 
         if self.may_push_unawaited {

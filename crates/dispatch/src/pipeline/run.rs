@@ -26,9 +26,10 @@ pub struct FinishedReply {
 }
 
 impl Pipeline {
-    /// Executes everything and returns the replies in the order of the requests. `reservation` grows with them.
+    /// Executes everything, and takes out the replies in the order of the requests. `reservation`
+    /// grows with them.
     pub async fn run(
-        mut self,
+        &mut self,
         reservation: &MemoryReservation,
         client: &dyn Client,
     ) -> impl Iterator<Item = FinishedReply> + use<> {
@@ -50,7 +51,7 @@ impl Pipeline {
             self.replies[last].answer = Answer::Value(value);
         }
 
-        self.replies.into_iter().enumerate().map(move |(place, reply)| {
+        mem::take(&mut self.replies).into_iter().enumerate().map(move |(place, reply)| {
             let PendingReply { command, protocol, answer } = reply;
             let watched = if place == last { mem::take(&mut watched) } else { Vec::new() };
             FinishedReply { command, watched, protocol, answer }

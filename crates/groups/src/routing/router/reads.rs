@@ -39,7 +39,7 @@ impl Router {
             progress = read.await.unwrap_or_default();
         }
         if let Some(leader) = leader.filter(|_| progress.done == 0 && route.forward) {
-            progress = self.read_at_positions(leader, job, count).await;
+            progress = Box::pin(self.read_at_positions(leader, job, count)).await;
         }
         Attempt::Done(Ok(progress))
     }
@@ -56,6 +56,12 @@ impl Router {
         let ReadsDone::NotAllowed = done else { return Ok(done.progress()) };
         let Some(role) = replicas.role(partition) else { return Ok(done.progress()) };
 
+        Box::pin(self.confirm(partition, &access)).await?;
+        Ok(replicas.read(job, count, &ReadAccess::Confirmed(role)).progress())
+    }
+
+    /// Returns once the replica of `partition` is as recent as `access` would have proved.
+    async fn confirm(&self, partition: PartitionId, access: &ReadAccess) -> BatchResult {
         let barrier = vec![read_barrier()];
         let confirmed = match access {
             ReadAccess::Lease => {
@@ -64,8 +70,7 @@ impl Router {
             }
             _ => self.run_on_follower(partition, barrier).await,
         };
-        confirmed.unwrap_or_else(|| Err(lost(true, TOO_LATE)))?;
-        Ok(replicas.read(job, count, &ReadAccess::Confirmed(role)).progress())
+        confirmed.unwrap_or_else(|| Err(lost(true, TOO_LATE)))
     }
 
     /// Answers the `reads` of one partition on this node; `None` if its leader has to be asked.
