@@ -41,6 +41,7 @@ mod job;
 mod mailbox;
 pub mod membership;
 pub mod metrics;
+mod prefetch;
 pub mod raft;
 mod raft_store;
 mod read;

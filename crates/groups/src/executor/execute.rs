@@ -19,7 +19,6 @@ use tokio::sync::oneshot;
 use super::admission::{JobAdmission, Stop, too_large};
 use super::job::{JobOutcome, OtherPartitions, SubmittedJob};
 use super::leader::{ExecutedRequest, Expiring, HeldReply, Leader, WaitingRequest};
-use super::prefetch::Prefetch;
 use super::progress::{Proposal, TransactionStep};
 use super::sweep::EXPIRED_PER_COMMAND;
 use super::task::{Permit, Request};
@@ -28,6 +27,7 @@ use super::{Executor, StateMachine};
 use crate::error::Fatal;
 use crate::job::{self, Job, JobProgress};
 use crate::mailbox::Input;
+use crate::prefetch::Prefetch;
 use crate::read::partitions::is_leased;
 use crate::routing::in_flight::{InFlightGuard, LARGE_BYTES};
 use crate::routing::requests::{ReplySender, RequestError};
@@ -125,7 +125,7 @@ impl Executor {
     ) -> Result<bool, Fatal> {
         let machine = &self.groups[&group];
         let Leader { waiting, parked, expiring, uncommitted, .. } = leader;
-        Prefetch::of(waiting.iter().map(|waiting| &waiting.request)).run(&*self.engine);
+        first_keys(waiting).run(&*self.engine);
 
         uncommitted.index();
         let overlay = uncommitted.over(&*self.engine);
@@ -405,6 +405,21 @@ struct RanRequests {
     outcome: JobOutcome,
     events: Vec<KeyEvent>,
     reply_bytes: usize,
+}
+
+/// The keys of the requests that have waited longest.
+fn first_keys(waiting: &VecDeque<WaitingRequest>) -> Prefetch {
+    let (mut keys, mut waiting) = (Prefetch::default(), waiting.iter());
+    while let Some(WaitingRequest { request, .. }) = waiting.next().filter(|_| !keys.is_full()) {
+        match request {
+            Request::Writes { partition, writes, .. } => keys.add_writes(*partition, writes),
+            Request::Job(submitted) => {
+                let job = lock(&submitted.job);
+                keys.add_job(&*job, job.count());
+            }
+        }
+    }
+    keys
 }
 
 /// Ends the requests of an entry that is too large to be proposed. The last one has made it so.

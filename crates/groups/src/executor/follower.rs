@@ -20,9 +20,9 @@ use flin_storage::membership::Configuration;
 use super::change_feed::ChangeFeeds;
 use super::decoding::{AppliedConfigurations, Logged, decode_entry};
 use super::effects::{Effects, FeedRecord};
-use super::prefetch::Prefetch;
 use crate::clock::Clock;
 use crate::error::Fatal;
+use crate::prefetch::Prefetch;
 use crate::read::partitions::Partitions;
 
 /// A run ends with the entry that brings its part of the log to this size.

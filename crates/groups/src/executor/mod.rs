@@ -71,7 +71,6 @@ mod follower;
 pub(crate) mod job;
 mod leader;
 mod ownership;
-mod prefetch;
 pub(crate) mod progress;
 pub(crate) mod queue;
 mod reads;

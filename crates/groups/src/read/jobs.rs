@@ -19,6 +19,7 @@ use flin_storage::engine::{Reader, Result as EngineResult};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 use crate::job::{Job, JobProgress, STEP_BYTES_MAX};
+use crate::prefetch::Prefetch;
 use crate::read::local::{KEYS_MAX, LocalReader, MemoryReader, not_in_memory};
 use crate::read::partitions::{OpenPartition, Partitions, Role, is_fresh, is_leased};
 use crate::read::position::Position;
@@ -105,6 +106,13 @@ impl Partitions {
     /// Runs some of the first `count` requests of `job`.
     pub(crate) fn read(&self, job: &mut dyn Job, count: usize, access: &ReadAccess) -> ReadsDone {
         let Some(reader) = self.reader() else { return ReadsDone::NotAllowed };
+        // A single request has no other wait to share.
+        if count > 1 {
+            let mut keys = Prefetch::default();
+            keys.add_job(job, count.min(KEYS_MAX));
+            keys.run(&*reader.engine);
+        }
+
         let (now, boot_us) = (reader.clock.now(), reader.clock.boot_us());
         let step = &mut Step { reader, access, now, boot_us, unlocked: PartitionState::blank() };
 

@@ -1,0 +1,59 @@
+//! Announces the keys of many requests to the engine before the first one runs.
+//!
+//! Much of a plain request is the wait for the memory of its record, and a processor can wait for
+//! many at once.
+
+use std::mem;
+
+use flin_data::keys::EngineKey;
+use flin_data::operation::Write;
+use flin_storage::engine::Engine;
+use flin_storage::ids::PartitionId;
+
+use crate::job::Job;
+
+/// The records of more keys would not stay in the processor's cache until they are used.
+const KEYS_MAX: usize = 1_024;
+const USUAL_KEY_BYTES: usize = 32;
+/// Longer keys are not worth a copy.
+const KEY_BYTES_MAX: usize = 256;
+
+/// The engine keys of some records.
+#[derive(Default)]
+pub(crate) struct Prefetch {
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl Prefetch {
+    pub(crate) fn is_full(&self) -> bool {
+        self.ends.len() >= KEYS_MAX
+    }
+
+    /// Adds the keys of the first `count` requests of `job`.
+    pub(crate) fn add_job(&mut self, job: &dyn Job, count: usize) {
+        self.bytes.reserve(count * USUAL_KEY_BYTES);
+        self.ends.reserve(count);
+        for position in 0..count {
+            job.each_key(position, &mut |partition, key| self.add(partition, key));
+        }
+    }
+
+    pub(crate) fn add_writes(&mut self, partition: PartitionId, writes: &[Write]) {
+        writes.iter().for_each(|write| write.each_key(&mut |key| self.add(partition, key)));
+    }
+
+    /// Lets `engine` fetch the records.
+    pub(crate) fn run(self, engine: &dyn Engine) {
+        let mut start = 0;
+        let key = |end: &usize| &self.bytes[mem::replace(&mut start, *end)..*end];
+        engine.prefetch(&mut self.ends.iter().map(key));
+    }
+
+    fn add(&mut self, partition: PartitionId, key: &[u8]) {
+        if !self.is_full() && key.len() <= KEY_BYTES_MAX {
+            EngineKey::Data(key).write(partition, &mut self.bytes);
+            self.ends.push(self.bytes.len());
+        }
+    }
+}
