@@ -44,27 +44,32 @@ fn hashed_part(key: &[u8]) -> &[u8] {
     }
 }
 
+/// Takes four bytes at a time ("slicing by 4"), so that their lookups need not wait for each other.
 fn crc16(bytes: &[u8]) -> u16 {
-    bytes
-        .iter()
-        .fold(0, |crc, byte| (crc << 8) ^ CRC16_TABLE[usize::from((crc >> 8) ^ u16::from(*byte))])
+    let lookup = |zeros: usize, byte: u8| CRC16_TABLES[zeros][usize::from(byte)];
+    let (words, rest) = bytes.as_chunks();
+    let crc = words.iter().fold(0_u16, |crc, &[a, b, c, d]| {
+        let [high, low] = crc.to_be_bytes();
+        lookup(3, a ^ high) ^ lookup(2, b ^ low) ^ lookup(1, c) ^ lookup(0, d)
+    });
+    rest.iter().fold(crc, |crc, byte| (crc << 8) ^ lookup(0, byte ^ (crc >> 8) as u8))
 }
 
-/// CRC16/XMODEM (polynomial 0x1021, initial value 0), one entry per byte.
-const CRC16_TABLE: [u16; 256] = {
-    let mut table = [0_u16; 256];
+/// CRC16/XMODEM (polynomial 0x1021, initial value 0) of each byte, followed by 0 to 3 zero bytes.
+static CRC16_TABLES: [[u16; 256]; 4] = {
+    let mut tables = [[0_u16; 256]; 4];
     let mut byte = 0;
     while byte < 256 {
         let mut crc = (byte as u16) << 8;
         let mut bit = 0;
-        while bit < 8 {
+        while bit < 32 {
             crc = if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 };
+            tables[bit / 8][byte] = crc;
             bit += 1;
         }
-        table[byte] = crc;
         byte += 1;
     }
-    table
+    tables
 };
 
 #[cfg(test)]
@@ -75,6 +80,17 @@ mod tests {
     fn crc_matches_the_published_check_value() {
         assert_eq!(crc16(b"123456789"), 0x31C3);
         assert_eq!(slot_of(b"foo"), 12_182);
+    }
+
+    #[test]
+    fn crc_of_any_length_is_that_of_a_division_bit_by_bit() {
+        let bytes = Vec::from_iter((0..1_000_u32).map(|number| (number * number / 7) as u8));
+        let mut expected = 0_u16;
+        for (length, byte) in bytes.iter().enumerate() {
+            assert_eq!(crc16(&bytes[..length]), expected, "{length} bytes");
+            let shift = |crc: u16, _| (crc << 1) ^ if crc & 0x8000 == 0 { 0 } else { 0x1021 };
+            expected = (0..8).fold(expected ^ (u16::from(*byte) << 8), shift);
+        }
     }
 
     #[test]

@@ -290,7 +290,7 @@ impl Header {
     /// Takes a header off the input; `what` it announces is for the error.
     fn take(input: &mut BytesMut, what: &'static str) -> Result<Option<Header>, ProtocolError> {
         let window = &input[..input.len().min(HEADER_BYTES_MAX)];
-        let Some(end) = memchr::memchr(b'\n', window) else {
+        let Some(end) = window.iter().position(|byte| *byte == b'\n') else {
             if input.len() >= HEADER_BYTES_MAX {
                 return Err(ProtocolError::ExpectedCrlf(what));
             }
@@ -304,9 +304,27 @@ impl Header {
 }
 
 /// A decimal integer with an optional minus sign and nothing else.
-pub(crate) fn number(digits: &[u8]) -> Option<i64> {
-    if digits.first() == Some(&b'+') {
-        return None;
+pub(crate) fn number(text: &[u8]) -> Option<i64> {
+    let (sign, digits) = text.strip_prefix(b"-").map_or((1, text), |digits| (-1, digits));
+    let append = |number: i64, digit: &u8| {
+        let digit = char::from(*digit).to_digit(10)?;
+        number.checked_mul(10)?.checked_add(sign * i64::from(digit))
+    };
+    digits.iter().try_fold(0, append).filter(|_| !digits.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn number_has_only_digits_after_its_sign_and_fits_into_64_bits() {
+        for expected in [0, 7, -1, i64::MAX, i64::MIN] {
+            assert_eq!(number(expected.to_string().as_bytes()), Some(expected));
+        }
+        let too_large = ["9223372036854775808", "-9223372036854775809"];
+        for text in ["", "-", "+1", "--1", "1-", " 1", "1.0", "a"].into_iter().chain(too_large) {
+            assert_eq!(number(text.as_bytes()), None, "{text}");
+        }
     }
-    std::str::from_utf8(digits).ok()?.parse().ok()
 }

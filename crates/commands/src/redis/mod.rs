@@ -26,6 +26,8 @@ mod transactions;
 
 use std::sync::LazyLock;
 
+use ahash::AHashMap;
+
 use crate::Command;
 
 static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
@@ -56,8 +58,8 @@ static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
     commands
 });
 
-/// A name in lower case, filled up with zeros, as two numbers, and its length. It is ordered as the
-/// name is, without a call.
+/// A name in lower case, filled up with zeros, as two numbers, and its length. It is hashed and
+/// compared without a loop.
 type Name = (u128, u64, usize);
 
 impl Command {
@@ -73,10 +75,10 @@ impl Command {
 
     /// Where [`Command::all`] has the command called `name`, for counters kept in an array.
     pub fn position(name: &[u8]) -> Option<usize> {
-        static NAMES: LazyLock<Vec<Name>> = LazyLock::new(|| {
-            COMMANDS.iter().filter_map(|it| comparable(it.name.as_bytes())).collect()
+        static POSITIONS: LazyLock<AHashMap<Name, usize>> = LazyLock::new(|| {
+            COMMANDS.iter().filter_map(|it| comparable(it.name.as_bytes())).zip(0..).collect()
         });
-        NAMES.binary_search(&comparable(name)?).ok()
+        POSITIONS.get(&comparable(name)?).copied()
     }
 }
 
