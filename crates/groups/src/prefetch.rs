@@ -15,7 +15,7 @@ use crate::job::Job;
 /// The records of more keys would not stay in the processor's cache until they are used.
 const KEYS_MAX: usize = 1_024;
 const USUAL_KEY_BYTES: usize = 32;
-/// Longer keys are not worth a copy.
+/// Longer keys are not worth a copy. They are cut, and then find nothing.
 const KEY_BYTES_MAX: usize = 256;
 
 /// The engine keys of some records.
@@ -32,6 +32,7 @@ impl Prefetch {
 
     /// Adds the keys of the first `count` requests of `job`.
     pub(crate) fn add_job(&mut self, job: &dyn Job, count: usize) {
+        let count = count.min(KEYS_MAX - self.ends.len());
         self.bytes.reserve(count * USUAL_KEY_BYTES);
         self.ends.reserve(count);
         for position in 0..count {
@@ -40,7 +41,9 @@ impl Prefetch {
     }
 
     pub(crate) fn add_writes(&mut self, partition: PartitionId, writes: &[Write]) {
-        writes.iter().for_each(|write| write.each_key(&mut |key| self.add(partition, key)));
+        for write in writes.iter().take(KEYS_MAX - self.ends.len()) {
+            write.each_key(&mut |key| self.add(partition, key));
+        }
     }
 
     /// Lets `engine` fetch the records.
@@ -51,8 +54,8 @@ impl Prefetch {
     }
 
     fn add(&mut self, partition: PartitionId, key: &[u8]) {
-        if !self.is_full() && key.len() <= KEY_BYTES_MAX {
-            EngineKey::Data(key).write(partition, &mut self.bytes);
+        if !self.is_full() {
+            EngineKey::Data(&key[..key.len().min(KEY_BYTES_MAX)]).write(partition, &mut self.bytes);
             self.ends.push(self.bytes.len());
         }
     }

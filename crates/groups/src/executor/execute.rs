@@ -415,6 +415,10 @@ fn first_keys(waiting: &VecDeque<WaitingRequest>) -> Prefetch {
             Request::Writes { partition, writes, .. } => keys.add_writes(*partition, writes),
             Request::Job(submitted) => {
                 let job = lock(&submitted.job);
+                // A large job may wait for memory during many turns, and each would visit its keys.
+                if job.request_bytes() > 2 * job::STEP_BYTES_MAX {
+                    break;
+                }
                 keys.add_job(&*job, job.count());
             }
         }
