@@ -86,6 +86,11 @@ impl TestUser {
 
     /// Returns the reason of the condition Ready after the pass; null if the resource is gone.
     async fn pass(&self) -> Value {
+        self.pass_over(self.cluster.api.get(SHOP).expect("it is there")).await
+    }
+
+    /// The same for a pass that has begun with this `user`.
+    async fn pass_over(&self, user: Value) -> Value {
         let api = &self.cluster.api;
         let context = Context {
             client: api.client(),
@@ -93,7 +98,7 @@ impl TestUser {
             metrics: Arc::default(),
             failures: Default::default(),
         };
-        let user = serde_json::from_value(api.get(SHOP).expect("it is there")).expect("it fits");
+        let user = serde_json::from_value(user).expect("it fits");
         if reconcile(Arc::new(user), Arc::new(context)).await.is_err() {
             return json!("failed");
         }
@@ -370,4 +375,17 @@ async fn labels_alone_do_not_make_a_secret_ours() {
         assert_eq!(test.pass().await, expected);
         assert_eq!(test.cluster.api.get(&secret_path("shop")) == before, expected != "Settled");
     }
+}
+
+#[tokio::test]
+async fn pass_leaves_the_secret_of_a_resource_that_was_deleted_meanwhile() {
+    let (test, secret) = (TestUser::ready().await, secret_path("shop"));
+    let api = &test.cluster.api;
+    let at_start_of_pass = api.get(SHOP).expect("it is there");
+
+    api.remove(SHOP);
+    api.change(&secret, |secret| secret["metadata"]["ownerReferences"] = Value::Null);
+
+    assert_eq!(test.pass_over(at_start_of_pass).await, "failed");
+    assert_eq!(test.cluster.field(&secret, "/metadata/ownerReferences"), Value::Null);
 }

@@ -27,9 +27,10 @@ use kube::{Api, Client, ResourceExt};
 use super::context::Context;
 use super::pod::{PodBuilder, is_owned_by, labels, owned_by};
 use super::{guards, history};
+use crate::apply::Applier;
 use crate::collection::NotReady;
 use crate::observe;
-use crate::reconcile::Error;
+use crate::reconcile::{Error, guarded_client};
 use crate::status::ConditionStatus::{False, True};
 use crate::status::{ConditionState, with_stalled};
 use archive::{ArchiveGoal, ArchiveHealth, ArchiveSettings};
@@ -56,7 +57,8 @@ pub async fn reconcile(
     context: Arc<Context>,
     now: Timestamp,
 ) -> Result<Action, Error> {
-    let applier = context.applier();
+    let client = &guarded_client(&context.operator.client, &*schedule);
+    let applier = Applier { client, ..context.applier() };
     let (backups, copies) = backups(applier.client, &schedule).await?;
     let source = find_source(&context, &schedule).await?;
     let patch = guards::parse(schedule.spec.pod_template.as_ref());

@@ -142,3 +142,20 @@ async fn backup_that_vanishes_from_the_store_is_made_again() {
     assert_eq!(pass(&test, "01T12:05").await, "Settled");
     assert_eq!(container(&test.only(DEPLOYMENTS))["args"], json!(["watch", "c"]));
 }
+
+#[tokio::test]
+async fn pass_leaves_the_archive_of_a_schedule_that_was_deleted_meanwhile() {
+    let test = scheduled().await;
+    set(&test, "logArchive", json!({}));
+    pass(&test, "01T13:00").await;
+    let archive = format!("{DEPLOYMENTS}/{}", name(&test.only(DEPLOYMENTS)));
+    let at_start_of_pass = test.resource(SCHEDULE);
+
+    test.api.remove(SCHEDULE);
+    test.api.change(&archive, |archive| archive["metadata"]["ownerReferences"] = Value::Null);
+    let now = "2026-03-01T13:01:00Z".parse().expect("a time");
+    let result = schedule::reconcile(at_start_of_pass, Context::new(&test.context), now).await;
+
+    assert!(result.is_err());
+    assert_eq!(test.field(&archive, "/metadata/ownerReferences"), Value::Null);
+}
