@@ -305,3 +305,20 @@ fn serve_peers(
 fn refuse_plain_peer(request: Request<()>) -> Result<Request<()>, Status> {
     request.extensions().get().map_or(Ok(()), Origin::check_call).map(|()| request)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, TcpStream};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn hundreds_of_clients_connect_before_the_first_is_accepted() {
+        let listener = bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        let address = listener.local_addr().unwrap();
+
+        let connect = |_| TcpStream::connect_timeout(&address, Duration::from_secs(10));
+        let clients: io::Result<Vec<_>> = (0..300).map(connect).collect();
+        assert_eq!(clients.unwrap().len(), 300);
+    }
+}
