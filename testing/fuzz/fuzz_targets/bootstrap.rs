@@ -45,7 +45,7 @@ fn check(bootstrap: &Bootstrap, file: &mut MemoryFile) {
         assert_eq!(replicas.len(), usize::from(genesis.replication_factor));
         for placed in replicas {
             assert!(placed.replica < first && state.members.contains_key(&placed.node));
-            let birth = state.birth_configuration(group, placed.replica);
+            let birth = state.birth(group, placed.replica).map(|birth| birth.configuration);
             assert_eq!(birth, Some(state.first_configuration(group)));
         }
     }
