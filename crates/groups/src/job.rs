@@ -48,7 +48,7 @@ pub trait Job: Send {
         false
     }
 
-    /// About the bytes of the arguments of all requests.
+    /// About the bytes of the arguments of all requests that write.
     fn request_bytes(&self) -> usize {
         0
     }

@@ -13,7 +13,7 @@ use flin_storage::ids::PartitionId;
 use crate::job::Job;
 
 /// The records of more keys would not stay in the processor's cache until they are used.
-const KEYS_MAX: usize = 1_024;
+const RECORDS_MAX: usize = 1_024;
 const USUAL_KEY_BYTES: usize = 32;
 /// Longer keys are not worth a copy. They are cut, and then find nothing.
 const KEY_BYTES_MAX: usize = 256;
@@ -27,12 +27,12 @@ pub(crate) struct Prefetch {
 
 impl Prefetch {
     pub(crate) fn is_full(&self) -> bool {
-        self.ends.len() >= KEYS_MAX
+        self.ends.len() >= RECORDS_MAX
     }
 
     /// Adds the keys of the first `count` requests of `job`.
     pub(crate) fn add_job(&mut self, job: &dyn Job, count: usize) {
-        let count = count.min(KEYS_MAX - self.ends.len());
+        let count = count.min(RECORDS_MAX - self.ends.len());
         self.bytes.reserve(count * USUAL_KEY_BYTES);
         self.ends.reserve(count);
         for position in 0..count {
@@ -41,13 +41,17 @@ impl Prefetch {
     }
 
     pub(crate) fn add_writes(&mut self, partition: PartitionId, writes: &[Write]) {
-        for write in writes.iter().take(KEYS_MAX - self.ends.len()) {
+        for write in writes.iter().take(RECORDS_MAX - self.ends.len()) {
             write.each_key(&mut |key| self.add(partition, key));
         }
     }
 
-    /// Lets `engine` fetch the records.
+    /// Lets `engine` fetch the records. A single one has no other wait to share.
     pub(crate) fn run(self, engine: &dyn Engine) {
+        if self.ends.len() < 2 {
+            return;
+        }
+
         let mut start = 0;
         let key = |end: &usize| &self.bytes[mem::replace(&mut start, *end)..*end];
         engine.prefetch(&mut self.ends.iter().map(key));

@@ -277,15 +277,14 @@ impl Execution<'_> {
     /// Runs the first requests of a job. Its sender submits the others again after their commit, so
     /// that no request overtakes another. Returns false as [`Execution::run_writes`] does.
     fn run_job(&mut self, submitted: SubmittedJob, since_ms: u64) -> Result<bool, Fatal> {
-        let mut job = lock(&submitted.job);
-        let (bytes, jobs) = (job.request_bytes(), self.waiting.len() + 1);
-        let Some(memory) = self.reserve(bytes) else {
-            drop(job);
+        let Some(memory) = self.reserve(submitted.request_bytes) else {
             self.waiting.push_front(WaitingRequest { request: Request::Job(submitted), since_ms });
             return Ok(false);
         };
+
         // The jobs that wait are probably like this one.
-        self.entry.reserve(job.count() * jobs, bytes * jobs);
+        let (mut job, jobs) = (lock(&submitted.job), self.waiting.len() + 1);
+        self.entry.reserve(job.count() * jobs, submitted.request_bytes * jobs);
 
         let ran = match job.is_bulk() {
             true => self.executor.blocking.run(|| self.run_requests(&mut *job, &submitted))?,
@@ -413,12 +412,10 @@ fn first_keys(waiting: &VecDeque<WaitingRequest>) -> Prefetch {
     while let Some(WaitingRequest { request, .. }) = waiting.next().filter(|_| !keys.is_full()) {
         match request {
             Request::Writes { partition, writes, .. } => keys.add_writes(*partition, writes),
+            // A large job may wait for memory during many turns, and each would visit its keys.
+            Request::Job(submitted) if submitted.request_bytes > 2 * job::STEP_BYTES_MAX => break,
             Request::Job(submitted) => {
                 let job = lock(&submitted.job);
-                // A large job may wait for memory during many turns, and each would visit its keys.
-                if job.request_bytes() > 2 * job::STEP_BYTES_MAX {
-                    break;
-                }
                 keys.add_job(&*job, job.count());
             }
         }

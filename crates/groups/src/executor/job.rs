@@ -17,6 +17,8 @@ pub(crate) struct SubmittedJob {
     pub(crate) job: SharedJob,
     /// The partition of its first request.
     pub(crate) partition: PartitionId,
+    /// See [`Job::request_bytes`](crate::Job::request_bytes).
+    pub(crate) request_bytes: usize,
     /// The replies to reads of other groups that its first request has needed.
     pub(crate) fetched: Vec<(PartitionId, Read, Reply)>,
     pub(crate) answer: oneshot::Sender<Result<JobOutcome, RequestError>>,

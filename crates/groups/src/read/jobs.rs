@@ -106,7 +106,7 @@ impl Partitions {
     /// Runs some of the first `count` requests of `job`.
     pub(crate) fn read(&self, job: &mut dyn Job, count: usize, access: &ReadAccess) -> ReadsDone {
         let Some(reader) = self.reader() else { return ReadsDone::NotAllowed };
-        // A single request has no other wait to share.
+        // Most jobs are a single request, which is not worth the buffers.
         if count > 1 {
             let mut keys = Prefetch::default();
             keys.add_job(job, count.min(KEYS_MAX));

@@ -30,8 +30,8 @@ const CONTENTION_MS: u64 = 10_000;
 /// The pauses while others hold locks, doubled each time.
 const PAUSE_MIN: Duration = Duration::from_micros(500);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
-/// How many records are fetched ahead at a time.
-const PREFETCH_KEYS: usize = 28;
+/// How many records are fetched at a time before the body runs.
+const CONCURRENT_FETCHES: usize = 28;
 /// The most elements in a page of a large value. The other requests of its group wait while one is staged.
 const PAGE_ELEMENTS: u32 = 4_096;
 
@@ -254,7 +254,7 @@ impl<R: Requests> Coordinator<R> {
         let failure = |abort| Failure::of_read(abort, &replicas);
         let mut workspace = Workspace::new(attempt.partitions, self.participants.clock.now())
             .with_pages_of(self.page_elements);
-        for keys in Vec::from_iter(keys.iter()).chunks(PREFETCH_KEYS) {
+        for keys in Vec::from_iter(keys.iter()).chunks(CONCURRENT_FETCHES) {
             let fetches: Vec<_> =
                 keys.iter().map(|key| replicas.rows(key, Fetch::Record)).collect();
             for (key, rows) in keys.iter().zip(join_all(fetches).await) {

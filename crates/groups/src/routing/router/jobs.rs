@@ -44,12 +44,16 @@ impl Router {
     }
 
     async fn try_execute_job(&self, job: &SharedJob) -> Result<JobProgress, RequestError> {
-        let (partition, queues) = (lock(job).partition(0), &self.groups.wait_queues);
-        let mut fetched = Vec::new();
+        let (partition, request_bytes) = {
+            let job = lock(job);
+            (job.partition(0), job.request_bytes())
+        };
+
+        let (queues, mut fetched) = (&self.groups.wait_queues, Vec::new());
         while fetched.len() <= FETCHES_MAX {
             let (first_push, (answer, outcome)) = (queues.next_push(), oneshot::channel());
             let (job, known) = (job.clone(), fetched.clone());
-            let submitted = SubmittedJob { job, partition, fetched: known, answer };
+            let submitted = SubmittedJob { job, partition, request_bytes, fetched: known, answer };
             self.groups.execute(Request::Job(submitted));
             let JobOutcome { progress, needed, awaited } =
                 match within(&*self.clock, OUTCOME_TIME, outcome).await {
