@@ -7,8 +7,6 @@ pub(crate) mod row;
 pub(crate) mod syntax;
 pub(crate) mod tx;
 
-use std::iter;
-
 use bytes::Bytes;
 
 use self::arguments::Args;
@@ -238,7 +236,7 @@ impl Command {
     #[inline]
     pub fn key_positions(&self, arguments: &[Bytes]) -> impl Iterator<Item = usize> + use<> {
         let count_at = |at: usize| str::from_utf8(arguments.get(at)?).ok()?.parse::<usize>().ok();
-        let (mut range, step) = match self.keys {
+        let (range, step) = match self.keys {
             Keys::Counted { at, .. } => {
                 let count = count_at(at).filter(|count| *count < arguments.len() - at).unwrap_or(0);
                 (at + 1..at + 1 + count, 1)
@@ -263,12 +261,7 @@ impl Command {
         };
         let has_destination =
             matches!(self.keys, Keys::Counted { destination: true, .. }) && arguments.len() > 1;
-
-        // `step_by` would begin with a division, which costs more than all the rest.
-        let mut destination = has_destination.then_some(1);
-        iter::from_fn(move || {
-            destination.take().or_else(|| range.next().inspect(|_| range.start += step - 1))
-        })
+        has_destination.then_some(1).into_iter().chain(range.step_by(step))
     }
 }
 

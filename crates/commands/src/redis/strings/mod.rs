@@ -255,6 +255,7 @@ fn set_all(tx: &mut Tx, pairs: &[[Bytes; 2]], must_exist: Option<bool>, expiry: 
     let write = |[key, value]: &[Bytes; 2]| set_string(key.clone(), value.clone(), expiry);
     tx.begin()?;
     for set in pairs.iter().map(write) {
+        // A pair that is too large is an error also if its key ends the command without a write.
         set.check()?;
         if let Some(must_exist) = must_exist
             && tx.read(Read::Exists { keys: set.keys() })? != Reply::Int(must_exist.into())
