@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt as _};
 use std::path::Path;
 
 use flin_storage::disk::{Disk, DiskFile};
@@ -11,6 +11,9 @@ use rustix::io::Errno;
 
 /// What [`replace_file`] appends to the name of a file for its draft. A crash may leave the draft.
 pub const DRAFT_SUFFIX: &str = ".new";
+
+/// The permissions of [`File::create`], before the umask.
+const DEFAULT_MODE: u32 = 0o666;
 
 /// The file system of the machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -63,10 +66,19 @@ impl Disk for RealDisk {
 /// # Errors
 /// Those of the file system.
 pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_file_with_mode(path, bytes, DEFAULT_MODE)
+}
+
+/// As [`replace_file`], with the permissions of `mode`.
+///
+/// # Errors
+/// Those of the file system.
+pub fn replace_file_with_mode(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let mut draft = path.as_os_str().to_owned();
     draft.push(DRAFT_SUFFIX);
 
-    let mut file = File::create(&draft)?;
+    let mut file =
+        File::options().write(true).create(true).truncate(true).mode(mode).open(&draft)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&draft, path)

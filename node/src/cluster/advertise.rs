@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_engine::disk::if_exists;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_meta::{Change, ClusterState};
@@ -55,11 +56,10 @@ impl AdvertisedMember {
     /// The settings together with what the file says now.
     async fn with_file(mut self) -> io::Result<Self> {
         let Some(path) = &self.file else { return Ok(self) };
+        let Some(file) = if_exists(File::open(path).await)? else { return Ok(self) };
         let mut json = String::new();
-        match File::open(path).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(self),
-            file => file?.take(FILE_BYTES_MAX).read_to_string(&mut json).await?,
-        };
+        file.take(FILE_BYTES_MAX).read_to_string(&mut json).await?;
+
         let mut entries: BTreeMap<String, FileEntry> =
             serde_json::from_str(json.trim_start_matches('\u{feff}'))?;
         let entry = entries.remove(&self.name).unwrap_or_default();

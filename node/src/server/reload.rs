@@ -3,14 +3,12 @@
 //! They are polled, because Kubernetes replaces them by switching a symbolic link.
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, io};
 
 use flin_engine::data_dir::ROTATIONS_FILE;
-use flin_engine::disk::{DRAFT_SUFFIX, if_exists, sync_dir};
+use flin_engine::disk::{if_exists, replace_file_with_mode, sync_dir};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -149,15 +147,28 @@ fn load(path: &Path) -> io::Result<Rotations> {
 
 /// Replaces the file in the data directory `dir` durably. Only its owner may read it.
 fn store(dir: &Path, rotations: &Rotations) -> io::Result<()> {
-    let draft = dir.join(format!("{ROTATIONS_FILE}{DRAFT_SUFFIX}"));
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
-    file.write_all(&serde_json::to_vec(rotations)?)?;
-    file.sync_all()?;
-    fs::rename(draft, dir.join(ROTATIONS_FILE))?;
+    replace_file_with_mode(&dir.join(ROTATIONS_FILE), &serde_json::to_vec(rotations)?, 0o600)?;
     sync_dir(dir)
 }
 
 fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn stored_rotations_are_for_the_owner_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let rotations = Rotations::from([("password".to_owned(), Rotation::default())]);
+        store(dir.path(), &rotations).unwrap();
+
+        let path = dir.path().join(ROTATIONS_FILE);
+        assert!(load(&path).unwrap() == rotations);
+        assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
 }
