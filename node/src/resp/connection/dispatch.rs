@@ -85,7 +85,7 @@ impl Connection<'_> {
             return Flow::Go;
         }
 
-        let flow = self.take_without_keys(pipeline, position, command, arguments);
+        let flow = self.take_if_local(pipeline, position, command, arguments);
         if flow != Some(Flow::Alone) {
             self.feed_monitors(command, arguments);
         }
@@ -99,8 +99,9 @@ impl Connection<'_> {
         Flow::Go
     }
 
-    /// Takes a request that is allowed and not queued; `None` if it is a command on keys.
-    fn take_without_keys(
+    /// Takes an allowed request that this node handles itself, such as `PING` or `EXEC`. Returns
+    /// `None` for a command on keys, which its leader answers.
+    fn take_if_local(
         &mut self,
         pipeline: &mut Pipeline,
         position: Option<usize>,
