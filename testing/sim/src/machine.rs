@@ -22,7 +22,6 @@ use flin_groups::{
 use flin_meta::Birth;
 use flin_meta::{ClusterState, Genesis};
 use flin_proto::peer::{LeaderReport, SnapshotFrame};
-use flin_replica::Message;
 use flin_storage::blocking::Blocking;
 use flin_storage::engine::Engine;
 use flin_storage::feature_level::FeatureLevel;
@@ -130,12 +129,8 @@ pub struct Process {
 
 /// A snapshot transfer at its receiver.
 pub struct IncomingSnapshot {
-    /// The node that sends it.
-    pub from: NodeId,
-    /// The id of the transfer.
+    /// The number that the simulation has given the transfer, in place of a connection.
     pub transfer: u64,
-    /// The message that announced it; `None` once raft has it.
-    pub message: Option<Message>,
     /// The frames received so far; `None` once the snapshot is complete.
     pub staging: Option<Incoming>,
 }

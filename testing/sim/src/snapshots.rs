@@ -1,8 +1,8 @@
 //! Snapshot transfers between machines, frame by frame.
 
 use flin_groups::snapshot::{
-    Incoming, SnapshotContent, StageError, Transfer, TransferProgress, pair_bytes, read_frames,
-    read_handshake,
+    Incoming, SnapshotContent, StageError, Transfer, TransferIdentity, TransferProgress,
+    pair_bytes, read_frames, read_handshake,
 };
 use flin_groups::{Fatal, Input};
 use flin_proto::peer::SnapshotFrame;
@@ -104,7 +104,9 @@ impl Simulator {
         let Some(process) = self.running_process(machine_id) else { return };
         let (node, id) = (process.node, process.id);
         let payload = match staged {
-            Ok(Some(content)) => return self.install_snapshot(machine_id, group, content),
+            Ok(Some((identity, content))) => {
+                return self.install_snapshot(machine_id, transfer, identity, content);
+            }
             Ok(None) => Payload::FrameAck { transfer },
             Err(error) => {
                 process.incoming_snapshots.retain(|_, incoming| incoming.transfer != transfer);
@@ -127,7 +129,7 @@ impl Simulator {
         transfer: u64,
         group: GroupId,
         frame: SnapshotFrame,
-    ) -> Result<Option<SnapshotContent>, StageError> {
+    ) -> Result<Option<(TransferIdentity, SnapshotContent)>, StageError> {
         let has_no_room = self.prng.percent(self.no_room_percent);
         let machine = self.machines.get_mut(&machine_id).expect("the machine received a frame");
         let process = machine.process.as_mut().expect("the process received a frame");
@@ -139,14 +141,12 @@ impl Simulator {
                 return Err(StageError::Malformed);
             }
             let identity = read_handshake(from, Some(frame))?.identity;
-            let message = identity.message.clone();
             if has_no_room {
-                let done = oneshot::channel().0;
-                process.groups.tell(Input::MakeRoom { message: message.clone(), done });
+                let (message, done) = (identity.message.clone(), oneshot::channel().0);
+                process.groups.tell(Input::MakeRoom { message, done });
             }
             let staging = Some(Incoming::begin(&*process.engine, identity)?);
-            let incoming = IncomingSnapshot { from, transfer, message: Some(message), staging };
-            process.incoming_snapshots.insert(group, incoming);
+            process.incoming_snapshots.insert(group, IncomingSnapshot { transfer, staging });
             return Ok(None);
         }
         let incoming = process.incoming_snapshots.get_mut(&group);
@@ -158,7 +158,7 @@ impl Simulator {
                 incoming.staging = Some(more);
                 Ok(None)
             }
-            TransferProgress::Complete(_, content) => Ok(Some(content)),
+            TransferProgress::Complete(identity, content) => Ok(Some((identity, content))),
         }
     }
 
@@ -166,21 +166,20 @@ impl Simulator {
     fn install_snapshot(
         &mut self,
         machine_id: MachineId,
-        group: GroupId,
+        transfer: u64,
+        identity: TransferIdentity,
         content: SnapshotContent,
     ) {
         let spawner = self.spawner();
         let Some(process) = self.running_process(machine_id) else { return };
-        let Some(incoming) = process.incoming_snapshots.get_mut(&group) else { return };
-        let Some(message) = incoming.message.take() else { return };
-        let (from, transfer, node) = (incoming.from, incoming.transfer, process.node);
+        let (node, TransferIdentity { sender, message, .. }) = (process.node, identity);
         let (done, decided) = oneshot::channel();
         process.groups.tell(Input::Staged { message, content, done });
         let outgoing = process.outgoing.clone();
         spawner.spawn(Owner::Process(machine_id), async move {
             let delivered = decided.await.is_ok();
             let payload = Payload::SnapshotResult { transfer, delivered };
-            let packet = Packet { from: node, to: from, payload };
+            let packet = Packet { from: node, to: sender, payload };
             let mut outgoing = outgoing.lock().expect(ONE_THREAD);
             outgoing.packets.push((packet, false));
             outgoing.decided.push(transfer);
@@ -226,9 +225,9 @@ impl Simulator {
         for machine in self.machines.values_mut() {
             let Some(process) = &mut machine.process else { continue };
             // Raft still decides about a complete snapshot.
-            process
-                .incoming_snapshots
-                .retain(|_, incoming| incoming.from != node || incoming.staging.is_none());
+            process.incoming_snapshots.retain(|_, incoming| {
+                incoming.staging.as_ref().is_none_or(|staging| staging.identity().sender != node)
+            });
         }
     }
 }
