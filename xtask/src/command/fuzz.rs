@@ -16,7 +16,7 @@ use crate::libtest::Tests;
 use crate::parallel::on_each_core;
 use crate::progress::{Progress, Step};
 use crate::record::Units;
-use crate::shell::{run, tail_of_file};
+use crate::shell::{Run, run, tail_of_file};
 use crate::workspace::Workspace;
 
 /// Flags of rustc for the instrumentation that guides libFuzzer: branches and comparisons.
@@ -31,6 +31,9 @@ const RUSTFLAGS: [&str; 9] = [
     "-Cdebug-assertions",
     "-Coverflow-checks",
 ];
+
+/// The folder in the cache that the targets are built in.
+const TARGET_DIR: &str = "fuzz-target";
 
 /// Targets that depend on the types of Kubernetes, which take longest to compile.
 const KUBERNETES: [&str; 1] = ["flincluster"];
@@ -102,6 +105,20 @@ pub(crate) fn stage(
     Ok(all)
 }
 
+/// Runs clippy on all targets, which shows that they compile without the time of their build.
+pub(crate) fn lint(workspace: &Workspace, step: &Step) -> Result<()> {
+    cargo(workspace)
+        .args(["clippy", "--locked", "--all-features", "--", "-D", "warnings"])
+        .logged(step.log())
+}
+
+/// Cargo in the workspace of the targets.
+fn cargo(workspace: &Workspace) -> Run {
+    cargo_without_rocksdb(workspace)
+        .dir(workspace.root.join("testing/fuzz"))
+        .env("CARGO_TARGET_DIR", workspace.cache.join(TARGET_DIR))
+}
+
 /// The names of all targets.
 fn targets(workspace: &Workspace) -> Result<Vec<String>> {
     let folder = workspace.root.join("testing/fuzz/fuzz_targets");
@@ -119,14 +136,15 @@ fn targets(workspace: &Workspace) -> Result<Vec<String>> {
 /// Builds targets, and returns the folder that they are in.
 fn build(workspace: &Workspace, step: &Step, chosen: &[String]) -> Result<PathBuf> {
     let host = host()?;
-    let target = workspace.cache.join("fuzz-target");
     // Only with a named target are build scripts and macros compiled without the counters, which they could
     // not be linked with. A rewritten lock file would end the record of the long tier.
-    let mut cargo = cargo_without_rocksdb(workspace)
-        .dir(workspace.root.join("testing/fuzz"))
-        .env("CARGO_TARGET_DIR", &target)
-        .env("CARGO_ENCODED_RUSTFLAGS", RUSTFLAGS.join("\x1F"))
-        .args(["build", "--locked", "--release", "--target", &host]);
+    let mut cargo = cargo(workspace).env("CARGO_ENCODED_RUSTFLAGS", RUSTFLAGS.join("\x1F")).args([
+        "build",
+        "--locked",
+        "--release",
+        "--target",
+        &host,
+    ]);
     for name in chosen {
         cargo = cargo.args(["--bin", name]);
     }
@@ -134,7 +152,7 @@ fn build(workspace: &Workspace, step: &Step, chosen: &[String]) -> Result<PathBu
         cargo = cargo.args(["--features", "kubernetes"]);
     }
     cargo.logged(step.log())?;
-    Ok(target.join(host).join("release"))
+    Ok(workspace.cache.join(TARGET_DIR).join(host).join("release"))
 }
 
 /// The platform that rustc compiles for by itself.

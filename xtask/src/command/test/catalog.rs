@@ -118,6 +118,7 @@ const STAGES: &[Stage] = {
         })
         .growing(),
         check("clippy", Default, Build, lint::clippy),
+        check("fuzz-sources", Default, Build, fuzz::lint),
         tests("dependencies", Default, Build, |workspace, step, _| {
             lint::dependencies(workspace, step)
         }),
