@@ -124,7 +124,8 @@ impl Record {
         format!("Left of the long tier on commit {commit}: {}.{remark}", left.join(", "))
     }
 
-    /// Records how a unit has ended. A unit that has passed before and fails now is left again.
+    /// Records how a unit has ended. A unit that has passed before and fails now is left again, and
+    /// so is its stage.
     fn update(&self, unit: &str, result: &Result<Tests>) {
         if !self.tests_the_commit() {
             return;
@@ -135,7 +136,7 @@ impl Record {
             Ok(tests) if tests.have_all_passed() => {
                 passed.insert(unit.to_owned(), tests.passed + tests.passed_earlier)
             }
-            _ => passed.remove(unit),
+            _ => passed.remove(unit).or(passed.remove(stage_of(unit))),
         };
 
         // The result of the tests stands without the record.
@@ -333,6 +334,16 @@ mod tests {
             assert!(!checkout.resume().units("soak").run("1", || result).have_all_passed());
             assert_eq!(*checkout.resume().passed(), Passed::new());
         }
+    }
+
+    #[test]
+    fn stage_is_left_again_once_one_of_its_units_fails() {
+        let checkout = Checkout::new("again");
+        checkout.resume().units("soak").finish(pass()).unwrap();
+        assert_eq!(checkout.resume().passed_earlier("soak"), Some(3));
+
+        Record::open(&checkout.0).units("soak").run("1", || Err(anyhow!("a rare failure")));
+        assert_eq!(checkout.resume().passed_earlier("soak"), None);
     }
 
     #[test]

@@ -113,6 +113,8 @@ const STAGES: &[Stage] = {
             cargo_tests::xtask(workspace, step)
         }),
         tests("unit-tests", Fast, Build, |workspace, step, _| cargo_tests::unit(workspace, step)),
+        // Before the seeds, which take much longer and can be stopped between their units.
+        tests("mutants", Long, Background, |workspace, step, _| sim::mutants(workspace, step)),
         tests("simulation", Fast, Background, |workspace, step, scope| {
             sim::stage(workspace, step, scope.tier.seeds(), scope.units)
         })
@@ -140,11 +142,9 @@ const STAGES: &[Stage] = {
         tests("docs-commands", Default, Build, |workspace, step, _| {
             docs::commands::local(workspace, step, &ServerOptions::default())
         }),
-        tests("scenarios", Default, Cluster, |workspace, step, scope| {
-            match (scope.tier, scope.scenarios) {
-                (Long, []) => scenarios::all(workspace, step, scope.units),
-                (tier, names) => scenarios::run(workspace, step, tier == Long, names),
-            }
+        tests("scenarios", Default, Cluster, |workspace, step, scope| match scope.tier {
+            Long => scenarios::long(workspace, step, scope.scenarios, scope.units),
+            _ => scenarios::run(workspace, step, scope.scenarios),
         })
         .growing(),
         tests("long-tests", Long, Build, |workspace, step, scope| {
@@ -162,7 +162,6 @@ const STAGES: &[Stage] = {
             gotools::ensure_helm(workspace, step)?;
             monitoring::check(workspace, step, &ServerOptions::default())
         }),
-        tests("mutants", Long, Background, |workspace, step, _| sim::mutants(workspace, step)),
         tests("fuzz", Long, Build, |workspace, step, scope| {
             fuzz::stage(workspace, step, FUZZ_SECONDS, scope.units)
         }),

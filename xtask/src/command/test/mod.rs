@@ -176,8 +176,7 @@ impl TestRun<'_> {
             return self.results.stopped(stage.name);
         }
 
-        let is_as_in_long_tier =
-            !stage.grows || (self.tier == Tier::Long && self.scenarios.is_empty());
+        let is_as_in_long_tier = !stage.grows || self.tier == Tier::Long;
         let units =
             if is_as_in_long_tier { self.record.units(stage.name) } else { Units::default() };
         let scope = Scope { tier: self.tier, scenarios: &self.scenarios, units };
@@ -189,7 +188,8 @@ impl TestRun<'_> {
             }),
             Action::Tests(run) => self.results.tests(stage.name, |step| {
                 let result = run(self.workspace, step, &scope);
-                units.finish(result)
+                // Some scenarios do not make the whole stage.
+                if self.scenarios.is_empty() { units.finish(result) } else { result }
             }),
         };
     }

@@ -16,21 +16,25 @@ const SOAK_ROUNDS: usize = 10;
 const LABEL: &str = "flin.io/e2e=true";
 
 /// Runs the scenarios with these names, or those of the default tier if there are no names.
-pub(super) fn run(
-    workspace: &Workspace,
-    step: &Step,
-    long: bool,
-    names: &[String],
-) -> Result<Tests> {
-    run_with(runner(workspace, long), workspace, step, names)
+pub(super) fn run(workspace: &Workspace, step: &Step, names: &[String]) -> Result<Tests> {
+    run_with(runner(workspace, false), workspace, step, names)
 }
 
-/// Runs all scenarios, each as a unit.
-pub(super) fn all(workspace: &Workspace, step: &Step, units: Units) -> Result<Tests> {
+/// Runs the scenarios with these names, or all if there are no names. Each is a unit.
+pub(super) fn long(
+    workspace: &Workspace,
+    step: &Step,
+    names: &[String],
+    units: Units,
+) -> Result<Tests> {
     let list = runner(workspace, true).arg("--list").output()?;
+    let names: Vec<&str> = match names {
+        [] => list.lines().filter_map(|line| line.split_whitespace().next()).collect(),
+        names => names.iter().map(String::as_str).collect(),
+    };
 
     let mut all = Tests::default();
-    for name in list.lines().filter_map(|line| line.split_whitespace().next()) {
+    for name in names {
         // Kubernetes removes the namespace of one scenario while the next one runs.
         let runner = runner(workspace, true).arg("--no-wait");
         all += &units.run(name, || run_with(runner, workspace, step, &[name.to_owned()]));
@@ -47,7 +51,7 @@ pub(super) fn all(workspace: &Workspace, step: &Step, units: Units) -> Result<Te
 pub(super) fn soak(workspace: &Workspace, step: &Step, units: Units) -> Result<Tests> {
     let mut all = Tests::default();
     for round in 1..=SOAK_ROUNDS {
-        let scenario = || run(workspace, step, false, &["durability".to_owned()]);
+        let scenario = || run(workspace, step, &["durability".to_owned()]);
         all += &units.run(&format!("round-{round}"), scenario);
         if all.failed > 0 {
             break;
