@@ -22,6 +22,11 @@ impl Report {
                 "FAILED" | "ERROR" if before(" ").contains(".py") => {
                     report.failed.extend([before(" - ")]);
                 }
+                // The parameters of a subtest stand before its name, and may have spaces.
+                _ if word.starts_with("SUBFAILED") => {
+                    let name = rest.split(' ').find(|part| part.contains(".py::"));
+                    report.failed.extend(name.map(str::to_owned));
+                }
                 "PASS:" => report.passed.extend([before(" ")]),
                 "FAIL:" => report.failed.extend([before(" ")]),
                 "panic:" | "INTERNALERROR>" => report.aborted = true,
@@ -47,6 +52,13 @@ mod tests {
         assert_eq!(Vec::from_iter(report.passed), ["a.py::one"]);
         assert_eq!(Vec::from_iter(report.failed), ["a.py::three[x y]", "a.py::two"]);
         assert!(!report.aborted);
+    }
+
+    #[test]
+    fn failed_subtest_fails_its_test() {
+        let report = Report::parse("PASSED a.py::one\nSUBFAILED(x=1, y=2) a.py::one - assert 0");
+        assert!(report.passed.is_empty());
+        assert_eq!(Vec::from_iter(report.failed), ["a.py::one"]);
     }
 
     #[test]
