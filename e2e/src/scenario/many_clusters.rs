@@ -14,6 +14,10 @@ use crate::harness::{
     metric_value, with_namespace,
 };
 
+pub(super) const NAME: &str = "many-clusters";
+/// On two slow cores the API server needs eleven minutes for the objects alone.
+pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
+
 const CLUSTERS: u64 = 1_000;
 /// How many are created at a time.
 const CONCURRENCY: usize = 8;
@@ -103,6 +107,8 @@ async fn measure(release: &Release<'_>) -> Result<String> {
             break;
         }
     }
+    println!("        the operator has stopped writing");
+
     let after = release.await_passes(Release::passes(&before) + CLUSTERS, TIMEOUT).await?;
     let memory_mib = memory_bytes(release).await? >> 20;
     let increase = |name| metric_value(&after, name)?.checked_sub(metric_value(&before, name)?);

@@ -45,7 +45,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::harness::{Kubernetes, Skipped, await_all_removed};
 
-/// How long a scenario without gigabytes may take, whatever it waits for inside.
+/// How long a scenario without a limit of its own may take, whatever it waits for inside.
 const SCENARIO_MAX: Duration = Duration::from_secs(900);
 
 /// Options of `run`.
@@ -101,7 +101,11 @@ struct Scenario {
 
 impl Scenario {
     fn time_max(&self) -> Duration {
-        if self.name == scale_large::NAME { scale_large::TIME_MAX } else { SCENARIO_MAX }
+        match self.name {
+            scale_large::NAME => scale_large::TIME_MAX,
+            many_clusters::NAME => many_clusters::TIME_MAX,
+            _ => SCENARIO_MAX,
+        }
     }
 }
 
@@ -366,7 +370,7 @@ const SCENARIOS: &[Scenario] = &[
         run: |kubernetes| chart_upgrade::run(kubernetes).boxed_local(),
     },
     Scenario {
-        name: "many-clusters",
+        name: many_clusters::NAME,
         tier: Tier::Long,
         about: "1,000 hibernated FlinClusters: little memory, quick passes, no writes at rest",
         run: |kubernetes| many_clusters::run(kubernetes).boxed_local(),
