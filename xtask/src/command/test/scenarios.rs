@@ -1,5 +1,7 @@
 //! The end-to-end scenarios of `flin-e2e`, in a kind cluster that is up.
 
+use std::slice;
+
 use anyhow::Result;
 
 use crate::libtest::{self, Tests};
@@ -27,17 +29,13 @@ pub(super) fn long(
     names: &[String],
     units: Units,
 ) -> Result<Tests> {
-    let list = runner(workspace, true).arg("--list").output()?;
-    let names: Vec<&str> = match names {
-        [] => list.lines().filter_map(|line| line.split_whitespace().next()).collect(),
-        names => names.iter().map(String::as_str).collect(),
-    };
+    let names = if names.is_empty() { all_names(workspace)? } else { names.to_vec() };
 
     let mut all = Tests::default();
-    for name in names {
+    for name in &names {
         // Kubernetes removes the namespace of one scenario while the next one runs.
         let runner = runner(workspace, true).arg("--no-wait");
-        all += &units.run(name, || run_with(runner, workspace, step, &[name.to_owned()]));
+        all += &units.run(name, || run_with(runner, workspace, step, slice::from_ref(name)));
     }
 
     // A namespace that stays is a failure of the stage.
@@ -65,6 +63,11 @@ pub(super) fn remove_namespaces(workspace: &Workspace, step: &Step) -> Result<()
     cluster::kubectl(workspace)
         .args(["delete", "namespace", "--selector", LABEL, "--ignore-not-found", "--timeout=600s"])
         .logged(step.log())
+}
+
+fn all_names(workspace: &Workspace) -> Result<Vec<String>> {
+    let list = runner(workspace, true).arg("--list").output()?;
+    Ok(list.lines().filter_map(|line| line.split_whitespace().next()).map(String::from).collect())
 }
 
 fn runner(workspace: &Workspace, long: bool) -> Run {
