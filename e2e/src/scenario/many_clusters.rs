@@ -14,7 +14,6 @@ use crate::harness::{
     metric_value, with_namespace,
 };
 
-pub(super) const NAME: &str = "many-clusters";
 /// On two slow cores the API server needs eleven minutes for the objects alone.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
 

@@ -20,7 +20,6 @@ use crate::traffic::results::TransferInfo;
 use crate::traffic::{Note, OutputLine};
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
-pub(super) const NAME: &str = "scale-large";
 /// How long the whole scenario may take. The clients end by themselves half an hour after they began.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
 
