@@ -16,6 +16,9 @@ pub(crate) struct KeyUsage {
     used_s: Box<[AtomicU32]>,
 }
 
+/// Where the time of a key's last use is.
+pub(crate) struct Bucket(usize);
+
 impl KeyUsage {
     /// Any key may have been used until now.
     pub(crate) fn new(now_s: u32) -> Self {
@@ -37,22 +40,28 @@ impl KeyUsage {
         Lookups { hits: self.hits.load(Relaxed), misses: self.misses.load(Relaxed) }
     }
 
-    /// Notes that `command` uses `key`. As in Redis, asking about a key is no use of it.
-    pub(crate) fn touch(&self, command: &Command, key: &[u8], now_s: u32) {
-        let only_asks = matches!(command.group, Group::Generic | Group::Server)
-            && command.has(Flag::ReadOnly)
-            && !matches!(command.name, "dump" | "sort_ro" | "touch");
-        if !only_asks {
-            self.bucket(key).store(now_s, Relaxed);
-        }
+    /// Notes that the keys of these `buckets` are used. Each is a miss of the processor's cache, and
+    /// those of one call overlap.
+    pub(crate) fn touch(&self, buckets: impl IntoIterator<Item = Bucket>, now_s: u32) {
+        buckets.into_iter().for_each(|bucket| self.used_s[bucket.0].store(now_s, Relaxed));
     }
 
     pub(crate) fn idle_s(&self, key: &[u8], now_s: u32) -> u32 {
-        now_s.saturating_sub(self.bucket(key).load(Relaxed))
+        now_s.saturating_sub(self.used_s[Bucket::of(key).0].load(Relaxed))
+    }
+}
+
+impl Bucket {
+    /// That of `key`, if `command` uses it. As in Redis, asking about a key is no use of it.
+    pub(crate) fn used_by(command: &Command, key: &[u8]) -> Option<Bucket> {
+        let only_asks = matches!(command.group, Group::Generic | Group::Server)
+            && command.has(Flag::ReadOnly)
+            && !matches!(command.name, "dump" | "sort_ro" | "touch");
+        (!only_asks).then(|| Bucket::of(key))
     }
 
-    fn bucket(&self, key: &[u8]) -> &AtomicU32 {
-        &self.used_s[hash_of(key) as usize % BUCKETS]
+    fn of(key: &[u8]) -> Bucket {
+        Bucket(hash_of(key) as usize % BUCKETS)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Announces the keys of many requests to the engine before the first one runs.
+//! Announces the keys of the next requests to the engine before the first one runs.
 //!
 //! Much of a plain request is the wait for the memory of its record, and a processor can wait for
 //! many at once.
@@ -12,30 +12,38 @@ use flin_storage::ids::PartitionId;
 
 use crate::job::Job;
 
-/// The records of more keys would not stay in the processor's cache until they are used.
+/// So many records are enough to share their waits. Hundreds would not stay in the cache of a busy
+/// processor until they are used.
+const RECORDS_GOAL: usize = 32;
+/// The most records, which only the requests of a single client or partition reach.
 const RECORDS_MAX: usize = 1_024;
 const USUAL_KEY_BYTES: usize = 32;
 /// Longer keys are not worth a copy. They are cut, and then find nothing.
 const KEY_BYTES_MAX: usize = 256;
 
 /// The engine keys of some records.
-#[derive(Default)]
 pub(crate) struct Prefetch {
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
 
 impl Prefetch {
-    pub(crate) fn is_full(&self) -> bool {
-        self.ends.len() >= RECORDS_MAX
+    pub(crate) fn new() -> Self {
+        let keys = 2 * RECORDS_GOAL;
+        Prefetch {
+            bytes: Vec::with_capacity(keys * USUAL_KEY_BYTES),
+            ends: Vec::with_capacity(keys),
+        }
+    }
+
+    /// Whether further requests belong into another one.
+    pub(crate) fn has_enough(&self) -> bool {
+        self.ends.len() >= RECORDS_GOAL
     }
 
     /// Adds the keys of the first `count` requests of `job`.
     pub(crate) fn add_job(&mut self, job: &dyn Job, count: usize) {
-        let count = count.min(RECORDS_MAX - self.ends.len());
-        self.bytes.reserve(count * USUAL_KEY_BYTES);
-        self.ends.reserve(count);
-        for position in 0..count {
+        for position in 0..count.min(RECORDS_MAX - self.ends.len()) {
             job.each_key(position, &mut |partition, key| self.add(partition, key));
         }
     }
@@ -58,7 +66,7 @@ impl Prefetch {
     }
 
     fn add(&mut self, partition: PartitionId, key: &[u8]) {
-        if !self.is_full() {
+        if self.ends.len() < RECORDS_MAX {
             EngineKey::Data(&key[..key.len().min(KEY_BYTES_MAX)]).write(partition, &mut self.bytes);
             self.ends.push(self.bytes.len());
         }

@@ -34,8 +34,8 @@ impl StaleReads {
         if command.has(Flag::Write) {
             self.writing |= mode == Mode::Proxy || command.scope == Scope::Cluster;
         }
-        let settled = self.wrote.is_none_or(|moment| moment.elapsed() > STALENESS_MAX);
-        command.has(Flag::ReadOnly) && self.allowed && !self.writing && settled
+        let is_settled = || self.wrote.is_none_or(|moment| moment.elapsed() > STALENESS_MAX);
+        self.allowed && command.has(Flag::ReadOnly) && !self.writing && is_settled()
     }
 
     /// Every request so far has been answered.

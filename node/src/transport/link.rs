@@ -20,14 +20,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use flin_proto::peer::RaftBatch;
 use flin_replica::Message;
 use flin_storage::mutex::lock;
 use flin_tls::Stream;
 use prost::Message as _;
 use rustix::net::sockopt;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -47,8 +47,10 @@ pub(super) const TOKEN: &str = "flin-link-token";
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 /// The most handshakes at a time. They come before any proof of who connects, and take time of the raft thread.
 const HANDSHAKES_MAX: usize = 32;
-/// The buffer of each end. It grows only for a moment.
+/// The least buffer of a receiver.
 const BUFFER_BYTES: usize = 64 << 10;
+/// A buffer that has grown beyond this for a batch is freed afterwards.
+const KEPT_BYTES_MAX: usize = 1 << 20;
 
 /// The links of a node.
 pub(crate) struct Links {
@@ -125,10 +127,10 @@ impl Links {
             greet(&mut socket).await.ok()?;
             Some((socket, call))
         };
-        let (socket, call) = timeout(HANDSHAKE_TIME, handshake).await.ok()??;
-        let mut socket = BufReader::with_capacity(BUFFER_BYTES, socket);
+        let (mut socket, call) = timeout(HANDSHAKE_TIME, handshake).await.ok()??;
+        let mut input = BytesMut::new();
         let messages = async {
-            while let Ok(batch) = read_batch(&mut socket).await {
+            while let Ok(batch) = read_batch(&mut socket, &mut input).await {
                 inbox.take(batch.messages);
             }
         };
@@ -231,7 +233,7 @@ impl Connection {
             }
             self.unsent.advance(written);
         }
-        if self.unsent.try_reclaim(16 * BUFFER_BYTES) {
+        if self.unsent.try_reclaim(KEPT_BYTES_MAX) {
             self.unsent = BytesMut::new();
         }
         Pin::new(&mut self.stream).poll_flush(context)
@@ -247,12 +249,93 @@ async fn expect_greeting(stream: &mut Stream) -> io::Result<()> {
     if stream.read_u8().await? == LINK_BYTE { Ok(()) } else { Err(ErrorKind::InvalidData.into()) }
 }
 
-async fn read_batch(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<RaftBatch> {
-    let length = socket.read_u32().await? as usize;
+/// Takes the next batch from `input`, to which `socket` adds what it lacks. The messages share the
+/// memory of `input`.
+async fn read_batch(
+    socket: &mut (impl AsyncRead + Unpin),
+    input: &mut BytesMut,
+) -> io::Result<RaftBatch> {
+    fill(socket, input, size_of::<u32>()).await?;
+    let length = input.get_u32() as usize;
     if length > MESSAGE_BYTES_MAX {
         return Err(ErrorKind::InvalidData.into());
     }
-    let mut frame = vec![0; length];
-    socket.read_exact(&mut frame).await?;
-    Ok(RaftBatch::decode(Bytes::from(frame))?)
+
+    fill(socket, input, length).await?;
+    let frame = input.split_to(length).freeze();
+    if length > KEPT_BYTES_MAX {
+        *input = BytesMut::from(&input[..]);
+    }
+    Ok(RaftBatch::decode(frame)?)
+}
+
+/// Reads until `input` has at least so many `bytes`.
+async fn fill(
+    socket: &mut (impl AsyncRead + Unpin),
+    input: &mut BytesMut,
+    bytes: usize,
+) -> io::Result<()> {
+    while input.len() < bytes {
+        if input.capacity() < bytes {
+            input.reserve(bytes.max(BUFFER_BYTES) - input.len());
+        }
+        if socket.read_buf(input).await? == 0 {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use flin_proto::peer::RaftMessage;
+
+    use super::*;
+
+    /// A batch whose only message has so many `bytes`.
+    fn batch(bytes: usize) -> RaftBatch {
+        let message = Bytes::from_iter((0..bytes).map(|at| (at + bytes) as u8));
+        let messages = vec![RaftMessage { group: 1, from: 2, to: 3, message }];
+        RaftBatch { messages, report: None }
+    }
+
+    fn framed(batch: &RaftBatch) -> Vec<u8> {
+        [&(batch.encoded_len() as u32).to_be_bytes()[..], &batch.encode_to_vec()].concat()
+    }
+
+    #[tokio::test]
+    async fn batches_of_any_size_arrive_whole_in_any_pieces_and_leave_no_large_buffer() {
+        let sizes = [0, 1, BUFFER_BYTES - 20, 5, BUFFER_BYTES, 3 * KEPT_BYTES_MAX, 7, 300];
+        let stream = sizes.map(|bytes| framed(&batch(bytes))).concat();
+
+        for piece_bytes in [61, 4_096, stream.len()] {
+            let (mut sender, mut socket) = tokio::io::duplex(piece_bytes);
+            let (mut input, mut received) = (BytesMut::new(), Vec::new());
+            let receive = async {
+                for _ in sizes {
+                    received.push(read_batch(&mut socket, &mut input).await.unwrap());
+                }
+            };
+            tokio::join!(sender.write_all(&stream), receive).0.unwrap();
+
+            assert!(received == sizes.map(batch), "pieces of {piece_bytes} bytes");
+            drop(received);
+            assert!(!input.try_reclaim(KEPT_BYTES_MAX), "pieces of {piece_bytes} bytes");
+        }
+    }
+
+    #[tokio::test]
+    async fn batch_that_is_cut_off_or_too_large_ends_the_link() {
+        let whole = framed(&batch(100));
+        let too_large = (MESSAGE_BYTES_MAX as u32 + 1).to_be_bytes();
+        for (stream, expected) in [
+            (&whole[..3], ErrorKind::UnexpectedEof),
+            (&whole[..whole.len() - 1], ErrorKind::UnexpectedEof),
+            (&too_large[..], ErrorKind::InvalidData),
+        ] {
+            let error = read_batch(&mut &*stream, &mut BytesMut::new()).await.unwrap_err();
+            assert_eq!(error.kind(), expected, "{} bytes", stream.len());
+        }
+    }
 }

@@ -173,9 +173,8 @@ impl Collection<'_> {
 
     fn change(&mut self, element: Bytes, value: Option<Bytes>) {
         let bytes = CHANGE_BYTES + element.len() + value.as_ref().map_or(0, Bytes::len);
-        let freed = self.entry.element_changes().value_bytes(&element);
+        let freed = self.entry.element_changes_mut().set(element, value);
         self.entry.add_memory_bytes(bytes.saturating_sub(freed));
-        self.entry.element_changes_mut().set(element, value);
         self.is_changed = true;
     }
 

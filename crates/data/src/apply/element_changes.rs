@@ -91,14 +91,9 @@ impl ElementChanges {
         self.changed.clear();
     }
 
-    /// The length of the value that the run has put for an element, or 0.
-    pub fn value_bytes(&self, element: &[u8]) -> usize {
-        self.changed.get(element).and_then(Option::as_ref).map_or(0, Bytes::len)
-    }
-
-    /// Puts or removes an element.
-    pub fn set(&mut self, element: Bytes, value: Option<Bytes>) {
-        self.changed.insert(element, value);
+    /// Puts or removes an element. Returns the length of the value that the run had put, or 0.
+    pub fn set(&mut self, element: Bytes, value: Option<Bytes>) -> usize {
+        self.changed.insert(element, value).flatten().map_or(0, |old| old.len())
     }
 
     /// The elements that are put or removed.

@@ -37,7 +37,7 @@ impl PartitionBuffer<'_> {
             entry.begin_elements();
         }
         let changes = entry.element_changes_mut();
-        elements.into_iter().for_each(|(element, value)| changes.set(element, value));
+        elements.into_iter().for_each(|(element, value)| _ = changes.set(element, value));
         if let Some(collection) = self.collection(&key, header.kind, now)? {
             collection.touch();
         }

@@ -4,6 +4,7 @@
 //! Each write is encoded for the log, and then takes the way that it takes on a follower which
 //! applies the entry. So both compute the same rows. Reads change nothing and are not logged.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -38,6 +39,8 @@ pub type PartitionStates<'a> = &'a dyn Fn(PartitionId) -> Option<&'a PartitionSt
 pub struct OpenEntry<'a> {
     pub(crate) reader: &'a MeteredReader<'a>,
     before: PartitionStates<'a>,
+    /// What `before` has returned last. That searches, and a request asks several times.
+    last_before: Cell<Option<(PartitionId, &'a PartitionState)>>,
     stamp: Timestamp,
     /// It has the partitions that get a section. The others keep the time of their last one.
     apply: Apply<'a>,
@@ -90,6 +93,7 @@ impl<'a> OpenEntry<'a> {
         OpenEntry {
             reader,
             before,
+            last_before: Cell::new(None),
             stamp,
             apply: Apply::new(reader),
             writes: Vec::new(),
@@ -319,11 +323,18 @@ impl<'a> OpenEntry<'a> {
     }
 
     fn state(&self, partition: PartitionId) -> Option<&PartitionState> {
-        self.apply.state(partition).or_else(|| (self.before)(partition))
+        self.apply.state(partition).or_else(|| self.find_before(partition))
+    }
+
+    fn find_before(&self, partition: PartitionId) -> Option<&'a PartitionState> {
+        if self.last_before.get().is_none_or(|(last, _)| last != partition) {
+            self.last_before.set((self.before)(partition).map(|state| (partition, state)));
+        }
+        self.last_before.get().map(|(_, state)| state)
     }
 
     fn state_before(&self, partition: PartitionId) -> &'a PartitionState {
-        (self.before)(partition).expect("the caller has checked the partition")
+        self.find_before(partition).expect("the caller has checked the partition")
     }
 
     fn begin_section(&mut self, partition: PartitionId) {

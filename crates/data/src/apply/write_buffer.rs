@@ -7,9 +7,10 @@
 mod scans;
 
 use std::collections::BTreeMap;
+use std::hash::BuildHasher;
 
 use bytes::Bytes;
-use indexmap::map::Entry;
+use indexmap::map::raw_entry_v1::{RawEntryApiV1, RawEntryMut};
 use indexmap::{Equivalent, IndexMap};
 
 use crate::apply::buffered_key::{BufferedKey, KeyEntry, KeyEntryWithoutValue};
@@ -330,7 +331,7 @@ impl PartitionBuffer<'_> {
         match self.get(key) {
             Some(buffered) if !buffered.without_value => Ok(buffered.current.clone()),
             None if self.own.flushed => Ok(None),
-            _ => load(self.reader, self.own.partition, key, &mut Vec::new()),
+            _ => load(self.reader, self.own.partition, key, &mut Vec::with_capacity(SCRATCH_BYTES)),
         }
     }
 
@@ -398,11 +399,14 @@ impl PartitionBuffer<'_> {
         }
 
         let WriteBuffer { keys, memory_bytes, scratch, .. } = &mut *self.shared;
-        let entry = keys.entry(self.own.name(key.clone()));
+        let name = self.own.name(&key[..]);
+        let hash = keys.hasher().hash_one(&name);
+        let entry = keys.raw_entry_mut_v1().from_key_hashed_nocheck(hash, &name);
         let position = entry.index();
-        if let Entry::Vacant(entry) = entry {
-            let buffered = entry.insert(load(scratch)?);
+        if let RawEntryMut::Vacant(entry) = entry {
+            let buffered = load(scratch)?;
             *memory_bytes += KEY_OVERHEAD_BYTES + key.len() + buffered.value_bytes();
+            entry.insert_hashed_nocheck(hash, self.own.name(key.clone()), buffered);
             self.own.positions.push(position);
         }
         Ok(position)

@@ -128,10 +128,14 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// Takes the output of [`put_bytes`] from the front of `rest`, if it begins with one.
+#[inline]
 pub(crate) fn split_bytes<'b>(rest: &mut &'b [u8]) -> Option<&'b [u8]> {
-    let (number, tail) = rest.split_at(1 + rest.iter().take(5).position(|byte| *byte < 0x80)?);
-    let length = number.iter().rev().fold(0, |high, byte| high << 7 | usize::from(byte & 0x7F));
-    let (bytes, tail) = tail.split_at_checked(length)?;
+    let mut length = 0;
+    let last = rest.iter().take(5).zip((0..).step_by(7)).position(|(byte, shift)| {
+        length |= usize::from(byte & 0x7F) << shift;
+        *byte < 0x80
+    })?;
+    let (bytes, tail) = rest[last + 1..].split_at_checked(length)?;
     *rest = tail;
     Some(bytes)
 }

@@ -67,11 +67,12 @@ impl<E: Elements> ListTree<E> {
         if height == 0 {
             let indexes = own.start.max(wanted.start)..own.end.min(wanted.end);
             let mut rest = skip(node, indexes.start - own.start)?;
-            let values: Option<Vec<_>> =
-                indexes.map(|index| Some((index, split_bytes(&mut rest)?))).collect();
-            return Ok(direction
-                .order(values.ok_or_else(corrupt)?.into_iter())
-                .try_for_each(|(index, value)| visit(index, value)));
+            let mut values = Vec::with_capacity(indexes.size_hint().0.min(rest.len()));
+            for index in indexes {
+                values.push((index, split_bytes(&mut rest).ok_or_else(corrupt)?));
+            }
+            let mut values = direction.order(values.into_iter());
+            return Ok(values.try_for_each(|(index, value)| visit(index, value)));
         }
         for child in direction.order(children(node)) {
             let others = (own.end - own.start).checked_sub(child.count).ok_or_else(corrupt)?;

@@ -49,11 +49,12 @@ impl<'a> MemberKey<'a> {
 
     /// The key at the beginning of `bytes`.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let length = match *bytes.first()? {
-            LONG => LONG_KEY_BYTES,
-            length => 1 + usize::from(length),
-        };
-        bytes.get(..length).map(MemberKey)
+        bytes.get(..MemberKey::size_bytes(*bytes.first()?)).map(MemberKey)
+    }
+
+    /// The length of a key with this `first` byte.
+    pub fn size_bytes(first: u8) -> usize {
+        if first == LONG { LONG_KEY_BYTES } else { 1 + usize::from(first) }
     }
 
     pub fn is_long(self) -> bool {

@@ -3,10 +3,11 @@
 //! A slot of a leaf is an [`Entry`]. A slot of a branch is the first entry of a [`Child`], its id and its count.
 
 use std::ops::Range;
+use std::vec::Drain;
 
-use bytes::{Buf, BufMut};
+use bytes::{BufMut, Bytes};
 
-use crate::sorted_set::layout::{Entry, SCORE_BYTES, corrupt};
+use crate::sorted_set::layout::{Entry, MemberKey, SCORE_BYTES, corrupt};
 use flin_storage::engine::Result;
 
 /// A larger node is split. Every write rewrites one node of each level.
@@ -15,6 +16,8 @@ const BYTES_MAX: usize = 2048;
 const BYTES_MIN: usize = BYTES_MAX / 4;
 /// The width of a child's id, and of its count.
 const NUMBER_BYTES: usize = 6;
+/// Room for another slot, so that a decoded node need not grow.
+const SPARE_BYTES: usize = 160;
 
 #[derive(Clone, Default)]
 pub(super) struct Node {
@@ -38,21 +41,26 @@ impl Node {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Node> {
-        let (&height, slots) = bytes.split_first().ok_or_else(corrupt)?;
+        // Copy first: the search for the slots would wait for memory at each one.
+        let (&height, stored) = bytes.split_first().ok_or_else(corrupt)?;
+        let mut slots = Vec::with_capacity(stored.len() + SPARE_BYTES);
+        slots.extend_from_slice(stored);
+
         let fixed_bytes = SCORE_BYTES + if height == 0 { 0 } else { 2 * NUMBER_BYTES };
-        let (mut offsets, mut offset) = (Vec::with_capacity(slots.len() / 16), 0);
-        while let Some(entry) = slots.get(offset..).and_then(Entry::parse) {
+        let (mut offsets, mut offset) = (Vec::with_capacity(slots.len() / 16 + 1), 0);
+        while let Some(first) = slots.get(offset + SCORE_BYTES) {
             offsets.push(offset);
-            offset += fixed_bytes + entry.key.0.len();
+            offset += fixed_bytes + MemberKey::size_bytes(*first);
         }
         if offset != slots.len() || offsets.is_empty() {
             return Err(corrupt());
         }
-        Ok(Node { height, slots: slots.to_vec(), offsets })
+        Ok(Node { height, slots, offsets })
     }
 
-    pub fn encode(&self) -> Vec<u8> {
-        [&[self.height][..], &self.slots].concat()
+    /// Its persisted form, behind `head`.
+    pub fn encode(&self, head: &[u8]) -> Bytes {
+        [head, &[self.height], &self.slots].concat().into()
     }
 
     pub fn is_leaf(&self) -> bool {
@@ -76,8 +84,14 @@ impl Node {
     }
 
     pub fn child(&self, slot: usize) -> Child {
-        let mut numbers = &self.slots[self.offset(slot + 1) - 2 * NUMBER_BYTES..];
-        Child { id: numbers.get_uint(NUMBER_BYTES), count: numbers.get_uint(NUMBER_BYTES) }
+        let end = self.offset(slot + 1);
+        Child { id: self.number_before(end - NUMBER_BYTES), count: self.number_before(end) }
+    }
+
+    /// The number that ends at this offset. It is read as eight bytes, since an entry precedes it.
+    fn number_before(&self, end: usize) -> u64 {
+        let bytes = self.slots[..end].last_chunk().expect("an entry has more than two bytes");
+        u64::from_be_bytes(*bytes) & ((1 << (8 * NUMBER_BYTES)) - 1)
     }
 
     /// The number of entries in the leaves of this subtree.
@@ -119,24 +133,34 @@ impl Node {
     }
 
     pub fn insert_child(&mut self, slot: usize, id: u64, child: &Node) {
-        let mut bytes = child.entry(0).encode();
-        bytes.put_uint(id, NUMBER_BYTES);
-        bytes.put_uint(child.count(), NUMBER_BYTES);
-        self.insert(slot, &bytes);
+        let mut numbers = [0; 2 * NUMBER_BYTES];
+        let mut rest = &mut numbers[..];
+        rest.put_uint(id, NUMBER_BYTES);
+        rest.put_uint(child.count(), NUMBER_BYTES);
+        self.insert(slot, child.entry(0), &numbers);
     }
 
-    pub fn insert(&mut self, slot: usize, bytes: &[u8]) {
-        let start = self.offset(slot);
-        self.slots.splice(start..start, bytes.iter().copied());
-        self.offsets[slot..].iter_mut().for_each(|offset| *offset += bytes.len());
+    /// Inserts a slot with `entry`, and in a branch with the `numbers` of its child.
+    pub fn insert(&mut self, slot: usize, entry: Entry<'_>, numbers: &[u8]) {
+        let (start, end) = (self.offset(slot), self.slots.len());
+        let length = SCORE_BYTES + entry.key.0.len() + numbers.len();
+        self.slots.resize(end + length, 0);
+        self.slots.copy_within(start..end, start + length);
+
+        let mut gap = &mut self.slots[start..];
+        gap.put_i64(entry.score.0);
+        gap.put_slice(entry.key.0);
+        gap.put_slice(numbers);
+        self.offsets[slot..].iter_mut().for_each(|offset| *offset += length);
         self.offsets.insert(slot, start);
     }
 
-    pub fn remove(&mut self, slot: usize) -> Vec<u8> {
+    /// Removes a slot. Its bytes can be read until the result is dropped.
+    pub fn remove(&mut self, slot: usize) -> Drain<'_, u8> {
         let range = self.offset(slot)..self.offset(slot + 1);
         self.offsets.remove(slot);
         self.offsets[slot..].iter_mut().for_each(|offset| *offset -= range.len());
-        self.slots.drain(range).collect()
+        self.slots.drain(range)
     }
 
     /// Moves the second half of the bytes to a new node.
@@ -155,5 +179,31 @@ impl Node {
 
     fn offset(&self, slot: usize) -> usize {
         self.offsets.get(slot).copied().unwrap_or(self.slots.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sorted_set::score::Score;
+
+    #[test]
+    fn branch_reads_back_and_is_corrupt_if_it_ends_within_a_slot() {
+        let (mut branch, mut ends) = (Node::empty(1), Vec::new());
+        let ids = [(1 << 48) - 1, 0, 7];
+        for (slot, member) in [&b""[..], &[255; 128], &[b'x'; 129]].into_iter().enumerate() {
+            let (mut leaf, key) = (Node::empty(0), MemberKey::encode(member));
+            leaf.insert(0, Entry { score: Score(-1), key: MemberKey(&key) }, &[]);
+            branch.insert_child(slot, ids[slot], &leaf);
+            ends.push(branch.encode(&[]).len());
+        }
+
+        let bytes = branch.encode(&[]);
+        let decoded = Node::decode(&bytes).unwrap();
+        let children = [0, 1, 2].map(|slot| (decoded.child(slot).id, decoded.child(slot).count));
+        assert_eq!(children, ids.map(|id| (id, 1)));
+        for length in 0..=bytes.len() {
+            assert_eq!(Node::decode(&bytes[..length]).is_ok(), ends.contains(&length), "{length}");
+        }
     }
 }

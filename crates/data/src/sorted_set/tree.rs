@@ -133,13 +133,15 @@ impl<E: Elements> Tree<E> {
 
 impl Tree<Collection<'_>> {
     pub fn insert(&mut self, rank: u64, entry: Entry<'_>) -> Result<()> {
-        self.edit(rank, |leaf, slot| leaf.insert(slot, &entry.encode()))
+        self.edit(rank, |leaf, slot| leaf.insert(slot, entry, &[]))
     }
 
     /// Removes an entry and returns it encoded.
     pub fn remove(&mut self, rank: u64) -> Result<Vec<u8>> {
-        self.edit(rank, |leaf, slot| (slot < leaf.slot_count()).then(|| leaf.remove(slot)))?
-            .ok_or_else(corrupt)
+        self.edit(rank, |leaf, slot| {
+            (slot < leaf.slot_count()).then(|| leaf.remove(slot).collect())
+        })?
+        .ok_or_else(corrupt)
     }
 
     /// Removes all entries, and all other elements of the collection.
@@ -155,18 +157,15 @@ impl Tree<Collection<'_>> {
         for (id, cached) in cache.into_inner().into_iter().filter(|(_, cached)| cached.is_dirty) {
             let element = node_element(id);
             match (cached.stored_bytes, cached.node) {
-                (None, Some(node)) => elements.insert_new(element, node.encode().into()),
-                (Some(old), Some(node)) => elements.replace(element, old, node.encode().into()),
+                (None, Some(node)) => elements.insert_new(element, node.encode(&[])),
+                (Some(old), Some(node)) => elements.replace(element, old, node.encode(&[])),
                 (Some(old), None) => elements.remove_existing(element, old),
                 (None, None) => {}
             }
         }
-        let mut metadata = Vec::new();
-        if root.slot_count() > 0 {
-            put_varint(&mut metadata, last_id);
-            metadata.extend(root.encode());
-        }
-        elements.metadata = metadata.into();
+        let mut head = Vec::new();
+        put_varint(&mut head, last_id);
+        elements.metadata = if root.slot_count() > 0 { root.encode(&head) } else { Bytes::new() };
         elements.touch();
     }
 

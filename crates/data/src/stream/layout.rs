@@ -192,7 +192,10 @@ struct ElementBuilder(Vec<u8>);
 
 impl ElementBuilder {
     fn new(space: u8) -> Self {
-        ElementBuilder(vec![space])
+        // Room for a usual name and an id.
+        let mut bytes = Vec::with_capacity(64);
+        bytes.push(space);
+        ElementBuilder(bytes)
     }
 
     fn name(mut self, name: &[u8]) -> Self {

@@ -129,7 +129,8 @@ pub(crate) fn increment(context: &mut ApplyContext<'_>, key: &Bytes, by: i64) ->
     };
     let Some(old) = old else { return Ok(Refusal::NotAnInteger.into()) };
     let Some(sum) = old.checked_add(by) else { return Ok(Refusal::Overflow.into()) };
-    entry.set(Record::string(expires, sum.to_string()));
+    let digits = Bytes::copy_from_slice(itoa::Buffer::new().format(sum).as_bytes());
+    entry.set(Record::string(expires, digits));
     Ok(Reply::Int(sum))
 }
 

@@ -10,6 +10,7 @@ use flin_resp::Value;
 use flin_storage::ids::Timestamp;
 
 use crate::transaction::submission::{Origin, Submission};
+use crate::usage::Bucket;
 
 /// One run of a request.
 pub(super) struct RunEnvironment<'a> {
@@ -96,7 +97,7 @@ impl Environment for RunEnvironment<'_> {
 
     fn touch(&self, command: &Command, key: &[u8]) {
         let now_s = (self.submission.received_us / 1_000_000) as u32;
-        self.submission.services.usage.touch(command, key, now_s);
+        self.submission.services.usage.touch(Bucket::used_by(command, key), now_s);
     }
 
     fn ask_node(&self, name: &'static str, rest: &[Bytes]) -> Option<Value> {

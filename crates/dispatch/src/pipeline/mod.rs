@@ -22,7 +22,7 @@ pub use self::run::FinishedReply;
 use crate::Services;
 use crate::part::Answer;
 use crate::part::request::{Content, PartRequest};
-use crate::usage::now_s;
+use crate::usage::Bucket;
 
 /// A command that need not be atomic, such as `DEL`, goes partition by partition if it has more
 /// keys. Other clients then run in between.
@@ -46,7 +46,8 @@ pub struct Pipeline {
     reads: usize,
     /// Whether a request may push without waiting for blocked clients.
     may_push_unawaited: bool,
-    began_s: u32,
+    /// Where the use of its keys is noted when it runs.
+    used: Vec<Bucket>,
 }
 
 struct PendingReply {
@@ -76,13 +77,13 @@ impl Pipeline {
         Pipeline {
             mode,
             topology: services.router.topology(),
-            began_s: now_s(&*services.clock),
             services,
             replies: Vec::new(),
             requests: VecDeque::new(),
             last_request: None,
             reads: 0,
             may_push_unawaited: false,
+            used: Vec::new(),
         }
     }
 
@@ -90,6 +91,7 @@ impl Pipeline {
     pub fn reserve(&mut self, requests: usize) {
         self.replies.reserve_exact(requests);
         self.requests.reserve_exact(requests);
+        self.used.reserve_exact(requests);
     }
 
     /// The cluster as it was when the pipeline began.
@@ -183,7 +185,7 @@ impl Pipeline {
             return Err(CROSSSLOT);
         }
         for call in request.content.calls() {
-            call.each_key(&mut |key| self.services.usage.touch(call.command, key, self.began_s));
+            call.each_key(&mut |key| self.used.extend(Bucket::used_by(call.command, key)));
         }
 
         match &request.content {

@@ -14,6 +14,7 @@ use crate::keyspace::Keyspace;
 use crate::part::{Answer, Part};
 use crate::procedure::{Context, statistics};
 use crate::transaction::submission::{Origin, Submission};
+use crate::usage::now_s;
 
 /// A reply that can be sent.
 pub struct FinishedReply {
@@ -33,6 +34,8 @@ impl Pipeline {
         reservation: &MemoryReservation,
         client: &dyn Client,
     ) -> impl Iterator<Item = FinishedReply> + use<> {
+        self.services.usage.touch(mem::take(&mut self.used), now_s(&*self.services.clock));
+
         if !self.requests.is_empty() {
             let origin = Origin::Client(client.caller());
             let submission = Arc::new(Submission::new(self.services.clone(), origin, self.mode));

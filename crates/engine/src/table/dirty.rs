@@ -232,6 +232,13 @@ impl Content {
         self.histories.get(position as usize)?.row(as_of).filter(|row| row.key() == key)
     }
 
+    /// Reads what a write of the key at `position` will change, to load it into the processor's
+    /// cache. The position may be that of other rows.
+    pub(super) fn touch(&self, position: u32) -> u8 {
+        let history = self.histories.get(position as usize);
+        history.map_or(0, |it| it.newest.since.0 as u8 ^ u8::from(it.is_hashed))
+    }
+
     pub(super) fn histories(&self) -> &[History] {
         &self.histories
     }

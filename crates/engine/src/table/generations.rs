@@ -54,7 +54,10 @@ impl Generations {
         while edits.len() > 0 {
             let next = edits.as_slice().iter().take(PREFETCHED_KEYS);
             let hashes = Vec::from_iter(next.map(|edit| index.hash(edit.key())));
-            index.prefetch(&hashes);
+            let active = self.active.read();
+            index.prefetch(&hashes, |position| active.touch(position));
+            drop(active);
+
             for (hash, edit) in hashes.into_iter().zip(&mut edits) {
                 self.edit(&mut writer, hash, edit);
             }

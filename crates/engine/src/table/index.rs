@@ -122,9 +122,12 @@ impl Index {
         Some(slot.clone())
     }
 
-    /// Loads the slots and rows of up to [`PREFETCHED_KEYS`] `hashes` into the processor's cache. A lookup waits for memory three times in a row. Here no
-    /// load depends on those of another key, and no lock comes between them, so the processor waits for many at once.
-    pub(super) fn prefetch(&self, hashes: &[KeyHash]) {
+    /// Loads the slots and rows of up to [`PREFETCHED_KEYS`] `hashes` into the processor's cache,
+    /// and lets `touch_dirty` do the same for their [positions](Slot::position).
+    ///
+    /// A lookup waits for memory three times in a row. Here no load depends on those of another key,
+    /// and no lock comes between them, so the processor waits for many at once.
+    pub(super) fn prefetch(&self, hashes: &[KeyHash], touch_dirty: impl Fn(u32) -> u8) {
         if hashes.len() < 2 {
             return;
         }
@@ -134,13 +137,14 @@ impl Index {
             |at: usize| (needed >> at & 1 == 1).then(|| self.shards[at].lock().expect(POISONED));
         let shards: [_; SHARDS] = array::from_fn(lock);
 
-        let mut rows = [None; PREFETCHED_KEYS];
-        for (row, hash) in rows.iter_mut().zip(hashes) {
+        let mut found = [None; PREFETCHED_KEYS];
+        for (found, hash) in found.iter_mut().zip(hashes) {
             let slots = shards[hash.shard()].as_ref().map(|shard| &shard.slots);
-            let slot = slots.and_then(|slots| slots.find(hash.0, |slot| slot.hash == *hash));
-            *row = slot.map(|slot| &slot.version.row);
+            *found = slots.and_then(|slots| slots.find(hash.0, |slot| slot.hash == *hash));
         }
-        hint::black_box(rows.into_iter().flatten().fold(0, |sum, row| sum ^ row.touch()));
+
+        let touch = |slot: &Slot| slot.version.row.touch() ^ slot.position.map_or(0, &touch_dirty);
+        hint::black_box(found.into_iter().flatten().fold(0, |sum, slot| sum ^ touch(slot)));
     }
 
     /// Whether `key` was read since the last call.

@@ -248,7 +248,7 @@ impl<E: Engine> Engine for Table<E> {
     fn prefetch(&self, keys: &mut dyn Iterator<Item = &[u8]>) {
         let index = &self.shared.index;
         let hashes = Vec::from_iter(keys.map(|key| index.hash(key)));
-        hashes.chunks(PREFETCHED_KEYS).for_each(|hashes| index.prefetch(hashes));
+        hashes.chunks(PREFETCHED_KEYS).for_each(|hashes| index.prefetch(hashes, |_| 0));
     }
 
     fn was_read(&self, key: &[u8]) -> bool {

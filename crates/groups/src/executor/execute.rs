@@ -125,8 +125,6 @@ impl Executor {
     ) -> Result<bool, Fatal> {
         let machine = &self.groups[&group];
         let Leader { waiting, parked, expiring, uncommitted, .. } = leader;
-        first_keys(waiting).run(&*self.engine);
-
         uncommitted.index();
         let overlay = uncommitted.over(&*self.engine);
         let reader = MeteredReader::new(&overlay);
@@ -195,10 +193,15 @@ impl Execution<'_> {
         if !mem::take(&mut self.expiring.has_filled_entry) || self.waiting.is_empty() {
             self.remove_expired()?;
         }
-        while !self.entry.is_full() {
-            let Some(WaitingRequest { request, since_ms }) = self.waiting.pop_front() else {
-                break;
-            };
+
+        let mut prefetched = 0;
+        while !self.entry.is_full() && !self.waiting.is_empty() {
+            if prefetched == 0 {
+                prefetched = self.prefetch();
+            }
+            let WaitingRequest { request, since_ms } = self.waiting.pop_front().expect("one waits");
+            prefetched -= 1;
+
             match request {
                 // A hand-over has moved the partition since the request was routed.
                 _ if !self.entry.has(request.partition()) => {
@@ -217,6 +220,25 @@ impl Execution<'_> {
             }
         }
         Ok(!self.waiting.is_empty() || !self.expiring.partitions.is_empty())
+    }
+
+    /// Prefetches the records of the next requests. Returns how many these are, at least one.
+    fn prefetch(&self) -> usize {
+        let (mut keys, mut count) = (Prefetch::new(), 0);
+        while let Some(waiting) = self.waiting.get(count).filter(|_| !keys.has_enough()) {
+            count += 1;
+            match &waiting.request {
+                Request::Writes { partition, writes, .. } => keys.add_writes(*partition, writes),
+                // A large job may wait for memory during many turns, and each would visit its keys.
+                Request::Job(large) if large.request_bytes > 2 * job::STEP_BYTES_MAX => break,
+                Request::Job(submitted) => {
+                    let job = lock(&submitted.job);
+                    keys.add_job(&*job, job.count());
+                }
+            }
+        }
+        keys.run(&*self.executor.engine);
+        count
     }
 
     fn remove_expired(&mut self) -> Result<(), Fatal> {
@@ -404,23 +426,6 @@ struct RanRequests {
     outcome: JobOutcome,
     events: Vec<KeyEvent>,
     reply_bytes: usize,
-}
-
-/// The keys of the requests that have waited longest.
-fn first_keys(waiting: &VecDeque<WaitingRequest>) -> Prefetch {
-    let (mut keys, mut waiting) = (Prefetch::default(), waiting.iter());
-    while let Some(WaitingRequest { request, .. }) = waiting.next().filter(|_| !keys.is_full()) {
-        match request {
-            Request::Writes { partition, writes, .. } => keys.add_writes(*partition, writes),
-            // A large job may wait for memory during many turns, and each would visit its keys.
-            Request::Job(submitted) if submitted.request_bytes > 2 * job::STEP_BYTES_MAX => break,
-            Request::Job(submitted) => {
-                let job = lock(&submitted.job);
-                keys.add_job(&*job, job.count());
-            }
-        }
-    }
-    keys
 }
 
 /// Ends the requests of an entry that is too large to be proposed. The last one has made it so.

@@ -122,23 +122,28 @@ impl Follower<'_> {
 
     fn apply_sections(&mut self, run: &mut Apply<'_>, envelope: &Envelope) -> Result<(), Fatal> {
         self.state.is_separate |= !envelope.sections.is_empty();
-        let (mut decoded, mut prefetch) = (Vec::new(), Prefetch::default());
-        for section in &envelope.sections {
-            let writes = section.writes().map_err(|error| self.unreadable(error))?;
-            prefetch.add_writes(section.partition, &writes);
-            decoded.push((section, writes));
-        }
-        prefetch.run(self.engine);
-
-        for (section, writes) in decoded {
-            let Section { partition, index, digest, .. } = *section;
-            let record = self.prepare(run, partition, index, &writes)?;
-            run.section(section, envelope.stamp, writes)?;
-            if run.digest(partition) != digest {
-                self.effects.mismatches.push((partition, index));
+        let (mut sections, mut decoded) = (envelope.sections.iter(), Vec::new());
+        while sections.len() > 0 {
+            let mut prefetch = Prefetch::new();
+            while !prefetch.has_enough()
+                && let Some(section) = sections.next()
+            {
+                let writes = section.writes().map_err(|error| self.unreadable(error))?;
+                prefetch.add_writes(section.partition, &writes);
+                decoded.push((section, writes));
             }
-            let command = run.take_effects(partition);
-            self.effects.add_command(partition, index, command, record);
+            prefetch.run(self.engine);
+
+            for (section, writes) in decoded.drain(..) {
+                let Section { partition, index, digest, .. } = *section;
+                let record = self.prepare(run, partition, index, &writes)?;
+                run.section(section, envelope.stamp, writes)?;
+                if run.digest(partition) != digest {
+                    self.effects.mismatches.push((partition, index));
+                }
+                let command = run.take_effects(partition);
+                self.effects.add_command(partition, index, command, record);
+            }
         }
         Ok(())
     }

@@ -108,7 +108,7 @@ impl Partitions {
         let Some(reader) = self.reader() else { return ReadsDone::NotAllowed };
         // Most jobs are a single request, which is not worth the buffers.
         if count > 1 {
-            let mut keys = Prefetch::default();
+            let mut keys = Prefetch::new();
             keys.add_job(job, count.min(KEYS_MAX));
             keys.run(&*reader.engine);
         }
