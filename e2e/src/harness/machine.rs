@@ -180,6 +180,16 @@ impl Machine {
         docker(&["exec", &self.name, "sh", "-ec", script]).await
     }
 
+    /// Checks that the disk of its volumes has so many `gib` free.
+    ///
+    /// # Errors
+    /// When it has less.
+    pub(crate) async fn require_free_disk(&self, gib: u64) -> Result<()> {
+        let script = format!("test $(df --output=avail -k /var | tail -n 1) -ge {}", gib << 20);
+        let remedy = || format!("{} has less than {gib} GiB of free disk: make room", self.name);
+        self.run(&script).await.with_context(remedy)
+    }
+
     /// Copies a file into a `folder` of the machine.
     ///
     /// # Errors

@@ -13,7 +13,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{
-    FlinCluster, Kubernetes, Observation, Poll, await_condition, small_spec_with, with_namespace,
+    FlinCluster, Kubernetes, Machine, Observation, Poll, await_condition, small_spec_with,
+    with_namespace,
 };
 use crate::traffic::recorder::unix_us;
 use crate::traffic::results::TransferInfo;
@@ -24,6 +25,8 @@ use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
 
 const DATA_BYTES: u64 = 2 << 30;
+/// All nodes share one disk. Their data takes about 10 GiB of it, and they keep another 10 free.
+const FREE_DISK_GIB: u64 = 25;
 const VALUE_BYTES: u64 = 4_000;
 const PARTITIONS: u32 = 64;
 /// The keys that the clients write and read meanwhile.
@@ -44,6 +47,10 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(480);
 const PRINT_INTERVAL: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
+    for machine in Machine::workers(kubernetes).await? {
+        machine.require_free_disk(FREE_DISK_GIB).await?;
+    }
+
     with_namespace(kubernetes, "e2e-scale-large", async |namespace| {
         // The volume follows docs/operate/sizing.md, and the memory is the default.
         let spec = small_spec_with(json!({
