@@ -1467,6 +1467,20 @@ spec:
                 maximum: 315360000.0
                 minimum: 0.0
                 type: integer
+              retryDelayMaxSeconds:
+                default: 900
+                description: The longest such delay in seconds.
+                format: int32
+                maximum: 315360000.0
+                minimum: 0.0
+                type: integer
+              retryDelaySeconds:
+                default: 0
+                description: The delay in seconds after the first delivery of a message has failed. It doubles with each further one.
+                format: int32
+                maximum: 315360000.0
+                minimum: 0.0
+                type: integer
               shards:
                 default: 1
                 description: |-

@@ -120,6 +120,16 @@ pub struct FlinQueueSpec {
     #[schemars(range(min = 0, max = SECONDS_MAX))]
     pub deduplication_seconds: i32,
 
+    /// The delay in seconds after the first delivery of a message has failed. It doubles with each further one.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = SECONDS_MAX))]
+    pub retry_delay_seconds: i32,
+
+    /// The longest such delay in seconds.
+    #[serde(default = "default_retry_delay_max_seconds")]
+    #[schemars(range(min = 0, max = SECONDS_MAX))]
+    pub retry_delay_max_seconds: i32,
+
     /// What happens to the queue when the FlinQueue is deleted: `Retain` keeps it in the cluster,
     /// `Delete` deletes it with all its messages.
     #[serde(default)]
@@ -140,6 +150,10 @@ const fn default_visibility_seconds() -> i32 {
 
 const fn default_deduplication_seconds() -> i32 {
     300
+}
+
+const fn default_retry_delay_max_seconds() -> i32 {
+    900
 }
 
 /// The observed state of a queue.

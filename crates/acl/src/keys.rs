@@ -124,7 +124,7 @@ fn use_of_all(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
         "expire" | "expireat" | "geoadd" | "hexpire" | "hexpireat" | "hmset" | "hpersist" | "hpexpire" | "hpexpireat"
         | "hset" | "lset" | "persist" | "pexpire" | "pexpireat" | "q.config" | "setrange" | "t.config" | "xack" | "xadd"
         | "xclaim" | "xgroup|setid" | "xsetid" | "zadd" | "hsetex" | "xackdel" => UPDATE,
-        "hdel" | "lrem" | "ltrim" | "q.purge" | "srem" | "xautoclaim" | "xdel" | "xgroup|delconsumer" | "xgroup|destroy"
+        "hdel" | "lrem" | "ltrim" | "q.purge" | "q.remove" | "srem" | "xautoclaim" | "xdel" | "xgroup|delconsumer" | "xgroup|destroy"
         | "xdelex" | "xtrim" | "zrem" | "zremrangebylex" | "zremrangebyrank" | "zremrangebyscore" => DELETE,
         "blmpop" | "blpop" | "brpop" | "bzmpop" | "bzpopmax" | "bzpopmin" | "getdel" | "lmpop" | "lpop" | "q.pop"
         | "rpop" | "spop" | "zmpop" | "zpopmax" | "zpopmin" | "delex" | "hgetdel" => READ_DELETE,

@@ -60,17 +60,22 @@ impl Repository {
         })
     }
 
-    /// Backs up an embedded database, of which `view` is a snapshot at `time_ms`.
+    /// Backs up an embedded database, of which `view` is a snapshot at `time_ms`. No row is newer than `format`.
     ///
     /// # Errors
     /// Those of the engine and of the store.
-    pub fn create_embedded(&self, view: &dyn Reader, time_ms: u64) -> Result<Manifest> {
+    pub fn create_embedded(
+        &self,
+        view: &dyn Reader,
+        format: FeatureLevel,
+        time_ms: u64,
+    ) -> Result<Manifest> {
         let partition = PartitionId(0);
         let state = PartitionState::load(view, partition)?.unwrap_or_else(PartitionState::blank);
         let ends = vec![Position { index: state.applied.0, term: state.applied_term.0 }];
         let at = Positions {
             cluster_id: EMBEDDED.into(),
-            feature_level: FeatureLevel::NEWEST_OF_DATA,
+            feature_level: format.max(FeatureLevel::THIRD),
             time_ms,
             ends,
         };

@@ -49,6 +49,7 @@ mod request;
 mod stream;
 mod topic;
 mod transaction;
+mod worker;
 
 pub use bytes::Bytes;
 pub use client::Client;
@@ -59,6 +60,7 @@ pub use queue::{Lengths, Message, Push, Queue, QueueSettings, Take};
 pub use stream::{Entry, EntryId, Stream};
 pub use topic::{Once, Place, Retention, Topic};
 pub use transaction::Transaction;
+pub use worker::Worker;
 
 /// Why no lock of this crate is poisoned.
 const POISON: &str = "nothing panics while it holds this lock";

@@ -14,6 +14,7 @@ use crate::request::{Effect, Request, WAIT_MAX, ms};
 pub struct Queue {
     client: Client,
     key: Bytes,
+    group: Option<Bytes>,
 }
 
 /// How a message is pushed.
@@ -93,13 +94,19 @@ pub struct QueueSettings {
 impl Client {
     /// The queue at `key`.
     pub fn queue(&self, key: impl AsRef<[u8]>) -> Queue {
-        Queue { client: self.clone(), key: Bytes::copy_from_slice(key.as_ref()) }
+        Queue { client: self.clone(), key: Bytes::copy_from_slice(key.as_ref()), group: None }
     }
 }
 
 impl Queue {
     fn request(&self, name: &'static str, effect: Effect) -> Request {
         Request::of_key(name, &self.key, effect)
+    }
+
+    /// The same queue, whose pushes go to the FIFO group `name`. Its messages are leased one at a time, in order.
+    #[must_use]
+    pub fn group(&self, name: impl AsRef<[u8]>) -> Queue {
+        Queue { group: Some(Bytes::copy_from_slice(name.as_ref())), ..self.clone() }
     }
 
     /// Adds a message and returns its id.
@@ -114,6 +121,7 @@ impl Queue {
         let mut request = self.request("Q.PUSH", effect).arg("PRIORITY").arg(push.priority);
         request = request.arg("DELAY").arg(ms(push.delay)).option("TTL", push.ttl.map(ms));
         request = request.option("ID", push.deduplication.as_deref());
+        request = request.option("GROUP", self.group.as_deref());
         for (name, value) in &push.headers {
             request = request.arg("HEADER").arg(&name[..]).arg(&value[..]);
         }
@@ -126,25 +134,47 @@ impl Queue {
     /// If this future is dropped or the connection is lost, a message may have been leased without being returned; it is
     /// delivered again when that lease ends.
     pub async fn take(&self, take: Take) -> Result<Option<Message>> {
-        type Taken = (u64, String, Bytes, u32, Vec<(Bytes, Bytes)>);
         let mut left = take.wait;
         loop {
-            let slice = left.min(WAIT_MAX);
-            left -= slice;
-            let mut request = self.request("Q.TAKE", Effect::Repeatable);
-            request = request.option("VISIBLE", take.lease.map(ms));
-            if !slice.is_zero() {
-                request = request.waiting("WAIT", slice);
-            }
-            let taken: Vec<Taken> = self.client.ask(request).await?;
-            if let Some((id, receipt, payload, deliveries, headers)) = taken.into_iter().next() {
-                let queue = self.clone();
-                return Ok(Some(Message { id, payload, headers, deliveries, receipt, queue }));
-            }
-            if left.is_zero() {
-                return Ok(None);
+            let wait = left.min(WAIT_MAX);
+            left -= wait;
+            let taken = self.take_some(1, Take { wait, ..take }).await?.pop();
+            if taken.is_some() || left.is_zero() {
+                return Ok(taken);
             }
         }
+    }
+
+    /// Leases at most `count` messages, with one request.
+    pub(crate) async fn take_some(&self, count: usize, take: Take) -> Result<Vec<Message>> {
+        type Taken = (u64, String, Bytes, u32, Vec<(Bytes, Bytes)>);
+        let mut request = self.request("Q.TAKE", Effect::Repeatable);
+        request = request.option("COUNT", (count > 1).then_some(count));
+        request = request.option("VISIBLE", take.lease.map(ms));
+        if !take.wait.is_zero() {
+            request = request.waiting("WAIT", take.wait);
+        }
+        let message = |(id, receipt, payload, deliveries, headers): Taken| Message {
+            id,
+            payload,
+            headers,
+            deliveries,
+            receipt,
+            queue: self.clone(),
+        };
+        Ok(self.client.ask::<Vec<Taken>>(request).await?.into_iter().map(message).collect())
+    }
+
+    /// Removes a message that is ready, delayed or dead; false if there is none with this id, or it is leased.
+    pub async fn remove(&self, id: u64) -> Result<bool> {
+        self.client.ask(self.request("Q.REMOVE", Effect::NotIdempotent).arg(id)).await
+    }
+
+    /// Lets a message wait for `first` after its first delivery has failed, and twice as long each further time, up to `longest`.
+    pub async fn set_retry_delay(&self, first: Duration, longest: Duration) -> Result<()> {
+        let request =
+            self.request("Q.CONFIG", Effect::Idempotent).arg(("retry-delay-ms", ms(first)));
+        self.client.ask(request.arg(("retry-delay-max-ms", ms(longest)))).await
     }
 
     /// How many messages there are.
@@ -227,7 +257,7 @@ impl Message {
         self.queue.client.ask(request).await
     }
 
-    /// Gives the message back, to be delivered again after `delay`. After too many deliveries it is dead, with this reason.
+    /// Gives the message back, to be delivered again after `delay`; zero: after the retry delay of the queue. After too many deliveries it is dead, with this reason.
     pub async fn nack(&self, delay: Duration, reason: &str) -> Result<bool> {
         let request = self.request("Q.NACK", Effect::NotIdempotent).arg("DELAY").arg(ms(delay));
         let request = request.arg("REASON").arg(reason).arg("RECEIPTS").arg(&self.receipt);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::keys::hash_of;
-use flin_data::operation::Reply;
+use flin_data::operation::{Reply, queue_shard_key, shard_key};
 use flin_data::slot::slot_of;
 use flin_resp::Value;
 
@@ -18,12 +18,19 @@ pub struct Call {
     pub database: Database,
     /// As the client has sent them, the name first.
     pub arguments: Vec<Bytes>,
+    /// The shard of its queue or topic that its pipeline has chosen, and which counts as its key (ADR 65).
+    pub shard: Option<u32>,
 }
 
 impl Call {
+    /// One for which no shard is chosen.
+    pub fn new(command: &'static Command, database: Database, arguments: Vec<Bytes>) -> Self {
+        Call { command, database, arguments, shard: None }
+    }
+
     /// Executes it. The error of a command is its reply.
     pub fn run(&self, tx: &mut Tx<'_, '_>) -> Result {
-        tx.database = self.database;
+        (tx.database, tx.shard) = (self.database, self.shard);
         let reply = tx.call(self.command, &self.arguments)?;
         tx.outcome.lookups.count(self.command, &reply);
         Ok(reply)
@@ -51,13 +58,18 @@ impl Call {
 
     /// The keys that it names, as they are stored.
     pub fn keys(&self) -> impl Iterator<Item = Bytes> {
-        self.command.keys(&self.arguments).map(|key| self.database.key(key))
+        let names = self.command.keys(&self.arguments).map(|key| self.database.key(key));
+        names.map(|name| match self.shard {
+            None => name,
+            Some(shard) if self.command.group == Group::Queue => queue_shard_key(&name, shard),
+            Some(shard) => shard_key(&name, shard),
+        })
     }
 
     /// Visits the same keys.
     pub fn each_key(&self, visit: &mut dyn FnMut(&Bytes)) {
-        match self.database {
-            Database::DEFAULT => self.command.keys(&self.arguments).for_each(visit),
+        match (self.database, self.shard) {
+            (Database::DEFAULT, None) => self.command.keys(&self.arguments).for_each(visit),
             _ => self.keys().for_each(|key| visit(&key)),
         }
     }

@@ -25,6 +25,7 @@ mod exec;
 mod lookups;
 pub mod redis;
 pub mod reply;
+pub mod shards;
 
 pub use call::Call;
 pub use command::arguments::{self, Args};

@@ -88,7 +88,7 @@ pub(crate) fn fields(reply: Reply, names: &[&'static str]) -> Value {
 }
 
 /// Rows, each with the values of fields with these `names`.
-pub fn table(reply: Reply, names: &[&'static str]) -> Value {
+pub(crate) fn table(reply: Reply, names: &[&'static str]) -> Value {
     match reply {
         Reply::Array(rows) => {
             Value::Array(rows.into_iter().map(|row| fields(row, names)).collect())

@@ -36,6 +36,7 @@ pub mod slot;
 mod sorted_set;
 mod stream;
 mod string;
+mod timers;
 mod topic;
 pub mod transaction;
 

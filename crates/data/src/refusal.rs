@@ -183,6 +183,31 @@ pub enum Refusal {
         "a backup is being restored: wait for it, repeat it if it was interrupted, or abandon it with FLUSHALL"
     )]
     Restoring = 80,
+    /// The write is of a feature level that the cluster has not reached.
+    #[error("this needs version 0.4.0 on all nodes: finish the upgrade, and finalize it")]
+    NeedsUpgrade = 81,
+    /// A message would expire before its delay is over.
+    #[error(
+        "the message would expire before its delay is over: use a shorter DELAY, or a longer TTL or retention-ms"
+    )]
+    DelayOutlastsTtl = 82,
+    /// New shards would divide FIFO groups.
+    #[error(
+        "shards cannot be added while the queue has messages of groups, dead ones included: stop the producers until it has none"
+    )]
+    GroupsFixShards = 83,
+    /// Several shards have a message with this id.
+    #[error("several shards have a message with this id, and none was removed")]
+    AmbiguousId = 84,
+    /// A consumer group would skip entries that do not exist yet.
+    #[error("the position is beyond the end of the shard, so the group would skip entries to come")]
+    PositionBeyondEnd = 85,
+    /// A commit would move a consumer group back.
+    #[error("the group has committed a later position: use T.SEEK to go back")]
+    PositionBehindGroup = 86,
+    /// More messages are named than one operation removes.
+    #[error("at most 1000 messages can be removed at a time")]
+    TooManyIds = 87,
 }
 
 impl Refusal {

@@ -3,8 +3,8 @@
 //!
 //! A [`pipeline`] has the requests that arrived together. It divides them by Raft group into
 //! [parts](part), and the leaders of these groups run the functions of [`flin_commands`].
-//! [`keyspace`] does the same for typed operations, and has the queues and topics that span
-//! partitions.
+//! [`keyspace`] does the same for typed operations, and is the store of the queues and topics
+//! that span partitions.
 //!
 //! The cluster is a parameter, and so are the clock, the rights of users and the delivery of
 //! messages ([`Dependencies`], [`Client`]).

@@ -176,7 +176,7 @@ impl DataDir {
         let identity = match read_owner(&path)? {
             None => None,
             Some(Owner::Node(identity)) => Some(identity),
-            Some(Owner::Embedded) => return Err(DataDirError::Embedded { path }),
+            Some(Owner::Embedded(_)) => return Err(DataDirError::Embedded { path }),
         };
         create_subdirs(&path)?;
         Ok(DataDir { path, identity, emptied, _lock: lock })

@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use flin_backup::{Folder, Passphrase, Repository, Selection, Target, Until};
 use flin_data::operation::{Reply, Write};
 use flin_data::restore::RestoreWrite;
+use flin_storage::ids::FeatureLevel;
 
 use crate::database::Database;
 use crate::error::{Error, Result};
@@ -36,9 +37,10 @@ impl Flin {
     /// # Errors
     /// [`Error::TryLater`] if the folder cannot be written.
     pub fn backup(&self, backups: &Backups) -> Result<String> {
-        let created = self
-            .database
-            .with_lasting_snapshot(|view, now| backups.0.create_embedded(view, now.0))?;
+        // A restore raises the format before it stores a row.
+        let created = self.database.with_lasting_snapshot(|view, now| {
+            self.database.format().map(|format| backups.0.create_embedded(view, format, now.0))
+        })??;
         Ok(created.map_err(failure)?.name)
     }
 
@@ -50,7 +52,11 @@ impl Flin {
     /// [`Error::Unusable`] if the database has other keys, or the backup is missing, damaged or has another passphrase.
     pub fn restore(&self, backups: &Backups, name: Option<&str>) -> Result<()> {
         let selection = Selection { cluster_id: None, name: name.map(str::to_owned) };
-        let target = DatabaseTarget { database: &self.database, error: OnceLock::new() };
+        let target = DatabaseTarget {
+            database: &self.database,
+            format: OnceLock::new(),
+            error: OnceLock::new(),
+        };
         let restored = backups.0.restore(&selection, Until::Backup, &target, &std::env::temp_dir());
         restored.map_err(|error| target.error.into_inner().unwrap_or_else(|| failure(error)))?;
         self.database.sync()
@@ -60,16 +66,27 @@ impl Flin {
 /// A database that is being restored, and its first error.
 struct DatabaseTarget<'a> {
     database: &'a Database,
+    /// The format of the backup, if it is newer than the third. A restore that is refused does not raise the directory to it.
+    format: OnceLock<FeatureLevel>,
     error: OnceLock<Error>,
 }
 
 impl Target for DatabaseTarget<'_> {
-    fn restore(&self, write: Write) -> flin_backup::Result<Vec<Reply>> {
-        let is_first = matches!(
-            write,
-            Write::Restore { write: RestoreWrite::Inquire | RestoreWrite::InquireFormat3, .. }
-        );
-        let ready = if is_first { self.database.raise_format() } else { Ok(()) };
+    fn restore(&self, mut write: Write) -> flin_backup::Result<Vec<Reply>> {
+        let ready = match &mut write {
+            Write::Restore { write: inquiry @ RestoreWrite::InquireFormat4, .. } => {
+                self.format.get_or_init(|| FeatureLevel::FOURTH);
+                *inquiry = RestoreWrite::InquireFormat3;
+                self.database.raise_format(FeatureLevel::THIRD)
+            }
+            Write::Restore {
+                write: RestoreWrite::Inquire | RestoreWrite::InquireFormat3, ..
+            } => self.database.raise_format(FeatureLevel::THIRD),
+            Write::Restore { write: RestoreWrite::Begin { .. }, .. } => {
+                self.format.get().map_or(Ok(()), |format| self.database.raise_format(*format))
+            }
+            _ => Ok(()),
+        };
         let reply = ready.and_then(|()| self.database.write(write));
         reply.map(|reply| vec![reply]).map_err(|error| {
             flin_backup::Error::Unavailable(self.error.get_or_init(|| error).to_string())

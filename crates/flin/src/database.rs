@@ -176,8 +176,14 @@ impl Database {
     }
 
     /// Keeps older versions from opening the directory, before it gets data that they cannot read.
-    pub fn raise_format(&self) -> Result<()> {
-        Ok(self.dependencies.directory.iter().try_for_each(EmbeddedDir::raise_format)?)
+    pub fn raise_format(&self, format: FeatureLevel) -> Result<()> {
+        Ok(self.dependencies.directory.iter().try_for_each(|it| it.raise_format(format))?)
+    }
+
+    /// The newest format that its rows may have.
+    pub fn format(&self) -> Result<FeatureLevel> {
+        let directory = self.dependencies.directory.as_ref();
+        Ok(directory.map_or(Ok(FeatureLevel::NEWEST_OF_DATA), EmbeddedDir::format)?)
     }
 
     /// Makes everything written so far durable.

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    Message as Pushed, QueueLengths, QueueMessage, QueueRead, QueueSetting, QueueWrite, Read,
-    Receipt, Redriven, Reply, Write,
+    Inspection, MESSAGES_MAX, Message as Pushed, MessagePage, MessagePosition, MessageState,
+    QueueLengths, QueueMessage, QueueRead, QueueSetting, QueueWrite, Read, Receipt, Refusal, Reply,
+    Write,
 };
 
 use crate::batch::{bytes, ttl_ms};
@@ -103,7 +104,10 @@ impl Queue {
     /// Adds a message with options, and returns its id.
     pub fn push_with(&self, payload: impl AsRef<[u8]>, push: Push) -> Result<u64> {
         let Push { priority, delay, ttl, deduplication } = push;
-        let message = Pushed { payload: bytes(payload), headers: Vec::new(), deduplication };
+        if ttl.is_some_and(|ttl| !delay.is_zero() && ttl <= delay) {
+            return Err(Refusal::DelayOutlastsTtl.into());
+        }
+        let message = Pushed { payload: bytes(payload), deduplication, ..Pushed::default() };
         let ms = |duration| ttl_ms(duration).unsigned_abs();
         let write = QueueWrite::Push {
             messages: vec![message],
@@ -181,10 +185,23 @@ impl Queue {
     }
 
     /// Makes up to `count` dead letters ready again whose reason contains `reason`, and returns how
-    /// many. If there are many thousands, only the oldest are searched.
+    /// many. Those whose time to live is over stay dead.
     pub fn redrive_some(&self, count: u32, reason: impl AsRef<[u8]>) -> Result<u64> {
-        let write = QueueWrite::Redrive { count, after: 0, reason: bytes(reason) };
-        Ok(parse::<Redriven>(self.write(write)?).count)
+        let (most, reason) = (count.min(MESSAGES_MAX), bytes(reason));
+        let (mut next, mut redriven) = (Some(MessagePosition::default()), 0);
+        while let Some(from) = next.filter(|_| redriven < most) {
+            let (state, count, reason) = (MessageState::Dead, most - redriven, reason.clone());
+            let list = QueueRead::Inspect(Inspection::List { state, from, count, reason });
+            let page: MessagePage = parse(self.read(list)?);
+            let writes = page.messages.iter().map(|message| Write::Queue {
+                key: self.key.clone(),
+                write: QueueWrite::RedriveOne { id: message.id },
+            });
+            let replies = self.db.database.write(Write::Atomic(writes.collect()))?.into_array();
+            redriven += replies.iter().flatten().filter(|it| **it == Reply::Int(1)).count() as u32;
+            next = page.next;
+        }
+        Ok(redriven.into())
     }
 
     /// Returns the number of messages, by state.

@@ -126,6 +126,8 @@ pub enum Bug {
     ForgetDiscard,
     /// A pipeline is divided by partition, so its requests for one group overtake each other.
     SplitPartsByPartition,
+    /// A FIFO group goes on with its second blocked message, if it has one.
+    ActivateOutOfOrder,
 }
 
 #[cfg(feature = "deliberate")]

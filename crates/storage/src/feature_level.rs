@@ -33,7 +33,8 @@ pub const LEVELS: [Level; 4] = [
     Level {
         version: "0.4.0",
         adds: "replicas that discard their outdated state for a snapshot, and ask for one; \
-               updates of single drains and rebalance settings; resetting a partition's time",
+               updates of single drains and rebalance settings; resetting a partition's time; \
+               timers, FIFO groups and retry delays of queues, and timers of streams",
     },
 ];
 
@@ -44,15 +45,14 @@ impl FeatureLevel {
     pub const SECOND: FeatureLevel = FeatureLevel(2);
     /// The level of flushes as transactions, and of raft groups with many partitions.
     pub const THIRD: FeatureLevel = FeatureLevel(3);
-    /// The level of replicas that discard their outdated state for a snapshot. Log entries and rows keep the layout of the
-    /// third, with one more operation: resetting the time.
+    /// The level of replicas that discard their outdated state for a snapshot, of indexed timers, and of FIFO groups.
     pub const FOURTH: FeatureLevel = FeatureLevel(4);
     /// The oldest level at which this version serves clients. It still applies the log entries of older ones.
     pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::THIRD;
     /// The newest level that this version knows.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);
     /// The newest level that has added something to log entries or rows.
-    pub const NEWEST_OF_DATA: FeatureLevel = FeatureLevel::THIRD;
+    pub const NEWEST_OF_DATA: FeatureLevel = FeatureLevel::FOURTH;
 
     /// The level of the log entries and rows of a cluster at this level, which is all that a reader of its backups needs. A
     /// level that this version does not know stays as it is.
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn data_have_the_last_level_that_changed_them_unless_the_level_is_unknown() {
-        assert_eq!([1, 2, 3, 4].map(|level| FeatureLevel(level).of_data().0), [1, 2, 3, 3]);
+        assert_eq!([1, 2, 3, 4].map(|level| FeatureLevel(level).of_data().0), [1, 2, 3, 4]);
         let unknown = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
         assert_eq!(unknown.of_data(), unknown);
     }

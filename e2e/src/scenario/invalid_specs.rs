@@ -10,10 +10,11 @@ use serde_yaml::Deserializer;
 use crate::harness::{DEMO, DEMO_NAMESPACE, FlinCluster, Kubernetes, TestNamespace, flinclusters};
 
 /// The committed examples.
-const EXAMPLES: [(&str, &str); 5] = [
+const EXAMPLES: [(&str, &str); 6] = [
     ("examples/backup.yaml", include_str!("../../../examples/backup.yaml")),
     ("examples/flincluster.yaml", include_str!("../../../examples/flincluster.yaml")),
     ("examples/hpa.yaml", include_str!("../../../examples/hpa.yaml")),
+    ("examples/keda.yaml", include_str!("../../../examples/keda.yaml")),
     ("examples/queue-and-topic.yaml", include_str!("../../../examples/queue-and-topic.yaml")),
     ("examples/user.yaml", include_str!("../../../examples/user.yaml")),
 ];
@@ -84,6 +85,10 @@ async fn examples(kubernetes: &Kubernetes) -> Result<usize> {
     for (file, text) in EXAMPLES {
         for document in Deserializer::from_str(text) {
             let object = Value::deserialize(document).with_context(|| format!("read {file}"))?;
+            // The cluster has no KEDA.
+            if object["apiVersion"] == "keda.sh/v1alpha1" {
+                continue;
+            }
             take(kubernetes, &object).await.with_context(|| format!("apply {file}"))?;
             count += 1;
         }

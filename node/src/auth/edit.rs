@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_acl::{RuleError, User};
+use flin_data::operation::Refusal;
 use flin_groups::routing::cluster_view::UPGRADING;
 use flin_groups::routing::requests::RequestError;
 use flin_meta::{Change, ClusterState, Rejected, StoredUser};
@@ -13,6 +14,10 @@ use super::accounts::{Account, RESERVED_USERS};
 use super::audit::Kind;
 use super::login::Login;
 use super::store::UserStore;
+
+/// An older node would drop a user with one of these rules.
+const COMMANDS_OF_LEVEL_4: [&str; 6] =
+    ["+q.list", "-q.list", "+q.remove", "-q.remove", "+t.list", "-t.list"];
 
 const NAME_BYTES_MAX: usize = 256;
 /// How often a change is made again because another one came first.
@@ -82,6 +87,12 @@ impl Login {
         let account = |stored| Account::new(name, stored, &self.auth.secrets);
         let expected = state.users.get(name);
         let user = edit.apply(name, manager, account(expected))?;
+        let mut rules = user.iter().flat_map(|user| &user.rules);
+        if !state.allows(FeatureLevel::FOURTH)
+            && rules.any(|rule| COMMANDS_OF_LEVEL_4.iter().any(|name| rule.contains(name)))
+        {
+            return Err(RequestError::Refused(Refusal::NeedsUpgrade.to_string()).into());
+        }
         let edited =
             Edited { has_changed: user.as_ref() != expected, account: account(user.as_ref()) };
         // Also a change without effect is committed: this node's state may be old.

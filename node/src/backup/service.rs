@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flin_data::operation::{Reply, Write};
+use flin_data::operation::{Refusal, Reply, Write};
 use flin_data::restore::{RestoreWrite, Row};
 use flin_data::slot::partition_of_key;
 use flin_dispatch::keyspace::OperationError;
@@ -17,7 +17,7 @@ use flin_proto::admin::{
     ReadSnapshotRequest, ReadSnapshotResponse, ReadUsersRequest, ReadUsersResponse, RestoreRequest,
     RestoreResponse, StoredUser,
 };
-use flin_storage::ids::{NodeId, PartitionId};
+use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
 use futures::{StreamExt, TryStreamExt, stream};
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};
@@ -139,6 +139,12 @@ impl Backup for BackupService {
                 "this is not a step of a restore that the node knows",
             ));
         };
+        // A leader of 0.3.0 could not decode it.
+        if write == RestoreWrite::InquireFormat4 && !self.cluster()?.allows(FeatureLevel::FOURTH) {
+            let replies = Reply::encode_all(&[Refusal::NeedsUpgrade.into()]);
+            return Ok(Response::new(RestoreResponse { replies }));
+        }
+
         let batch = |(partition, write)| Batch {
             partition,
             operations: Operations::Writes(vec![Write::Restore { id, write }]),

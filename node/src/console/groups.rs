@@ -4,7 +4,6 @@ use bytes::Bytes;
 use flin_data::operation::{
     EntryId, GROUPS_MAX, Read, Reply, ShardDescription, StreamGroup, StreamRead, shard_key,
 };
-use flin_dispatch::keyspace::topics::Topics;
 use flin_groups::routing::requests::Operations;
 
 use super::reader::{Gaps, ReadResult, Reader, few_at_a_time};
@@ -68,7 +67,7 @@ pub(super) async fn read(
 }
 
 async fn of_topic(reader: &Reader, key: &Bytes) -> ReadResult<Vec<Group>> {
-    let topics = Topics { keyspace: reader.keyspace()? };
+    let topics = reader.keyspace()?.topics();
     let mut groups = Vec::new();
     for group in reader.limited(key, topics.positions(key, None)).await? {
         let (members, shards) = (group.members.len() as u64, group.shards);

@@ -214,7 +214,7 @@ fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandC
             && command.accepts(arguments.len())
     })?;
     let [name] = command.keys(&arguments).collect::<Vec<_>>()[..] else { return None };
-    let (key, call) = (database.key(name), CommandCall { command, database, arguments });
+    let (key, call) = (database.key(name), CommandCall::new(command, database, arguments));
     // Invalid arguments get the error of the command.
     matches!(call.procedure(1), Ok(Some(Procedure::Operations(_))) | Err(_)).then_some((call, key))
 }

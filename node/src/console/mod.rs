@@ -5,6 +5,7 @@
 //! `console` of the repository.
 
 mod assets;
+pub(crate) mod backlog;
 mod call;
 mod catalog;
 mod cluster;

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use flin_data::operation::{
     Inspection, Kind, MessageDescription, MessagePage, MessagePosition, MessageState,
     QUEUE_SHARDS_MAX, QueueLengths, QueueRead, QueueSettings, QueueWrite, Read, Reply, Write,
+    queue_shard_key,
 };
 use flin_dispatch::keyspace::OperationError;
-use flin_dispatch::keyspace::queues::{Queues, key_of};
 use flin_dispatch::keyspace::reply::{array, parse};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -170,7 +170,7 @@ pub(super) async fn purge(call: &Call, request: PurgeRequest) -> ApiResult {
     }
     call.audit("q.purge", &request.queue.name.0);
     let keyspace = call.console.reader.keyspace()?;
-    let removed = Queues { keyspace }.write(&key, QueueWrite::Purge).await?;
+    let removed = keyspace.queues().write(&key, QueueWrite::Purge).await?;
     Ok(json!({ "removed": parse::<u64>(removed)? }))
 }
 
@@ -180,7 +180,7 @@ async fn change_dead(
     request: &MessageRequest,
     write: QueueWrite,
 ) -> ApiResult {
-    let key = key_of(&request.queue_key(call, command).await?, request.shard);
+    let key = queue_shard_key(&request.queue_key(call, command).await?, request.shard);
     call.audit(command, &request.queue.name.0);
     let keyspace = call.console.reader.keyspace()?;
     match keyspace.write(Write::Queue { key: key.clone(), write }).await? {
@@ -260,5 +260,5 @@ async fn inspect(reader: &Reader, queue: &Bytes, shard: u32, inspection: Inspect
 }
 
 async fn read(reader: &Reader, queue: &Bytes, shard: u32, read: QueueRead) -> ReadResult {
-    reader.read(Read::Queue { key: key_of(queue, shard), read }).await
+    reader.read(Read::Queue { key: queue_shard_key(queue, shard), read }).await
 }

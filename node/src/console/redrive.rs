@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use flin_commands::shards::queues::DeadMessageCursor;
 use flin_data::database::Database;
 use flin_data::operation::{
     ExpireCondition, ExpireTime, MESSAGES_MAX, NAME_BYTES_MAX, Read, Reply, Write,
 };
-use flin_dispatch::keyspace::queues::{DeadMessageCursor, Queues};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -190,7 +190,7 @@ impl Runner {
             return Ok(None);
         }
         let count = rate.div_ceil(STEPS_PER_SECOND).min(limit - done).min(MESSAGES_MAX.into());
-        let queues = Queues { keyspace: self.record.reader.keyspace()? };
+        let queues = self.record.reader.keyspace()?.queues();
         let (redriven, next) = queues.redrive(key, count as u32, self.reason.clone(), from).await?;
         self.job.done += redriven;
         Ok(next)

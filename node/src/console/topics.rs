@@ -5,7 +5,6 @@ use flin_data::operation::{
     EntryId, Kind, Read, Refusal, STREAM_LIMITS, StreamEntry, StreamRead, StreamSummary,
 };
 use flin_dispatch::keyspace::OperationError;
-use flin_dispatch::keyspace::topics::Topics;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -178,7 +177,7 @@ impl Position {
 
 /// The streams that `key` stands for, and whether they are the shards of a topic.
 async fn streams(reader: &Reader, key: &Bytes) -> ReadResult<(Vec<Bytes>, bool)> {
-    reader.limited(key, Topics { keyspace: reader.keyspace()? }.streams(key)).await
+    reader.limited(key, reader.keyspace()?.topics().streams(key)).await
 }
 
 /// `None` if there is no such stream.

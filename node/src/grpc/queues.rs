@@ -4,19 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_commands::errors::out_of_range;
 use flin_commands::redis::queues::receipts_by_shard;
+use flin_commands::shards::queues::{self, DeadMessageCursor};
 use flin_data::operation::{
-    self, Message, QueueLengths, QueueMessage, QueueRead, QueueSetting, QueueWrite, Receipt, Reply,
+    self, Kind, Message, QueueLengths, QueueMessage, QueueRead, QueueSetting, QueueWrite, Receipt,
+    Reply,
 };
 use flin_dispatch::Services;
-use flin_dispatch::keyspace::queues::DeadMessageCursor;
+use flin_dispatch::keyspace::Keyspace;
 use flin_dispatch::keyspace::reply::{array, parse};
 use flin_proto::keys::messages_response::Message as ResponseMessage;
 use flin_proto::keys::queues_server::Queues;
 use flin_proto::keys::{
     AcknowledgeRequest, ConfigureQueueRequest, CountResponse, ExtendRequest, Lengths,
-    MessagesResponse, PeekRequest, PushRequest, PushResponse, QueueRequest, QueueSettings,
-    ReceiptsResponse, RedriveRequest, RedriveResponse, ReturnRequest, TakeRequest,
+    ListQueuesRequest, ListQueuesResponse, MessagesResponse, PeekRequest, PushRequest,
+    PushResponse, QueueRequest, QueueSettings, ReceiptsResponse, RedriveRequest, RedriveResponse,
+    RemoveRequest, ReturnRequest, TakeRequest,
 };
 use prost::Message as _;
 use tonic::{Request, Response, Status};
@@ -29,8 +33,8 @@ use super::memory_limit::{reservation_of, reserve};
 pub(super) struct QueuesService(pub(super) Arc<Services>);
 
 impl QueuesService {
-    fn queues(&self) -> Result<flin_dispatch::keyspace::queues::Queues<'_>, Status> {
-        Ok(flin_dispatch::keyspace::queues::Queues { keyspace: keyspace(&self.0)? })
+    fn queues(&self) -> Result<queues::Queues<Keyspace<'_>>, Status> {
+        Ok(keyspace(&self.0)?.queues())
     }
 
     /// Acknowledges, returns or extends leased messages, and counts the receipts that were valid.
@@ -66,7 +70,22 @@ pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn settings(given: &QueueSettings) -> Vec<(QueueSetting, u64)> {
+/// The names of the queues or topics that the user of `request` sees, if that may run `command`.
+pub(super) async fn names<T>(
+    services: &Arc<Services>,
+    request: Request<T>,
+    command: &'static str,
+    kind: Kind,
+) -> Result<Vec<Bytes>, Status> {
+    let (reservation, mut caller) = (reservation_of(&request), Caller::of(&request)?);
+    caller.check_request(&[command.into()])?;
+    let names = keyspace(services)?.names(kind, caller.0.user()).await?;
+    reserve(reservation.as_deref(), names.iter().map(Bytes::len).sum())?;
+    Ok(names)
+}
+
+/// The settings that are given. The refusal of the state machine is only a number, and could not name a wrong one.
+fn settings(given: QueueSettings) -> Result<Vec<(QueueSetting, u64)>, Status> {
     let given = [
         (QueueSetting::MaxDeliveries, given.max_deliveries),
         (QueueSetting::VisibilityMs, given.visibility_ms),
@@ -75,8 +94,16 @@ fn settings(given: &QueueSettings) -> Vec<(QueueSetting, u64)> {
         (QueueSetting::DropOldest, given.drop_oldest.map(u64::from)),
         (QueueSetting::DeduplicationMs, given.deduplication_ms),
         (QueueSetting::Shards, given.shards),
+        (QueueSetting::RetryDelayMs, given.retry_delay_ms),
+        (QueueSetting::RetryDelayMaxMs, given.retry_delay_max_ms),
     ];
-    given.into_iter().filter_map(|(setting, value)| Some((setting, value?))).collect()
+    let check = |(setting, value): (QueueSetting, u64)| match setting.unit_and_range() {
+        (_, allowed) if allowed.contains(&value) => Ok((setting, value)),
+        (unit, allowed) => {
+            Err(Status::invalid_argument(out_of_range(setting.as_str(), unit, &allowed)))
+        }
+    };
+    given.into_iter().filter_map(|(setting, value)| Some((setting, value?))).map(check).collect()
 }
 
 #[tonic::async_trait]
@@ -88,6 +115,7 @@ impl Queues for QueuesService {
             payload: message.payload,
             headers: message.headers.into_iter().flat_map(|(k, v)| [k.into(), v.into()]).collect(),
             deduplication: message.deduplication,
+            group: message.group,
         });
         // The check of the write refuses a priority that is too high.
         let priority = u8::try_from(priority).unwrap_or(u8::MAX);
@@ -112,7 +140,7 @@ impl Queues for QueuesService {
         caller.check_request(&needed)?;
         let lease = QueueWrite::Lease { count: count.max(1), visible_ms };
         let wait = Duration::from_millis(wait_ms);
-        let taken = self.queues()?.take(&queue, lease, wait, caller.0.revoked(&needed)).await;
+        let taken = keyspace(&self.0)?.take(&queue, lease, wait, caller.0.revoked(&needed)).await;
         let taken = messages(taken?, false)?;
         if taken.messages.is_empty() {
             caller.check_request(&needed)?;
@@ -177,6 +205,23 @@ impl Queues for QueuesService {
         Ok(Response::new(RedriveResponse { count, next, shard }))
     }
 
+    async fn remove(
+        &self,
+        request: Request<RemoveRequest>,
+    ) -> Result<Response<CountResponse>, Status> {
+        let RemoveRequest { queue, ids } = authorized(request, "q.remove", |it| &it.queue)?;
+        let removed = self.queues()?.write(&queue, QueueWrite::Remove { ids }).await?;
+        Ok(Response::new(CountResponse { count: parse(removed)? }))
+    }
+
+    async fn list(
+        &self,
+        request: Request<ListQueuesRequest>,
+    ) -> Result<Response<ListQueuesResponse>, Status> {
+        let names = names(&self.0, request, "q.list", Kind::Queue).await?;
+        Ok(Response::new(ListQueuesResponse { names }))
+    }
+
     async fn purge(
         &self,
         request: Request<QueueRequest>,
@@ -211,7 +256,7 @@ impl Queues for QueuesService {
     ) -> Result<Response<QueueSettings>, Status> {
         let mut caller = Caller::of(&request)?;
         let ConfigureQueueRequest { queue, settings } = request.into_inner();
-        let settings = settings.as_ref().map(self::settings).unwrap_or_default();
+        let settings = self::settings(settings.unwrap_or_default())?;
         caller.check(if settings.is_empty() { "q.len" } else { "q.config" }, &queue)?;
         if !settings.is_empty() {
             self.queues()?.write(&queue, QueueWrite::Configure { settings }).await?;
@@ -228,6 +273,26 @@ impl Queues for QueuesService {
             drop_oldest: Some(settings.get(QueueSetting::DropOldest) > 0),
             deduplication_ms: get(QueueSetting::DeduplicationMs),
             shards: get(QueueSetting::Shards),
+            retry_delay_ms: get(QueueSetting::RetryDelayMs),
+            retry_delay_max_ms: get(QueueSetting::RetryDelayMaxMs),
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn status_names_the_setting_and_its_range() {
+        let with =
+            |shards| settings(QueueSettings { max_length: Some(5), shards, ..Default::default() });
+        assert_eq!(
+            with(Some(32)).unwrap(),
+            [(QueueSetting::MaxLength, 5), (QueueSetting::Shards, 32)]
+        );
+        let status = with(Some(33)).unwrap_err();
+        assert_eq!(status.code(), tonic::Code::InvalidArgument);
+        assert_eq!(status.message(), "shards must be a number from 1 to 32");
     }
 }

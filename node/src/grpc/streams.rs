@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_batch::Batch;
+use flin_commands::procedure::Limits;
+use flin_commands::shards::topics::{self, Entry, Group, GroupMember, SESSION_MS, Topics};
 use flin_data::operation::{
-    AssignedShard, EntryId, Position, Producer, Read, Reply, StartPosition, StreamEntry,
+    AssignedShard, EntryId, Kind, Position, Producer, Read, Reply, StartPosition, StreamEntry,
     StreamRead, TopicGroupWrite, WaitFor,
 };
 use flin_dispatch::Services;
 use flin_dispatch::keyspace::reply::{array, number, parse};
-use flin_dispatch::keyspace::topics::{
-    self, Entry, Group, GroupMember, Limits, SESSION_MS, Topics,
-};
-use flin_dispatch::keyspace::{Deadline, OperationError};
+use flin_dispatch::keyspace::{Deadline, Keyspace, OperationError};
 use flin_proto::keys::fetch_response::Entry as Fetched;
 use flin_proto::keys::join_response::Share;
 use flin_proto::keys::publish_response::Place;
@@ -23,8 +22,9 @@ use flin_proto::keys::topic::Shard;
 use flin_proto::keys::{
     CommitRequest, CommitResponse, ConfigureStreamRequest, CreateTopicRequest, DeleteGroupRequest,
     DeleteGroupResponse, DeleteTopicResponse, FetchRequest, FetchResponse, Field, JoinRequest,
-    JoinResponse, LeaveRequest, LeaveResponse, ListGroupsResponse, PublishRequest, PublishResponse,
-    SeekGroupRequest, StreamSettings, Topic, TopicGroup, TopicRequest, topic_group,
+    JoinResponse, LeaveRequest, LeaveResponse, ListGroupsResponse, ListTopicsRequest,
+    ListTopicsResponse, PublishRequest, PublishResponse, SeekGroupRequest, StreamSettings, Topic,
+    TopicGroup, TopicRequest, topic_group,
 };
 use prost::Message as _;
 use tonic::{Request, Response, Status};
@@ -32,7 +32,7 @@ use tonic::{Request, Response, Status};
 use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
 use super::memory_limit::{reservation_of, reserve};
-use super::queues::text;
+use super::queues::{names, text};
 
 /// The most entries of one call.
 const ENTRIES_MAX: usize = 10_000;
@@ -41,8 +41,8 @@ const ENTRIES_MAX: usize = 10_000;
 pub(super) struct StreamsService(pub(super) Arc<Services>);
 
 impl StreamsService {
-    fn topics(&self) -> Result<Topics<'_>, Status> {
-        Ok(Topics { keyspace: keyspace(&self.0)? })
+    fn topics(&self) -> Result<Topics<Keyspace<'_>>, Status> {
+        Ok(keyspace(&self.0)?.topics())
     }
 
     async fn publish_batch(
@@ -173,7 +173,7 @@ impl Streams for StreamsService {
         let FetchRequest { stream, after, count, wait_ms, batches } = request.into_inner();
         let needed = ["t.read".into(), "streams".into(), stream.clone(), "0".into()];
         caller.check_request(&needed)?;
-        let (id, keyspace) = (id(&after)?, self.topics()?.keyspace);
+        let (id, keyspace) = (id(&after)?, keyspace(&self.0)?);
         let deadline = Deadline::after(self.0.clock(), Duration::from_millis(wait_ms));
         let found = loop {
             let (source, slice) =
@@ -230,6 +230,14 @@ impl Streams for StreamsService {
         topic(name, there)
     }
 
+    async fn list_topics(
+        &self,
+        request: Request<ListTopicsRequest>,
+    ) -> Result<Response<ListTopicsResponse>, Status> {
+        let names = names(&self.0, request, "t.list", Kind::Topic).await?;
+        Ok(Response::new(ListTopicsResponse { names }))
+    }
+
     async fn delete_topic(
         &self,
         request: Request<TopicRequest>,
@@ -262,8 +270,7 @@ impl Streams for StreamsService {
             Ok(Position { shard, generation, id: id(&said.id)?, release })
         });
         let positions = positions.collect::<Result<_, Status>>()?;
-        let write = TopicGroupWrite::Commit { positions };
-        let good = parse(self.topics()?.change(&topic, &group.into(), write).await?)?;
+        let good = parse(self.topics()?.commit(&topic, &group.into(), positions).await?)?;
         Ok(Response::new(CommitResponse { good }))
     }
 

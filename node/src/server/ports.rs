@@ -78,6 +78,7 @@ pub(super) fn open_http(
     let routes =
         if settings.http_auth { auth::guard(routes, context.auth.clone()) } else { routes };
     let slot = ConsoleSlot::default();
+    let routes = routes.merge(console::backlog::routes(slot.clone()));
     let routes = if settings.console { console::add_routes(routes, slot.clone()) } else { routes };
     let routes = http::with_tls_status(routes, settings.tls.clone(), &context.metrics.tls);
     context.tasks.spawn(run("HTTP", http::serve(listener, routes, context.stop.clone())));

@@ -34,6 +34,11 @@ impl Collection for FlinQueue {
         // The number of shards never shrinks, because each may have messages.
         let current = observed.as_ref().and_then(|queue| queue.settings.shards);
         desired.shards = desired.shards.max(current);
+        // Nodes before 0.4.0 know no delays, which is right as long as none is wanted.
+        let is_older = observed.as_ref().is_some_and(|it| it.settings.retry_delay_ms.is_none());
+        if is_older && self.spec.retry_delay_seconds == 0 {
+            (desired.retry_delay_ms, desired.retry_delay_max_ms) = (None, None);
+        }
         Ok(match observed {
             Some(queue) if queue.settings == desired => Plan::Keep(queue),
             _ => Plan::Change(desired),
@@ -65,5 +70,7 @@ fn settings(spec: &FlinQueueSpec) -> QueueSettings {
         drop_oldest: Some(spec.drop_oldest),
         deduplication_ms: Some(milliseconds(spec.deduplication_seconds)),
         shards: Some(number(spec.shards.into())),
+        retry_delay_ms: Some(milliseconds(spec.retry_delay_seconds)),
+        retry_delay_max_ms: Some(milliseconds(spec.retry_delay_max_seconds)),
     }
 }

@@ -233,6 +233,7 @@ fn keys() -> Vec<Vec<u8>> {
         last_time: Timestamp(1 << 40),
         keys: 70_000,
         due_from: Timestamp(1 << 39),
+        timers_indexed_until: 0,
         ..PartitionState::blank()
     };
     seeds.push([&[3][..], &state.encode()].concat());

@@ -102,7 +102,7 @@ impl Partition {
             let (group, key) = EngineKey::parse(&engine_key).expect("only keys of the layout");
             assert_eq!(group, PARTITION);
             match key {
-                EngineKey::FieldExpiry(..) => panic!("no field has an expiry"),
+                EngineKey::Timer(..) => panic!("no field has an expiry"),
                 EngineKey::Removal(_) => panic!("no entry is of level 3"),
                 EngineKey::Intent(_) => panic!("no transaction has prepared"),
                 EngineKey::Data(user) => {

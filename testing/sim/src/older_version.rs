@@ -27,7 +27,7 @@ pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
     }
 }
 
-/// Whether an entry has the only write that is newer than the layout of entries.
+/// Whether an entry has the only write of level 4 that a leader logs although it does not know that level yet.
 fn resets_time(entry: &Entry) -> bool {
     let Ok(envelope) = Envelope::decode(entry.data.clone()) else { return false };
     let mut writes = envelope.sections.iter().flat_map(|it| it.writes().unwrap_or_default());

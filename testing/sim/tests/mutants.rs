@@ -23,6 +23,7 @@ fn plan(bug: Bug, seed: u64) -> Plan {
             plan
         }
         Bug::ReadExpiredFields => Plan { workers: 3, ..plan },
+        Bug::ActivateOutOfOrder => Plan { workers: 3, mixes_versions: false, ..plan },
         Bug::FlushWithoutFence => Plan { flushes: true, mixes_versions: false, ..plan },
         Bug::ConfuseHandovers
         | Bug::TakeOverUnconfirmed
@@ -93,6 +94,11 @@ fn follower_notices_by_the_digest_that_it_computes_another_result() {
 #[test]
 fn pipeline_that_keeps_its_order_only_within_a_partition() {
     assert_detected_as(Bug::SplitPartsByPartition, "lost its order");
+}
+
+#[test]
+fn group_that_goes_on_out_of_order() {
+    assert_detected_as(Bug::ActivateOutOfOrder, "group out of order");
 }
 
 macro_rules! detected {

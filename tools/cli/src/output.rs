@@ -2,11 +2,13 @@
 
 use std::io::{self, Write as _};
 
+use bytes::Bytes;
 use clap::ValueEnum;
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, Table};
 use serde::Serialize;
 
+use crate::data::Data;
 use crate::failure::Failure;
 use crate::units::counted;
 
@@ -79,6 +81,23 @@ pub(crate) struct Count {
 impl Printable for Count {
     fn table(&self) -> String {
         format!("{} {}\n", counted(self.count, self.thing), self.done)
+    }
+}
+
+/// Names, one in each line.
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+pub(crate) struct Names(Vec<Data>);
+
+impl Names {
+    pub(crate) fn of(names: Vec<Bytes>) -> Self {
+        Names(names.into_iter().map(Data).collect())
+    }
+}
+
+impl Printable for Names {
+    fn table(&self) -> String {
+        self.0.iter().map(|name| name.to_string() + "\n").collect()
     }
 }
 

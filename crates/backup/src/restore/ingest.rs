@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use flin_data::database::Database;
 use flin_data::keys::is_user_record;
-use flin_data::operation::Write;
+use flin_data::operation::{Refusal, Write};
 use flin_data::restore::RestoreStatus::{self, Finished, FinishedEmpty, Free, Occupied, Running};
 use flin_data::restore::{RestoreWrite, Row};
 use flin_storage::ids::FeatureLevel;
@@ -37,9 +37,10 @@ impl<'a> Ingest<'a> {
 
     /// A target with other keys is refused, and so is one that may not store the rows of a backup of `level`.
     pub fn inquire(&self, level: FeatureLevel) -> Result<EarlierAttempt> {
-        let statuses = self.step(match level >= FeatureLevel::THIRD {
-            true => RestoreWrite::InquireFormat3,
-            false => RestoreWrite::Inquire,
+        let statuses = self.step(match level.0 {
+            ..3 => RestoreWrite::Inquire,
+            3 => RestoreWrite::InquireFormat3,
+            _ => RestoreWrite::InquireFormat4,
         })?;
         // No partition finishes before all have their rows.
         let is_complete = statuses.contains(&Finished);
@@ -86,6 +87,12 @@ impl<'a> Ingest<'a> {
 
     fn step(&self, write: RestoreWrite) -> Result<Vec<RestoreStatus>> {
         let replies = self.target.restore(Write::Restore { id: self.id, write })?;
+        if replies.contains(&Refusal::NeedsUpgrade.into()) {
+            return Err(Error::Refused(format!(
+                "the target is too old for the backup; {}",
+                Refusal::NeedsUpgrade
+            )));
+        }
         let status = |reply| {
             RestoreStatus::from_reply(reply)
                 .ok_or_else(|| Error::Unavailable(format!("a partition replied {reply:?}")))

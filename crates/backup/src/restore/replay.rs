@@ -160,7 +160,7 @@ impl Replay<'_> {
                     if is_needed { needed.push(row) } else { others.push(row) }
                 }
                 // One entry removes a limited number of expired keys, so each of them decides what happens to the others.
-                Some(EngineKey::Expiry(at, key) | EngineKey::FieldExpiry(at, key))
+                Some(EngineKey::Expiry(at, key) | EngineKey::Timer(at, key))
                     if at <= last_stamp.max(state.last_time) =>
                 {
                     touched.insert(key)

@@ -87,34 +87,19 @@ fn replay_decides_as_the_cluster_did_by_marks_sizes_and_namespaces() {
 
 #[test]
 fn archive_begins_a_new_backup_when_the_cluster_or_an_entry_has_a_higher_level() {
-    for (reported, of_entries) in [(3, 2), (2, 3)] {
+    for (before, reported, of_entries) in [(2, 3, 2), (2, 2, 3), (3, 4, 3), (3, 3, 4)] {
         let (source, store) = (Cluster::new(2), MemoryStore::default());
         let repository = Repository::new(store.clone());
-        source.set_levels(2, 2);
+        source.set_levels(before, before);
         repository.create(source.at(10), None).unwrap();
         let mut archiver = Archiver::new(&repository, &source);
         source.set_levels(reported, of_entries);
         append(source.at(20), "new");
 
         archiver.round(|reason| assert!(matches!(reason, Error::LevelRaised(_)))).unwrap();
-        assert_eq!(recorded_levels(&store), [2, reported.into()]);
+        assert_eq!(recorded_levels(&store), [before, reported].map(u64::from));
         assert_eq!(Cluster::restored(&repository, Until::Latest).rows(), source.rows());
     }
-}
-
-#[test]
-fn level_that_changes_no_rows_needs_no_new_backup_and_no_newer_program() {
-    let (source, store) = (Cluster::new(2), MemoryStore::default());
-    let repository = Repository::new(store.clone());
-    source.set_levels(3, 3);
-    repository.create(source.at(10), None).unwrap();
-    let mut archiver = Archiver::new(&repository, &source);
-    source.set_levels(4, 3);
-    append(source.at(20), "new");
-
-    archiver.round(|reason| panic!("{reason}")).unwrap();
-    repository.create(source.at(30), None).unwrap();
-    assert_eq!(recorded_levels(&store), [3, 3]);
 }
 
 /// A cluster whose leaders log entries of level 3 once a backup has begun.

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use flin_batch::Batch;
 use flin_data::database::Database;
 use flin_data::operation::{
-    EntryId, Kind, Producer, QueueRead, QueueSetting, QueueWrite, Read, Refusal, Reply,
-    STREAM_LIMITS, StartPosition, WaitFor, Write,
+    EntryId, Kind, Position, Producer, QueueRead, QueueWrite, Read, Refusal, Reply, STREAM_LIMITS,
+    StartPosition, WaitFor, Write,
 };
 
 /// Stands for the last entry that a stream has when the command begins. No entry has a greater id.
@@ -107,6 +107,10 @@ pub enum TopicAction {
         session_ms: Option<u64>,
         start: StartPosition,
     },
+    Commit {
+        group: Bytes,
+        positions: Vec<Position>,
+    },
     Seek {
         group: Bytes,
         start: StartPosition,
@@ -126,6 +130,8 @@ pub enum DatabaseAction {
     /// `None`: all databases.
     Flush(Option<Database>),
     Keys(Filter),
+    /// The same in order, without the shards of queues.
+    Names(Filter),
     RandomKey(Filter),
     Scan {
         filter: Filter,
@@ -177,26 +183,22 @@ impl Source {
 }
 
 impl QueueAction {
-    /// Whether one operation does it if the queue has a single shard, even if that has just changed.
+    /// Whether one operation does it if the queue has a single shard.
     pub fn fits_one_shard(&self) -> bool {
         match self {
             QueueAction::Take(_, wait) => wait.is_zero(),
             QueueAction::Write(write) => {
-                !matches!(write, QueueWrite::Configure { .. } | QueueWrite::Purge)
+                matches!(write, QueueWrite::Push { .. } | QueueWrite::Redrive { .. })
             }
             QueueAction::Read(_) => true,
             QueueAction::Settle(_) | QueueAction::Delete => false,
         }
     }
 
-    /// The same on the first shard alone, without waiting; `None` if that makes no sense.
-    pub(crate) fn on_first_shard(self, key: Bytes) -> Option<Operation> {
+    /// That operation, on the first shard.
+    fn on_first_shard(self, key: Bytes) -> Option<Operation> {
         match self {
-            QueueAction::Write(QueueWrite::Configure { settings })
-                if settings.iter().any(|(setting, _)| *setting == QueueSetting::Shards) =>
-            {
-                None
-            }
+            _ if !self.fits_one_shard() => None,
             QueueAction::Write(write) | QueueAction::Take(write, _) => {
                 Some(Operation::Write(Write::Queue { key, write }))
             }

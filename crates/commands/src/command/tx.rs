@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
+use flin_data::UnexpectedReply;
 use flin_data::database::Database;
 use flin_data::operation::{
     End, ListRead, ListWrite, QueueWrite, Read, Refusal, Reply, WaitFor, Write,
@@ -22,10 +23,13 @@ use flin_resp::Value;
 
 use super::arguments::Args;
 use super::environment::{Environment, Interrupt, Scheduling};
-use super::procedure::{Operation, Procedure, QueueAction, Source, Wait};
+use super::procedure::{Operation, Procedure, Source, Wait};
 use super::{Command, Group};
 use crate::errors;
 use crate::lookups::Lookups;
+
+/// A lease fires a thousand timers. If it finds no message while more are due, it is repeated up to so many times in all.
+const LEASE_ATTEMPTS_MAX: usize = 16;
 
 /// The result of a function, or of one of its steps.
 pub type Result<T = Value, E = Stop> = std::result::Result<T, E>;
@@ -40,6 +44,8 @@ pub struct Tx<'a, 't> {
     /// The selected database. The keys among a command's arguments are already those in it, except
     /// for scripts.
     pub(crate) database: Database,
+    /// See [`Call::shard`](crate::Call::shard).
+    pub(crate) shard: Option<u32>,
     /// Whether the running commands are steps of another one, which renames their keyspace events.
     pub(crate) renames_events: bool,
     /// The bytes of the lines for monitors that wait for the commit.
@@ -97,6 +103,15 @@ impl From<Refusal> for Stop {
     }
 }
 
+impl From<UnexpectedReply> for Stop {
+    fn from(error: UnexpectedReply) -> Self {
+        match error {
+            UnexpectedReply::Refused(refusal) => Stop::Refused(refusal),
+            UnexpectedReply::Form(_) => Stop::Rollback(Value::error(format!("ERR {error}"))),
+        }
+    }
+}
+
 impl From<Abort> for Stop {
     fn from(abort: Abort) -> Self {
         Stop::Interrupted(abort.into())
@@ -127,7 +142,15 @@ impl<'a, 't> Tx<'a, 't> {
 
     fn on(partitions: u16, rows: Rows<'a, 't>) -> Self {
         let (database, outcome) = (Database::DEFAULT, Outcome::default());
-        Tx { rows, partitions, database, renames_events: false, monitored_bytes: 0, outcome }
+        Tx {
+            rows,
+            partitions,
+            database,
+            shard: None,
+            renames_events: false,
+            monitored_bytes: 0,
+            outcome,
+        }
     }
 
     /// Executes a `request` as the client has sent it, with the right number of arguments. The error
@@ -262,15 +285,22 @@ impl<'a, 't> Tx<'a, 't> {
                 self.begin()?;
                 Ok(move_value(self.transaction()?, (key, from), (to, into))?)
             }
-            // An idle worker logs nothing.
-            Write::Queue { ref key, write: QueueWrite::Lease { .. } }
+            Write::Queue { ref key, write: QueueWrite::Lease { count: 1.., .. } }
                 if !self.outcome.is_transaction =>
             {
-                let peek = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
-                match self.transaction()?.read(peek)? {
-                    Reply::Nil | Reply::Int(1..) => Ok(Reply::Array(Vec::new())),
-                    _ => Ok(self.transaction()?.write(write)?),
+                let (nothing, transaction) = (Reply::Array(Vec::new()), self.transaction()?);
+                for _ in 0..LEASE_ATTEMPTS_MAX {
+                    // An idle worker logs nothing.
+                    let peek = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
+                    if let Reply::Nil | Reply::Int(1..) = transaction.read(peek)? {
+                        break;
+                    }
+                    let leased = transaction.write(write.clone())?;
+                    if leased != nothing {
+                        return Ok(leased);
+                    }
                 }
+                Ok(nothing)
             }
             write => Ok(self.transaction()?.write(write)?),
         }
@@ -306,16 +336,6 @@ impl<'a, 't> Tx<'a, 't> {
         Ok(found)
     }
 
-    /// Acts on all shards of the queue at `key`; in a transaction, on the first one.
-    pub(crate) fn queue(&mut self, name: &str, key: Bytes, action: QueueAction) -> Result<Reply> {
-        match self.rows {
-            Rows::Of(..) => self.execute(
-                action.on_first_shard(key).ok_or_else(|| errors::not_in_transaction(name))?,
-            ),
-            Rows::Dry(_) => Ok(self.defer(Procedure::Queue(key, action))?.remove(0).accepted()?),
-        }
-    }
-
     /// Leaves the command `name` to the client's node, with its reply. No transaction can do it.
     pub(crate) fn on_clients_node(&mut self, name: &str, procedure: Procedure) -> Result {
         match self.rows {
@@ -325,7 +345,7 @@ impl<'a, 't> Tx<'a, 't> {
     }
 
     /// In a dry run: the replies of `procedure` if it is done, and else the end of the function.
-    fn defer(&mut self, procedure: Procedure) -> Result<Vec<Reply>> {
+    pub(crate) fn defer(&mut self, procedure: Procedure) -> Result<Vec<Reply>> {
         match &mut self.rows {
             Rows::Dry(replies @ Some(_)) => Ok(replies.take().unwrap_or_default()),
             _ => Err(Stop::Dry(Some(procedure.into()))),

@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    Message, PRIORITY_MAX, QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueRead, QueueSetting, QueueWrite,
-    Receipt, Refusal, Write,
+    Kind, Message, PRIORITY_MAX, QUEUE_MS_MAX, QUEUE_SHARDS_MAX, QueueRead, QueueSetting,
+    QueueSettings, QueueWrite, Receipt, Refusal, Reply, Write,
 };
 use flin_resp::Value;
 
-use crate::arguments::{named_natural, number_in};
+use super::databases::list_names;
+use crate::arguments::{NOT_NEGATIVE, named_natural, number_in};
 use crate::errors::{self, SYNTAX};
 use crate::procedure::QueueAction;
 use crate::reply::{fields, first, plain};
+use crate::shards::in_transaction::on_queue;
 use crate::{Args, Command, Result, Tx};
 
 #[rustfmt::skip]
@@ -26,12 +28,14 @@ pub(super) const COMMANDS: &[Command] = {
         command("q.delete", 2, &[Write], Queue).runs(q_delete).over(ONE_KEY, Scope::Key).says("key", "Deletes a queue with its messages and settings; returns 1 if it existed, else 0."),
         command("q.extend", -4, &[Write, Fast], Queue).runs(q_extend).over(ONE_KEY, Scope::Key).says("key ms receipt [receipt ...]", "Makes leases end this many milliseconds from now; returns how many of the receipts were valid."),
         command("q.len", 2, &[ReadOnly, Fast], Queue).runs(q_len).over(ONE_KEY, Scope::Key).says("key", "Counts the messages that are ready, leased, delayed and dead; all are 0 if the key does not exist."),
+        command("q.list", -1, &[ReadOnly], Queue).runs(|tx, args| list_names(tx, args, Kind::Queue)).over(Keys::None, Scope::Cluster).says("[pattern]", "Returns the names of all queues, or of the matching ones, in order and without their shards. Like `KEYS`, it visits every key."),
         command("q.nack", -3, &[Write, Fast], Queue).runs(q_nack).over(ONE_KEY, Scope::Key).says("key <receipt | [DELAY ms] [REASON words] RECEIPTS receipt [receipt ...]>", "Returns messages to the queue, to be taken again, and returns how many of the receipts were valid."),
         command("q.peek", -2, &[ReadOnly, Fast], Queue).runs(q_peek).over(ONE_KEY, Scope::Key).says("key [COUNT count]", "Returns the messages that would be taken next, without a lease."),
         command("q.pop", -2, &[Write, Fast, Blocking], Queue).runs(|tx, args| take(tx, args, Some(0))).over(ONE_KEY, Scope::Key).says("key [COUNT count] [WAIT ms]", "Removes messages and returns them; they are lost if the reply is."),
         command("q.purge", 2, &[Write], Queue).runs(q_purge).over(ONE_KEY, Scope::Key).says("key", "Removes all messages and returns their number; the settings stay."),
-        command("q.push", -3, &[Write, DenyOom, Fast], Queue).runs(q_push).over(ONE_KEY, Scope::Key).says("key <payload | [DELAY ms] [PRIORITY 0-9] [TTL ms] [HEADER name value ...] <VALUES payload [payload ...] | ID words VALUES payload>>", "Adds messages and returns their ids; a message with a known `ID` is not added again. Fails with `QUEUEFULL` if no message fits. If only some fit, the array has that error in place of the id of each of the others: check every element."),
+        command("q.push", -3, &[Write, DenyOom, Fast], Queue).runs(q_push).over(ONE_KEY, Scope::Key).says("key <payload | [DELAY ms] [PRIORITY 0-9] [TTL ms] [GROUP name] [HEADER name value ...] <VALUES payload [payload ...] | ID words VALUES payload>>", "Adds messages and returns their ids; a message with a known `ID` is not added again. The messages of a `GROUP` are leased one at a time, in order. Fails with `QUEUEFULL` if no message fits. If only some fit, the array has that error in place of the id of each of the others: check every element."),
         command("q.redrive", -2, &[Write], Queue).runs(q_redrive).over(ONE_KEY, Scope::Key).says("key [COUNT count] [REASON words]", "Makes dead messages ready again and returns how many: at most 1,000 at a time. With `REASON`, only those of the 10,000 oldest whose reason contains this text."),
+        command("q.remove", -3, &[Write], Queue).runs(q_remove).over(ONE_KEY, Scope::Key).says("key id [id ...]", "Removes up to 1,000 messages that are ready, delayed or dead, and returns how many there were. Leased ones stay."),
         command("q.take", -2, &[Write, Fast, Blocking], Queue).runs(|tx, args| take(tx, args, None)).over(ONE_KEY, Scope::Key).says("key [COUNT count] [VISIBLE ms] [WAIT ms]", "Leases messages; returns id, receipt, payload, number of deliveries and headers of each."),
     ]
 };
@@ -39,7 +43,7 @@ pub(super) const COMMANDS: &[Command] = {
 fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, has_options) = (args.parse()?, args.rest().len() > 1);
     let (mut delay_ms, mut ttl_ms, mut priority) = (0, None, 0);
-    let (mut deduplication, mut headers) = (None, Vec::new());
+    let (mut deduplication, mut group, mut headers) = (None, None, Vec::new());
     while has_options && !args.flag("values") {
         match args.option().ok_or(SYNTAX)?.as_str() {
             "DELAY" => delay_ms = milliseconds("DELAY", args.value()?)?,
@@ -49,6 +53,7 @@ fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
                 priority = u8::try_from(number).unwrap_or(PRIORITY_MAX);
             }
             "ID" => deduplication = Some(args.parse::<Bytes>()?),
+            "GROUP" => group = Some(args.parse::<Bytes>()?),
             "HEADER" => headers.extend([args.parse::<Bytes>()?, args.parse()?]),
             _ => return Ok(SYNTAX),
         }
@@ -66,10 +71,11 @@ fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
         payload: payload.clone(),
         headers: headers.clone(),
         deduplication: deduplication.clone(),
+        group: group.clone(),
     };
     let messages = args.rest().iter().map(message).collect();
     let push = QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard: false };
-    tx.queue(args.name, key, QueueAction::Write(push)).map(if has_options { plain } else { first })
+    on_queue(tx, key, QueueAction::Write(push)).map(if has_options { plain } else { first })
 }
 
 /// `Q.POP` has a `visible_ms` of 0, which acknowledges the messages at once.
@@ -88,8 +94,7 @@ fn take(tx: &mut Tx, args: &mut Args, mut visible_ms: Option<u64>) -> Result {
     }
 
     let wait = if count > 0 { wait } else { Duration::ZERO };
-    tx.queue(args.name, key, QueueAction::Take(QueueWrite::Lease { count, visible_ms }, wait))
-        .map(plain)
+    on_queue(tx, key, QueueAction::Take(QueueWrite::Lease { count, visible_ms }, wait)).map(plain)
 }
 
 fn q_ack(tx: &mut Tx, args: &mut Args) -> Result {
@@ -135,16 +140,16 @@ fn settle(
     {
         return tx.write(Write::Queue { key, write }).map(plain);
     }
-    tx.queue(args.name, key, QueueAction::Settle(writes)).map(plain)
+    on_queue(tx, key, QueueAction::Settle(writes)).map(plain)
 }
 
 fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, names) = (args.parse()?, QueueSetting::ALL.map(QueueSetting::as_str));
     if args.rest().is_empty() {
-        return Ok(fields(
-            tx.queue(args.name, key, QueueAction::Read(QueueRead::Settings))?,
-            &names,
-        ));
+        let all = on_queue(tx, key, QueueAction::Read(QueueRead::Settings))?
+            .parse::<QueueSettings>()?
+            .all();
+        return Ok(fields(Reply::Array(all.map(|(_, value)| Reply::of(value)).into()), &names));
     }
 
     let (pairs, []) = args.rest().as_chunks::<2>() else { return Ok(SYNTAX) };
@@ -156,30 +161,37 @@ fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
         Ok((setting, number_in(setting.as_str(), unit, value, allowed)?))
     };
     let settings = pairs.iter().map(setting).collect::<Result<_, Value>>()?;
-    tx.queue(args.name, key, QueueAction::Write(QueueWrite::Configure { settings })).map(plain)
+    on_queue(tx, key, QueueAction::Write(QueueWrite::Configure { settings })).map(plain)
 }
 
 fn q_dead(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, count) = (args.parse()?, count_or(args, 10)?);
-    tx.queue(args.name, key, QueueAction::Read(QueueRead::Dead { count })).map(plain)
+    on_queue(tx, key, QueueAction::Read(QueueRead::Dead { count })).map(plain)
 }
 
 fn q_peek(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, count) = (args.parse()?, count_or(args, 1)?);
-    tx.queue(args.name, key, QueueAction::Read(QueueRead::Peek { count })).map(plain)
+    on_queue(tx, key, QueueAction::Read(QueueRead::Peek { count })).map(plain)
 }
 
 fn q_len(tx: &mut Tx, args: &mut Args) -> Result {
-    let lengths = tx.queue(args.name, args.parse()?, QueueAction::Read(QueueRead::Lengths))?;
+    let lengths = on_queue(tx, args.parse()?, QueueAction::Read(QueueRead::Lengths))?;
     Ok(fields(lengths, &["ready", "leased", "delayed", "dead"]))
 }
 
 fn q_purge(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.queue(args.name, args.parse()?, QueueAction::Write(QueueWrite::Purge)).map(plain)
+    on_queue(tx, args.parse()?, QueueAction::Write(QueueWrite::Purge)).map(plain)
 }
 
 fn q_delete(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.queue(args.name, args.parse()?, QueueAction::Delete).map(plain)
+    on_queue(tx, args.parse()?, QueueAction::Delete).map(plain)
+}
+
+fn q_remove(tx: &mut Tx, args: &mut Args) -> Result {
+    let key = args.parse()?;
+    let ids = args.rest().iter().map(|id| number_in("the id", "", id, NOT_NEGATIVE));
+    let remove = QueueWrite::Remove { ids: ids.collect::<Result<_, Value>>()? };
+    on_queue(tx, key, QueueAction::Write(remove)).map(plain)
 }
 
 fn q_redrive(tx: &mut Tx, args: &mut Args) -> Result {
@@ -193,7 +205,7 @@ fn q_redrive(tx: &mut Tx, args: &mut Args) -> Result {
     }
 
     let redrive = QueueWrite::Redrive { count, after: 0, reason };
-    tx.queue(args.name, key, QueueAction::Write(redrive)).map(first)
+    on_queue(tx, key, QueueAction::Write(redrive)).map(first)
 }
 
 /// The value of the option `name`: a time in milliseconds.

@@ -3,27 +3,29 @@
 use bytes::Bytes;
 use flin_batch::Batch;
 use flin_data::operation::{
-    EntryId, Position, Producer, Refusal, STREAM_LIMITS, StartPosition, TopicGroupWrite,
+    EntryId, Kind, Position, Producer, Refusal, STREAM_LIMITS, StartPosition, TopicGroupWrite,
     TopicWrite, Write,
 };
 use flin_resp::Value;
 
+use super::databases::list_names;
 use super::streams::arguments::{id, position};
 use super::streams::reads::t_read;
 use crate::arguments::{NOT_NEGATIVE, named_natural, natural, number_in};
 use crate::errors::{self, SYNTAX};
 use crate::procedure::{Limits, TopicAction};
 use crate::reply::plain;
-use crate::{Args, Command, Procedure, Result, Tx};
+use crate::shards::in_transaction::on_topic;
+use crate::{Args, Command, Result, Tx};
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
         command("t.batch", -3, &[Write, DenyOom], Topic).runs(t_batch).over(ONE_KEY, Scope::PartitionEach).says("stream batch [ONCE producer sequence]", "Adds the entries of a compressed batch to a stream or shard; returns the first and the last of their consecutive ids."),
-        command("t.commit", -6, &[Write, Fast], Topic).runs(|tx, args| commit(tx, args, false)).over(ONE_KEY, Scope::Key).says("topic group shard generation id [shard generation id ...]", "Stores the positions up to which shards are processed; returns for each 1, or 0 if another member owns it by now."),
+        command("t.commit", -6, &[Write, Fast], Topic).runs(|tx, args| commit(tx, args, false)).over(ONE_KEY, Scope::Key).says("topic group shard generation id [shard generation id ...]", "Stores the positions up to which shards are processed; returns for each 1, or 0 if another member owns it by now. A position beyond the end of the shard, or before the last commit, is refused."),
         command("t.config", -2, &[Write], Topic).runs(t_config).over(ONE_KEY, Scope::PartitionEach).says("topic|stream [MAX-LENGTH entries] [RETENTION-MS ms] [MAX-BYTES bytes] [COMPACT 0|1]", "Returns the limits of each shard, or changes them; 0 is no limit."),
-        command("t.create", -3, &[Write, DenyOom], Topic).runs(t_create).over(ONE_KEY, Scope::PartitionEach).says("topic shards [MAX-LENGTH entries] [RETENTION-MS ms] [MAX-BYTES bytes] [COMPACT 0|1]", "Creates a topic; returns 1, or 0 if it exists with this number of shards."),
+        command("t.create", -3, &[Write, DenyOom], Topic).runs(t_create).over(ONE_KEY, Scope::PartitionEach).says("topic shards [MAX-LENGTH entries] [RETENTION-MS ms] [MAX-BYTES bytes] [COMPACT 0|1]", "Creates a topic; returns 1, or 0 if it exists with this number of shards. Shards that exist keep their limits."),
         command("t.delete", 2, &[Write], Topic).runs(|tx, args| on_shards(tx, args, TopicAction::Delete)).over(ONE_KEY, Scope::PartitionEach).says("topic|stream", "Removes a topic with its groups and shards; returns 1 or 0."),
         command("t.forget", 3, &[Write, Fast], Topic).runs(t_forget).over(ONE_KEY, Scope::Key).says("topic group", "Removes a group; returns 1 if it existed, else 0."),
         command("t.group", 3, &[ReadOnly], Topic).runs(t_group).over(ONE_KEY, Scope::PartitionEach).says("topic group", "Describes a group: its members, and the owner, position and lag of each shard."),
@@ -31,6 +33,7 @@ pub(super) const COMMANDS: &[Command] = {
         command("t.info", 2, &[ReadOnly], Topic).runs(|tx, args| on_shards(tx, args, TopicAction::Describe)).over(ONE_KEY, Scope::PartitionEach).says("topic|stream", "Describes the shards."),
         command("t.join", -4, &[Write, Fast], Topic).runs(t_join).over(ONE_KEY, Scope::PartitionEach).says("topic group member [SESSION ms] [START id|$]", "Joins a group, or renews the membership; returns the member's shards."),
         command("t.leave", 4, &[Write, Fast], Topic).runs(t_leave).over(ONE_KEY, Scope::Key).says("topic group member", "Ends a membership; returns 1 if there was one, else 0."),
+        command("t.list", -1, &[ReadOnly], Topic).runs(|tx, args| list_names(tx, args, Kind::Topic)).over(Keys::None, Scope::Cluster).says("[pattern]", "Returns the names of all topics, or of the matching ones, in order. Like `KEYS`, it visits every key."),
         command("t.publish", -5, &[Write, DenyOom], Topic).runs(t_publish).over(ONE_KEY, Scope::PartitionEach).says("topic|stream entry-key [ONCE producer sequence] field value [field value ...]", "Adds an entry to the shard of this key, or to any shard if the key is empty; returns the stream and the id. An unknown name creates a stream, as with `XADD`."),
         command("t.read", -4, &[ReadOnly, Blocking, MovableKeys], Topic).runs(t_read).over(Keys::BehindStreams, Scope::Key).says("[COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]", "The same as `XREAD`, but batches stay compressed: each is an id, how many of its entries to skip, and the batch; the id is that of the first entry after those. There may be more entries than `COUNT`."),
         command("t.release", -6, &[Write, Fast], Topic).runs(|tx, args| commit(tx, args, true)).over(ONE_KEY, Scope::Key).says("topic group shard generation id [shard generation id ...]", "The same as `T.COMMIT`, and releases the shards for other members."),
@@ -41,13 +44,13 @@ pub(super) const COMMANDS: &[Command] = {
 
 /// The commands that have no argument but the topic.
 fn on_shards(tx: &mut Tx, args: &mut Args, action: TopicAction) -> Result {
-    tx.on_clients_node(args.name, Procedure::Topic(args.parse()?, action))
+    on_topic(tx, args.parse()?, action)
 }
 
 fn t_create(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, shards) = (args.parse()?, natural_or(args.value()?, Refusal::ShardsOutOfRange)?);
     let action = TopicAction::Create { shards, limits: limits(args.rest())? };
-    tx.on_clients_node(args.name, Procedure::Topic(key, action))
+    on_topic(tx, key, action)
 }
 
 fn t_config(tx: &mut Tx, args: &mut Args) -> Result {
@@ -56,7 +59,7 @@ fn t_config(tx: &mut Tx, args: &mut Args) -> Result {
         [] => TopicAction::GetLimits,
         settings => TopicAction::SetLimits(limits(settings)?),
     };
-    tx.on_clients_node(args.name, Procedure::Topic(key, action))
+    on_topic(tx, key, action)
 }
 
 fn t_publish(tx: &mut Tx, args: &mut Args) -> Result {
@@ -68,7 +71,7 @@ fn t_publish(tx: &mut Tx, args: &mut Args) -> Result {
     }
 
     let action = TopicAction::Publish { key, fields: args.rest().to_vec(), producer };
-    tx.on_clients_node(args.name, Procedure::Topic(topic, action))
+    on_topic(tx, topic, action)
 }
 
 fn t_batch(tx: &mut Tx, args: &mut Args) -> Result {
@@ -78,7 +81,7 @@ fn t_batch(tx: &mut Tx, args: &mut Args) -> Result {
 
     let batch = Batch::open(frame).map_err(|error| Value::error(format!("ERR {error}")))?;
     let action = TopicAction::PublishBatch { batch, producer };
-    tx.on_clients_node(args.name, Procedure::Topic(key, action))
+    on_topic(tx, key, action)
 }
 
 fn t_join(tx: &mut Tx, args: &mut Args) -> Result {
@@ -96,18 +99,18 @@ fn t_join(tx: &mut Tx, args: &mut Args) -> Result {
     }
 
     let action = TopicAction::Join { group, member, session_ms, start };
-    tx.on_clients_node(args.name, Procedure::Topic(key, action))
+    on_topic(tx, key, action)
 }
 
 fn t_seek(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, group) = args.parse()?;
     let action = TopicAction::Seek { group, start: position(args.value()?)? };
-    tx.on_clients_node(args.name, Procedure::Topic(key, action))
+    on_topic(tx, key, action)
 }
 
 fn t_group(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, group) = args.parse()?;
-    tx.on_clients_node(args.name, Procedure::Topic(key, TopicAction::DescribeGroup(group)))
+    on_topic(tx, key, TopicAction::DescribeGroup(group))
 }
 
 fn commit(tx: &mut Tx, args: &mut Args, release: bool) -> Result {
@@ -120,7 +123,7 @@ fn commit(tx: &mut Tx, args: &mut Args, release: bool) -> Result {
     };
 
     let positions = positions.iter().map(parse).collect::<Result<_, Value>>()?;
-    write_group(tx, key, group, TopicGroupWrite::Commit { positions })
+    on_topic(tx, key, TopicAction::Commit { group, positions })
 }
 
 fn t_leave(tx: &mut Tx, args: &mut Args) -> Result {

@@ -12,6 +12,7 @@ use flin_commands::{Call, Command, Operation, Procedure, Scope, Stop, Tx};
 use flin_data::database::Database;
 use flin_data::transaction::Workspace;
 use flin_resp::{Limits, RequestDecoder, Value};
+use flin_storage::ids::FeatureLevel;
 use goldenscript::{Context, Runner};
 
 use crate::rows::{Alone, Empty, NOW, PARTITIONS};
@@ -41,7 +42,7 @@ impl Runner for ScriptRunner {
             RequestDecoder::new(Limits::default()).decode(&mut input)?.ok_or("no request")?;
         let command = Command::find(&arguments[0]).filter(|it| it.accepts(arguments.len()));
         let command = command.ok_or("no command has this name and so many arguments")?;
-        let call = Call { command, database: Database::DEFAULT, arguments };
+        let call = Call::new(command, Database::DEFAULT, arguments);
 
         let reply = self.on(0, |tx| call.run(tx));
         assert_eq!(self.on(1, |tx| run_by_operations(&call, tx)), reply, "{}", line.name);
@@ -86,7 +87,8 @@ fn shown(value: &Value) -> String {
 }
 
 fn run_script(name: &str) -> std::io::Result<()> {
-    let workspaces = [(); 2].map(|()| Workspace::new(PARTITIONS, NOW));
+    let workspaces =
+        [(); 2].map(|()| Workspace::new(PARTITIONS, NOW).at_level(FeatureLevel::NEWEST));
     let mut runner = ScriptRunner { workspaces, environments: Default::default() };
     goldenscript::run(&mut runner, format!("tests/scripts/{name}"))
 }

@@ -9,8 +9,8 @@ use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 pub(super) struct BufferedKey {
     /// The header of the engine's record; `None` if it has none.
     pub stored: Option<RecordHeader>,
-    /// When the first field of the engine's record expires.
-    pub stored_field_expiry: Option<Timestamp>,
+    /// The [first timer](Record::first_timer) of the engine's record.
+    pub stored_timer: Option<Timestamp>,
     /// The length that the engine's hash index has, see [`indexes`].
     pub stored_length: Option<u32>,
     /// The record as the run sees it. Its namespace is in `element_changes`.
@@ -45,7 +45,7 @@ impl BufferedKey {
         let element_changes = ElementChanges::new(record.as_ref());
         BufferedKey {
             stored: record.as_ref().map(Record::header),
-            stored_field_expiry: record.as_ref().and_then(Record::first_field_expiry),
+            stored_timer: record.as_ref().and_then(Record::first_timer),
             stored_length: record.as_ref().and_then(Record::indexed_length),
             current: record.map(Record::without_namespace),
             without_value: false,
@@ -90,7 +90,7 @@ impl BufferedKey {
         self.current.as_ref().map_or(0, |record| record.value.len())
     }
 
-    /// Adds the edits of the record, and of its row in the index of fields.
+    /// Adds the edits of the record, and of its row in the index of timers.
     pub fn write(&self, partition: PartitionId, key: &[u8], edits: &mut RecordEdits<'_>) {
         if self.stored.is_none() && self.current.is_none() {
             return;
@@ -103,17 +103,17 @@ impl BufferedKey {
         let record = placed.as_ref().or(self.current.as_ref());
         edits.record(partition, key, record, replaced.unwrap_or_default());
 
-        let field_expiry = self.current.as_ref().and_then(Record::first_field_expiry);
-        if field_expiry != self.stored_field_expiry {
+        let timer = self.current.as_ref().and_then(Record::first_timer);
+        if timer != self.stored_timer {
             let mut index = |expires, exists| {
-                edits.index(partition, &EngineKey::FieldExpiry(expires, key), exists);
+                edits.index(partition, &EngineKey::Timer(expires, key), exists);
             };
-            self.stored_field_expiry.into_iter().for_each(|expires| index(expires, false));
-            field_expiry.into_iter().for_each(|expires| index(expires, true));
+            self.stored_timer.into_iter().for_each(|expires| index(expires, false));
+            timer.into_iter().for_each(|expires| index(expires, true));
         }
     }
 
-    /// At most what [`BufferedKey::write`] writes, unless fields expire.
+    /// At most what [`BufferedKey::write`] writes, unless it has timers.
     pub fn edit_bytes_max(&self, key: &[u8]) -> usize {
         EngineKey::Data(key).size_bytes()
             + self.current.as_ref().map_or(0, Record::size_bytes)

@@ -46,10 +46,12 @@ pub(crate) struct CommandState {
     value_bytes: usize,
     /// The values among them that are counted once for each key.
     replaced_bytes: BTreeMap<Bytes, usize>,
-    /// How many ids it has given.
+    /// The counter of its [ids](UniqueIds).
     pub ids_given: u64,
     /// Whether one of its writes has met a lock.
     pub has_met_lock: bool,
+    /// Whether it has fired timers of queues or streams, and has left others that are due.
+    pub has_more_timers: bool,
     /// The digest of its replies.
     pub replies: Digest,
     pub effects: CommandEffects,
@@ -60,7 +62,7 @@ pub(crate) struct CommandState {
 pub struct CommandEffects {
     /// The keys at which blocked clients may find something, with how many can be served.
     pub filled: Vec<(Bytes, usize)>,
-    /// The keys that transactions have changed.
+    /// The keys that transactions or timers have changed.
     pub installed: Vec<Bytes>,
     /// Whether a transaction has removed keys that `installed` does not name.
     pub has_flushed: bool,
@@ -115,6 +117,16 @@ impl ApplyContext<'_> {
         *self.command = CommandState { stamp, ..CommandState::default() };
         self.state.last_time = self.state.last_time.max(stamp);
         self.buffer.begin_command(level, index, self.state);
+        if !self.allows_format_4() {
+            self.state.timers_indexed_until = 0;
+        } else if self.buffer.key_count() == 0 {
+            self.state.timers_indexed_until = u64::MAX;
+        }
+    }
+
+    /// Whether the command is of feature level 4 or later.
+    pub fn allows_format_4(&self) -> bool {
+        self.buffer.ledger.level >= FeatureLevel::FOURTH
     }
 
     /// The digest of the last command.
@@ -181,16 +193,23 @@ impl ApplyContext<'_> {
         key: &Bytes,
         kind: Kind,
     ) -> Result<Option<(Collection<'_>, UniqueIds<'_>)>> {
-        let ids = UniqueIds::new(self.buffer.offset_index(), &mut self.command.ids_given);
+        let first = if self.allows_format_4() { UniqueIds::first_of(self.partition) } else { 0 };
+        let ids = UniqueIds::new(self.buffer.offset_index(), first, &mut self.command.ids_given);
         let collection = self.buffer.collection(key, kind, self.state.last_time)?;
         Ok(collection.map(|collection| (collection, ids)))
     }
 
-    /// Lets `ExpireDue` find the fields of a record that was computed elsewhere: they may have expired since.
-    pub fn note_field_expiry(&mut self, record: &Record) {
-        if let Some(first) = record.first_field_expiry() {
-            self.state.due_from = self.state.due_from.min(first);
+    /// Lets `ExpireDue` and `IndexTimers` find a record that was computed elsewhere.
+    pub fn note_record(&mut self, record: &Record) {
+        self.note_timer(record.first_timer());
+        if record.has_unindexed_timers() {
+            self.state.timers_indexed_until = 0;
         }
+    }
+
+    /// Lets `ExpireDue` find a [timer](Record::first_timer), which may be due already.
+    pub fn note_timer(&mut self, timer: Option<Timestamp>) {
+        self.state.due_from = timer.map_or(self.state.due_from, |at| at.min(self.state.due_from));
     }
 
     /// Whether `key` is a queue with several shards. Only `QueueWrite::Delete` may remove one: the other shards would stay.

@@ -49,12 +49,15 @@ pub(super) fn rename(context: &mut ApplyContext<'_>, from: &Bytes, to: &Bytes) -
     }
 
     let bytes = record.value.len();
-    buffer.entry_without_value(to, now)?.set(record);
+    buffer.entry_without_value(to, now)?.set(record.clone());
     buffer.move_elements(from, to, now)?;
 
     buffer.event_log.record(from, "rename_from");
     buffer.event_log.record(to, "rename_to");
     context.count_replaced_value(to, bytes);
+    if record.kind == Kind::Stream {
+        context.note_record(&record);
+    }
     Ok(Reply::Ok)
 }
 

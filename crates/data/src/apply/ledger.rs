@@ -14,6 +14,8 @@ use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 const WRITE_BITS: u32 = 20;
 
 pub(crate) struct Ledger {
+    /// That of the current command.
+    pub level: FeatureLevel,
     /// The version of the current write; `None` below feature level 3.
     pub version: Option<u64>,
     pub size: DataSize,
@@ -29,6 +31,7 @@ pub(crate) struct Ledger {
 impl Ledger {
     pub fn new(size: DataSize) -> Self {
         Ledger {
+            level: FeatureLevel::FIRST,
             version: None,
             size,
             is_workspace: false,
@@ -47,7 +50,7 @@ impl Ledger {
         keys: u64,
     ) {
         self.version = (level >= FeatureLevel::THIRD).then_some(index.0 << WRITE_BITS);
-        (self.now, self.namespaces) = (now, (index, 0));
+        (self.level, self.now, self.namespaces) = (level, now, (index, 0));
         if !self.is_kept() {
             self.size = DataSize::default();
         } else if keys == 0 {

@@ -47,7 +47,7 @@ use crate::read::read_buffered;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::restore;
-use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
+use crate::{list, members, queue, sorted_set, stream, string, timers, topic, transaction};
 use flin_storage::engine::{Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
@@ -138,18 +138,19 @@ impl<'a> Apply<'a> {
         Ok(replies)
     }
 
-    /// Applies the next section of a partition, from an envelope with the time `stamp`.
+    /// Applies the next section of a partition, from an envelope of `level` with the time `stamp`.
     ///
     /// # Errors
     /// Those of the engine; the run is then of no use.
     pub fn section(
         &mut self,
         section: &Section,
+        level: FeatureLevel,
         stamp: Timestamp,
         writes: Vec<Write>,
     ) -> Result<()> {
         let mut context = self.context(section.partition);
-        context.begin_command(FeatureLevel::THIRD, section.index, stamp);
+        context.begin_command(level, section.index, stamp);
         writes.into_iter().try_for_each(|write| context.next_write(write).map(drop))?;
         context.end_section(section.link != 0);
         Ok(())
@@ -355,6 +356,7 @@ impl ApplyContext<'_> {
                 Ok(Refusal::NestedBatch.into())
             }
             Write::Restore { id, write } => restore::apply::apply(context, id, write),
+            Write::IndexTimers => timers::apply::index_older(context).map(|()| Reply::Ok),
             Write::Database(write) => keys::change_databases(context, write),
             Write::Flush => {
                 context.buffer.flush();
@@ -365,8 +367,7 @@ impl ApplyContext<'_> {
                 let (from, now) = (context.state.due_from, context.now());
                 let (removed, due_from) =
                     context.buffer.remove_due(from, now, limit, &context.state.transactions)?;
-                context.state.due_from =
-                    due_from.min(members::expiry::apply::remove_due(context, limit)?);
+                context.state.due_from = due_from.min(timers::apply::fire_due(context, limit)?);
                 Ok(Reply::of_size(removed))
             }
         }
@@ -378,6 +379,7 @@ fn obeys_locks(write: &Write) -> bool {
         write,
         Write::Transaction { .. }
             | Write::ExpireDue { .. }
+            | Write::IndexTimers
             | Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::ResetTime { .. })
     )
 }

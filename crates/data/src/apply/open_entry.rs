@@ -41,6 +41,7 @@ pub struct OpenEntry<'a> {
     before: PartitionStates<'a>,
     /// What `before` has returned last. That searches, and a request asks several times.
     last_before: Cell<Option<(PartitionId, &'a PartitionState)>>,
+    level: FeatureLevel,
     stamp: Timestamp,
     /// It has the partitions that get a section. The others keep the time of their last one.
     apply: Apply<'a>,
@@ -84,16 +85,18 @@ pub struct ExecutedSection {
 }
 
 impl<'a> OpenEntry<'a> {
-    /// Opens an entry at the time `stamp`, on what `reader` holds, of which `before` has the records.
+    /// Opens an entry of `level` at the time `stamp`, on what `reader` holds, of which `before` has the records.
     pub fn new(
         reader: &'a MeteredReader<'a>,
         before: PartitionStates<'a>,
+        level: FeatureLevel,
         stamp: Timestamp,
     ) -> Self {
         OpenEntry {
             reader,
             before,
             last_before: Cell::new(None),
+            level,
             stamp,
             apply: Apply::new(reader),
             writes: Vec::new(),
@@ -151,6 +154,11 @@ impl<'a> OpenEntry<'a> {
                 && keys.iter().any(|key| transactions.is_locked(key))
                 && !is_active(Bug::ExecuteThroughLocks)
         })
+    }
+
+    /// Whether the last `ExpireDue` of `partition` has fired timers of queues or streams, and has left others that are due.
+    pub fn take_has_more_timers(&mut self, partition: PartitionId) -> bool {
+        std::mem::take(&mut self.context(partition).command.has_more_timers)
     }
 
     /// The keyspace events of the writes.
@@ -303,8 +311,7 @@ impl<'a> OpenEntry<'a> {
             sections.push(Section { partition, index, link, digest, writes: Bytes::new() });
         }
 
-        let level = FeatureLevel::NEWEST_OF_DATA;
-        let envelope = Envelope { level, stamp: self.stamp, sections, step: None };
+        let envelope = Envelope { level: self.level, stamp: self.stamp, sections, step: None };
         let data = envelope.encode_with(self.encoded.len(), |section, out| {
             let writes = writes_of(section.partition);
             put_varint(out, writes.iter().map(|write| write.bytes.len() as u64).sum());
@@ -340,6 +347,6 @@ impl<'a> OpenEntry<'a> {
     fn begin_section(&mut self, partition: PartitionId) {
         let mut context = self.apply.context(partition);
         let index = context.state.applied.next();
-        context.begin_command(FeatureLevel::NEWEST_OF_DATA, index, self.stamp);
+        context.begin_command(self.level, index, self.stamp);
     }
 }

@@ -11,6 +11,7 @@ use crate::apply::context::ApplyContext;
 use crate::apply::is_locked;
 use crate::keys::{Kind, Record};
 use crate::operation::{MembersWrite, StreamWrite, StringWrite, Trim, TrimStrategy, Write};
+use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::{stream, string};
 use flin_storage::engine::Result;
@@ -18,8 +19,12 @@ use flin_storage::ids::Timestamp;
 
 impl ApplyContext<'_> {
     /// Returns the reply of `write` if it must not be applied, because it would change nothing but
-    /// a version. This changes no row and no count, so followers need not know of it.
+    /// a version, or is newer than the command. This changes no row and no count, so followers need not know of it.
     pub(crate) fn skip_if_unchanged(&mut self, write: &mut Write) -> Result<Option<Reply>> {
+        if !self.allows_format_4() && write.is_of_level_4() {
+            return Ok(Some(Refusal::NeedsUpgrade.into()));
+        }
+
         // Members of a set have no values. So this form has the same result, and needs no look.
         if let Write::Members { kind: Kind::Set, write, .. } = write
             && let MembersWrite::Put { if_absent, .. } = write

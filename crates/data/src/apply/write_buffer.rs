@@ -174,7 +174,7 @@ impl PartitionKeys {
                 Space::Hash,
                 Space::DatabaseHash,
                 Space::Expiry,
-                Space::FieldExpiry,
+                Space::Timer,
             ] {
                 let (from, to) = space_range(self.partition, space);
                 out.edits.push(Edit::DeleteRange { from: from.into(), to: to.into() });
@@ -324,6 +324,15 @@ impl PartitionBuffer<'_> {
             return Ok(false);
         }
         self.position(key, |_| Ok(loaded)).map(|_| true)
+    }
+
+    /// The data type of `key`, even if it has expired. This adds nothing to the buffer.
+    pub fn kind(&mut self, key: &[u8]) -> Result<Option<Kind>> {
+        let kind = |buffered: &BufferedKey| buffered.current.as_ref().map(|record| record.kind);
+        if let Some(kind) = self.get(key).map(kind).or(self.own.flushed.then_some(None)) {
+            return Ok(kind);
+        }
+        Ok(kind(&load_header(self.reader, self.own.partition, key, &mut self.shared.scratch)?))
     }
 
     /// The record of `key` for a read, even if it has expired.

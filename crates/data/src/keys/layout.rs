@@ -46,8 +46,8 @@ pub enum Space {
     Removal = b'R',
     /// User keys by expiry.
     Expiry = b'T',
-    /// Hashes by the first expiry of a field.
-    FieldExpiry = b'X',
+    /// Hashes, queues and streams by their first timer.
+    Timer = b'X',
 }
 
 impl Space {
@@ -74,8 +74,8 @@ pub enum EngineKey<'a> {
     Removal(u16),
     /// The expiry of a user key, and the key.
     Expiry(Timestamp, &'a [u8]),
-    /// The first expiry among the fields of a hash, and its key.
-    FieldExpiry(Timestamp, &'a [u8]),
+    /// The first timer of a user key, and the key.
+    Timer(Timestamp, &'a [u8]),
 }
 
 impl<'a> EngineKey<'a> {
@@ -108,7 +108,7 @@ impl<'a> EngineKey<'a> {
             }
             b'X' => {
                 let (moment, key) = split_moment(rest)?;
-                EngineKey::FieldExpiry(moment, key)
+                EngineKey::Timer(moment, key)
             }
             _ => return None,
         };
@@ -146,8 +146,8 @@ impl<'a> EngineKey<'a> {
                 out.put_u8(Space::Intent as u8);
                 out.put_slice(row);
             }
-            EngineKey::FieldExpiry(moment, key) => {
-                out.put_u8(Space::FieldExpiry as u8);
+            EngineKey::Timer(moment, key) => {
+                out.put_u8(Space::Timer as u8);
                 out.put_u64(moment.0);
                 out.put_slice(key);
             }
@@ -170,9 +170,7 @@ impl<'a> EngineKey<'a> {
                 EngineKey::Hash(_, key) => {
                     usize::from(Database::of(key) != Database::DEFAULT) + HASH_BYTES + key.len()
                 }
-                EngineKey::Expiry(_, key) | EngineKey::FieldExpiry(_, key) => {
-                    MOMENT_BYTES + key.len()
-                }
+                EngineKey::Expiry(_, key) | EngineKey::Timer(_, key) => MOMENT_BYTES + key.len(),
             }
     }
 
@@ -242,13 +240,13 @@ pub fn expiry_range(
     time_range(partition, Space::Expiry, first, last)
 }
 
-/// As [`expiry_range`], for the index of fields.
-pub(crate) fn field_expiry_range(
+/// As [`expiry_range`], for the index of timers.
+pub(crate) fn timer_range(
     partition: PartitionId,
     first: Timestamp,
     last: Timestamp,
 ) -> (Vec<u8>, Vec<u8>) {
-    time_range(partition, Space::FieldExpiry, first, last)
+    time_range(partition, Space::Timer, first, last)
 }
 
 fn time_range(

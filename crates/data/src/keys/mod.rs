@@ -41,9 +41,7 @@ pub use layout::{
     hash_range, holds_only_elements, is_user_record, may_hold_user_records, partition_of_row,
     partition_range, prefix_end, space_range,
 };
-pub(crate) use layout::{
-    element_of, element_range, field_expiry_range, prefix_of, user_key_of_data,
-};
+pub(crate) use layout::{element_of, element_range, prefix_of, timer_range, user_key_of_data};
 pub use partition_state::{DataSize, Owner, PartitionState, PartitionVersion};
 pub use record::{Extent, Kind, Layout, Record, RecordHeader};
 pub(crate) use record::{FieldExpiries, unreadable_record};

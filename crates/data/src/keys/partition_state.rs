@@ -15,8 +15,8 @@ use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM};
 use flin_storage::membership::Configuration;
 
 /// The newest version of the record. Version 1 has no [`PartitionState::due_from`]. Version 2 is that of feature level 1, and is
-/// written as long as it can hold everything. Up to version 3 it is also the record of a group.
-const VERSION: u8 = 4;
+/// written as long as it can hold everything. Up to version 3 it is also the record of a group. Version 5 is that of feature level 4.
+const VERSION: u8 = 5;
 
 /// The persisted state of a partition besides its data. It is written in the same batch as the effects of the applied entries, so
 /// that a crash keeps both or neither.
@@ -39,6 +39,8 @@ pub struct PartitionState {
     pub size: DataSize,
     /// No key expires before this time, so that a search for expired keys can skip the tombstones of removed ones.
     pub due_from: Timestamp,
+    /// The queues and streams before this position, in the order of [`DataSize`], are in the index of timers (ADR 63).
+    pub timers_indexed_until: u64,
     /// The transactions that the partition takes part in.
     pub transactions: TransactionTable,
     /// Its last restore.
@@ -84,6 +86,7 @@ impl PartitionState {
             size: DataSize::default(),
             database_keys: BTreeMap::new(),
             due_from: Timestamp(0),
+            timers_indexed_until: 0,
             restore: RestoreState::default(),
             transactions: TransactionTable::default(),
         }
@@ -174,7 +177,8 @@ impl PartitionState {
             && self.database_keys.is_empty()
             && self.restore == RestoreState::default();
         let version = match self.is_separate() {
-            true => VERSION,
+            true if self.timers_indexed_until > 0 => VERSION,
+            true => 4,
             false if is_first_level => 2,
             false => 3,
         };
@@ -196,6 +200,9 @@ impl PartitionState {
             // The usual value of `counted_until` then takes one byte.
             (self.size.bytes, self.size.counted_until.wrapping_add(1)).append_to(&mut out);
         }
+        if version >= 5 {
+            self.timers_indexed_until.wrapping_add(1).append_to(&mut out);
+        }
         Bytes::from(out)
     }
 
@@ -213,7 +220,7 @@ impl PartitionState {
 
         let (applied, applied_term, last_time, keys) = input.take()?;
         let owner = match version {
-            VERSION => match input.take::<(HandoverId, GroupId)>()? {
+            4.. => match input.take::<(HandoverId, GroupId)>()? {
                 (epoch, GroupId::META) => Owner::Listed { epoch },
                 (epoch, target) => Owner::Frozen { epoch, target },
             },
@@ -228,6 +235,10 @@ impl PartitionState {
             }
             _ => DataSize::default(),
         };
+        let timers_indexed_until = match version {
+            5.. => input.take_as("position", |it: u64| (it != 1).then(|| it.wrapping_sub(1)))?,
+            _ => 0,
+        };
         input.end()?;
         Ok(PartitionState {
             applied,
@@ -238,6 +249,7 @@ impl PartitionState {
             size,
             database_keys,
             due_from,
+            timers_indexed_until,
             transactions,
             restore,
         })
@@ -263,6 +275,11 @@ impl DataSize {
     /// The place of a key in the order of counting.
     pub(crate) fn position(database: Database, hash: u64) -> u64 {
         u64::from(database.number()) << HASH_BITS | hash
+    }
+
+    /// The place after all keys of `database`.
+    pub(crate) fn end_of(database: Database) -> u64 {
+        DataSize::position(database, 0) + (1 << HASH_BITS)
     }
 
     /// The bytes, if all keys are counted.
@@ -315,6 +332,7 @@ mod tests {
                 size: DataSize::default(),
                 database_keys,
                 due_from: Timestamp(numbers[4]),
+                timers_indexed_until: 0,
                 restore: RestoreState::default(),
                 transactions: TransactionTable::default(),
                 owner: Owner::FirstGroup(Configuration {

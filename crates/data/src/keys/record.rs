@@ -290,7 +290,7 @@ impl Record {
     }
 
     /// When the first field of a hash expires.
-    pub fn first_field_expiry(&self) -> Option<Timestamp> {
+    pub(crate) fn first_field_expiry(&self) -> Option<Timestamp> {
         self.field_expiries().map(|expiries| expiries.earliest)
     }
 

@@ -97,7 +97,7 @@ impl<'o> MemberTable<'o> {
             }
             None => {}
         }
-        self.rows.finish().map(drop)
+        self.rows.finish()
     }
 }
 

@@ -44,6 +44,7 @@ impl Write {
                 Write::Ask(_)
                 | Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::ResetTime { .. })
                 | Write::ExpireDue { .. }
+                | Write::IndexTimers
                 | Write::Transaction { .. } => {}
                 Write::Atomic(writes) | Write::IfUnchanged { writes, .. } => {
                     keys.extend(Write::written_keys(writes)?)
@@ -94,6 +95,7 @@ impl Write {
             Write::Ask(read) => read.keys().iter().for_each(visit),
             Write::Flush
             | Write::ExpireDue { .. }
+            | Write::IndexTimers
             | Write::Transaction { .. }
             | Write::Restore { .. } => {}
         }

@@ -48,7 +48,8 @@ pub use crate::string::float::LongDouble;
 pub use crate::string::hyperloglog::HyperLogLog;
 pub use crate::string::operation::{Condition, ExpireCondition, ExpireTime, Expiry};
 pub use crate::topic::operation::{
-    Position, Start, TopicGroupWrite, TopicRead, TopicWrite, shard_key,
+    Position, Start, TopicGroupWrite, TopicRead, TopicWrite, queue_shard_key, shard_key,
+    split_shard,
 };
 pub use crate::topic::results::{
     AssignedShard, GroupDescription, MemberDescription, ShardDescription,

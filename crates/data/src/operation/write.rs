@@ -107,8 +107,10 @@ pub enum Write {
     Database(DatabaseWrite) = 27,
     /// Removes every key. Returns `Ok`.
     Flush = 13,
-    /// Removes at most `limit` expired keys, the earliest first. Returns `Int`: how many.
+    /// Removes at most `limit` expired keys, the earliest first, and fires about as many timers. Returns `Int`: how many keys.
     ExpireDue { limit: u32 } = 14,
+    /// Brings some more queues and streams from before feature level 4 into the index of timers. Returns `Ok`.
+    IndexTimers = 42,
 }
 
 impl Write {
@@ -216,7 +218,8 @@ impl Write {
             | Write::CompareAndSet { value: None, .. }
             | Write::Ask(_)
             | Write::Flush
-            | Write::ExpireDue { .. } => false,
+            | Write::ExpireDue { .. }
+            | Write::IndexTimers => false,
         }
     }
 
@@ -258,8 +261,18 @@ impl Write {
             | Write::Persist { key } => check_key(key),
             Write::Flush
             | Write::ExpireDue { .. }
+            | Write::IndexTimers
             | Write::Transaction { .. }
             | Write::Restore { .. } => Ok(()),
+        }
+    }
+
+    /// Whether only entries from feature level 4 on may have it.
+    pub fn is_of_level_4(&self) -> bool {
+        match self {
+            Write::Queue { write, .. } => write.is_of_level_4(),
+            Write::IndexTimers | Write::Restore { write: RestoreWrite::InquireFormat4, .. } => true,
+            _ => false,
         }
     }
 

@@ -1,12 +1,9 @@
-//! Writes of queues. Each one first fires the timers that are due: delays and leases end, messages expire, deduplication ids are
-//! forgotten.
-//!
-//! A write may come at an earlier time than the one before: an optimistic transaction runs by the clock of its coordinator, and a
-//! backup may be restored where the clocks are behind. So the time alone never proves that a timer has not fired.
+//! Writes of queues. Each one first fires the timers that are due.
 
 mod dead_messages;
-
-use std::ops::ControlFlow;
+mod groups;
+mod ready;
+mod timers;
 
 use bytes::Bytes;
 
@@ -18,14 +15,16 @@ use crate::keys::Kind;
 use crate::limits::RUN_REPLY_BYTES;
 use crate::queue::inspection::MessageState;
 use crate::queue::layout::{
-    Status, Timer, body, dead, deduplication, encode_body, first_behind_head, id_of, load_status,
-    message_reply, next_ready, parse_timer, ready, receipt, status, timer,
+    Status, Timer, body, dead, deduplication, encode_body, id_of, load_status, message_reply,
+    next_ready, receipt, status, timer,
 };
 use crate::queue::operation::{Message, QueueWrite, Receipt};
 use crate::queue::settings::{QueueSetting, QueueSettings};
-use crate::queue::state::{HEAD_MAX, QueueState};
+use crate::queue::state::QueueState;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
+use crate::timers::record::indexed_time;
+use crate::topic::operation::split_shard;
 use flin_storage::engine::{EngineError, Result};
 
 /// The most timers that fire before one write; the others fire before the next ones.
@@ -38,6 +37,12 @@ struct Queue<'o> {
     elements: Collection<'o>,
     state: QueueState,
     now: u64,
+    /// How many more timers may fire, or messages beyond the limit be dropped.
+    budget: usize,
+    /// The FIFO groups whose active message has left.
+    vacated: Vec<u64>,
+    /// How many blocked messages have become active.
+    unblocked: usize,
 }
 
 pub(crate) fn apply(
@@ -45,115 +50,79 @@ pub(crate) fn apply(
     key: &Bytes,
     write: QueueWrite,
 ) -> Result<Reply> {
-    let now = context.now().0;
-    let Some((elements, mut ids)) = context.collection_with_ids(key, Kind::Queue)? else {
-        return Ok(Refusal::WrongType.into());
-    };
-    let state = QueueState::decode(&elements.metadata)?;
-    let mut queue = Queue { elements, state, now };
-    queue.fire_timers()?;
-    let result = queue.change(write, &mut ids)?;
-    let is_empty = queue.elements.extent().count == 0;
-    queue.elements.metadata = queue.state.encode(is_empty);
-    queue.elements.finish();
+    let updated = update(context, key, TIMERS_MAX, |queue, ids| queue.change(key, write, ids))?;
+    let result = updated.map_or(Err(Refusal::WrongType), |(result, _)| result);
     let reply = result.unwrap_or_else(Reply::Refused);
     context.count_value_bytes(reply.value_bytes());
     Ok(reply)
 }
 
-impl Queue<'_> {
-    fn fire_timers(&mut self) -> Result<()> {
-        if self.now < self.state.next_timer {
-            return Ok(());
-        }
-        let (mut due, mut next) = (Vec::new(), u64::MAX);
-        let from = timer(self.state.timers_done_until, &Timer::EndWait(0));
-        self.elements.visit_prefix(b"T", &from, &mut |element, _| {
-            let Some((time, timer)) = parse_timer(element) else { return ControlFlow::Break(()) };
-            if time > self.now || due.len() >= TIMERS_MAX {
-                next = time;
-                return ControlFlow::Break(());
-            }
-            due.push((Bytes::copy_from_slice(element), timer));
-            ControlFlow::Continue(())
-        })?;
-        self.state.next_timer = next;
-        self.state.timers_done_until = next.min(self.now);
-        for (element, timer) in due {
-            // A timer that fired before may have removed this one.
-            if self.elements.remove(element)?.is_none() {
-                continue;
-            }
-            match timer {
-                Timer::EndWait(id) => self.end_wait(id)?,
-                Timer::Expire(id) => self.expire(id)?,
-                Timer::Forget(id) => self.forget_deduplication(&id)?,
-            }
-        }
-        Ok(())
+/// Fires at most `limit` timers of the queue at `key`, and returns how many.
+pub(crate) fn fire_timers(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    limit: usize,
+) -> Result<usize> {
+    let fired = update(context, key, limit, |_, _| Ok(()))?.map_or(0, |((), fired)| fired);
+    context.command.effects.installed.extend((fired > 0).then(|| key.clone()));
+    Ok(fired)
+}
+
+/// Lets `change` work on the queue at `key`, and returns also how much of the `budget` is spent. `None` if the key holds another
+/// data type.
+fn update<T>(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    budget: usize,
+    change: impl FnOnce(&mut Queue<'_>, &mut UniqueIds<'_>) -> Result<T>,
+) -> Result<Option<(T, usize)>> {
+    let (now, allows_format_4) = (context.now().0, context.allows_format_4());
+    let Some((elements, mut ids)) = context.collection_with_ids(key, Kind::Queue)? else {
+        return Ok(None);
+    };
+    let mut state = QueueState::decode(&elements.metadata)?;
+    state.is_format_4 |= allows_format_4;
+    let mut queue = Queue { elements, state, now, budget, vacated: Vec::new(), unblocked: 0 };
+
+    queue.fire_timers()?;
+    let result = change(&mut queue, &mut ids)?;
+    queue.activate_successors()?;
+    if queue.state.is_format_4 {
+        queue.shrink()?;
     }
 
-    /// Ends the delay or the lease of a message.
-    fn end_wait(&mut self, id: u64) -> Result<()> {
-        let Some(status) = load_status(&self.elements, id)? else { return Ok(()) };
+    let Queue { mut elements, mut state, budget: left, unblocked, .. } = queue;
+    let is_empty = elements.extent().count == 0;
+    if is_empty && state.is_format_4 {
+        state.next_timer = u64::MAX;
+    }
+    elements.metadata = state.encode(is_empty);
+    elements.finish();
+    context.note_timer(indexed_time(state.next_timer).filter(|_| state.is_format_4));
+    context.command.effects.filled.extend((unblocked > 0).then(|| (key.clone(), unblocked)));
+    Ok(Some((result, budget - left)))
+}
+
+impl Queue<'_> {
+    /// Removes a message unless it is leased, and returns whether it has.
+    fn remove(&mut self, id: u64, status: Status) -> Result<bool> {
         match status.state {
+            MessageState::Leased => return Ok(false),
+            MessageState::Dead => return self.remove_dead(id),
+            MessageState::Ready => self.remove_ready(status.rank(), id),
+            MessageState::Blocked => self.unblock(status.group, id, 0)?,
             MessageState::Delayed => {
                 self.state.delayed = self.state.delayed.saturating_sub(1);
-                self.make_ready(id, status)?;
-            }
-            MessageState::Leased => {
-                self.state.leased = self.state.leased.saturating_sub(1);
-                self.return_message(id, status, 0, b"its lease ended")?;
-            }
-            MessageState::Ready | MessageState::Dead => {}
-        }
-        Ok(())
-    }
-
-    /// Removes a message whose time to live is over. Leased and dead ones are kept.
-    fn expire(&mut self, id: u64) -> Result<()> {
-        match load_status(&self.elements, id)? {
-            Some(status) if status.state == MessageState::Ready => {
-                self.remove_ready(status.rank(), id);
-                self.remove_message(id, status)?;
-            }
-            Some(status) if status.state == MessageState::Delayed => {
-                self.state.delayed = self.state.delayed.saturating_sub(1);
                 self.elements.remove_existing(timer(status.until, &Timer::EndWait(id)), 1);
-                self.remove_message(id, status)?;
             }
-            _ => {}
         }
-        Ok(())
-    }
-
-    /// Forgets a deduplication id, unless it was used again meanwhile.
-    fn forget_deduplication(&mut self, id: &Bytes) -> Result<()> {
-        if self.message_pushed_with(id)?.is_none() {
-            self.elements.remove(deduplication(id))?;
-        }
-        Ok(())
-    }
-
-    /// Removes a message from the ready ones.
-    fn remove_ready(&mut self, rank: usize, id: u64) {
-        let messages = &mut self.state.ready[rank];
-        messages.count = messages.count.saturating_sub(1);
-        match messages.head.binary_search(&id) {
-            Ok(index) => drop(messages.head.remove(index)),
-            Err(_) => self.elements.remove_existing(ready(rank, id), 0),
-        }
-    }
-
-    /// As [`Queue::remove_ready`] for the first message of a rank: later scans begin behind it.
-    fn remove_first_ready(&mut self, rank: usize, id: u64) {
-        self.remove_ready(rank, id);
-        let first = &mut self.state.ready[rank].first;
-        *first = (*first).max(id + 1);
+        self.remove_message(id, status).map(|()| true)
     }
 
     /// Removes the body, the status and the expiry of a message that is not ready, delayed or leased any more.
     fn remove_message(&mut self, id: u64, old: Status) -> Result<()> {
+        self.vacate(old);
+        self.state.grouped = self.state.grouped.saturating_sub((old.group != 0).into());
         self.elements.remove_existing(body(id), old.bytes as usize);
         self.elements.remove_existing(status(id), old.encode().len());
         if old.expires > self.now {
@@ -170,16 +139,6 @@ impl Queue<'_> {
         }
     }
 
-    fn set_timer(&mut self, time: u64, what: &Timer, value: Bytes) {
-        let done_until = &mut self.state.timers_done_until;
-        if self.state.next_timer == u64::MAX {
-            *done_until = (*done_until).max(self.now);
-        }
-        *done_until = (*done_until).min(time);
-        self.state.next_timer = self.state.next_timer.min(time);
-        self.elements.insert_new(timer(time, what), value);
-    }
-
     /// Makes a message ready, or removes it if its time to live is over.
     fn make_ready(&mut self, id: u64, old: Status) -> Result<()> {
         if old.has_expired(self.now) {
@@ -187,44 +146,6 @@ impl Queue<'_> {
         }
         self.set_status(id, Some(old), Status { state: MessageState::Ready, ..old });
         self.add_ready(old.rank(), id);
-        Ok(())
-    }
-
-    fn add_ready(&mut self, rank: usize, id: u64) {
-        let messages = &mut self.state.ready[rank];
-        let behind_head = messages.behind_head();
-        messages.count += 1;
-        // The id that needs an element, because it is not in the head.
-        let mut behind = Some(id);
-        if behind_head == 0 || messages.head.last().is_some_and(|last| id < *last) {
-            let index = messages.head.partition_point(|other| *other < id);
-            messages.head.insert(index, id);
-            behind = if messages.head.len() > HEAD_MAX { messages.head.pop() } else { None };
-        }
-        if let Some(id) = behind {
-            // If it is the only one behind the head, scans can skip every tombstone before it.
-            messages.first = if behind_head == 0 { id } else { messages.first.min(id) };
-            self.elements.insert_new(ready(rank, id), Bytes::new());
-        }
-    }
-
-    /// Moves the first ids into the head of the highest priority that has ready messages, if that head is empty.
-    fn refill_head(&mut self) -> Result<()> {
-        let Some(rank) = self.state.ready.iter().position(|ready| ready.count > 0) else {
-            return Ok(());
-        };
-        let messages = &self.state.ready[rank];
-        if !messages.head.is_empty() {
-            return Ok(());
-        }
-        let count = messages.count.min(HEAD_MAX as u64) as usize;
-        let head = first_behind_head(&self.elements, &self.state, rank, count)?;
-        for id in &head {
-            self.elements.remove_existing(ready(rank, *id), 0);
-        }
-        let messages = &mut self.state.ready[rank];
-        messages.first = head.last().map_or(messages.first, |last| last + 1);
-        messages.head = head;
         Ok(())
     }
 
@@ -237,16 +158,19 @@ impl Queue<'_> {
         self.set_timer(until, &Timer::EndWait(id), Bytes::copy_from_slice(&[state as u8]));
     }
 
-    /// Returns a leased message to the queue: ready at once or after a delay, or dead after too many deliveries.
+    /// Returns a leased message to the queue: ready at once or after a delay, or dead if it has no attempt left.
     fn return_message(&mut self, id: u64, old: Status, delay_ms: u64, reason: &[u8]) -> Result<()> {
-        let limit = self.state.settings.get(QueueSetting::MaxDeliveries);
-        let deliveries = old.deliveries.saturating_sub(old.forgiven);
-        if limit > 0 && u64::from(deliveries) >= limit {
+        let configured_ms = self.state.settings.retry_delay_ms(old.counted_deliveries());
+        let is_too_late =
+            delay_ms == 0 && (1..=configured_ms).contains(&old.expires.saturating_sub(self.now));
+        if self.is_last_delivery(old) || is_too_late {
+            self.vacate(old);
             self.state.dead += 1;
             self.set_status(id, Some(old), Status { state: MessageState::Dead, ..old });
             self.elements.insert_new(dead(id), Bytes::copy_from_slice(reason));
             return Ok(());
         }
+        let delay_ms = if delay_ms == 0 { configured_ms } else { delay_ms };
         if delay_ms == 0 || old.has_expired(self.now) {
             return self.make_ready(id, old);
         }
@@ -257,13 +181,49 @@ impl Queue<'_> {
         Ok(())
     }
 
-    fn change(&mut self, write: QueueWrite, ids: &mut UniqueIds<'_>) -> WriteResult {
-        Ok(Ok(match write {
-            QueueWrite::Push { to_shard: true, .. }
-                if self.state.settings.get(QueueSetting::Shards) == 1 =>
-            {
-                return Ok(Err(Refusal::NoShard));
+    fn is_last_delivery(&self, status: Status) -> bool {
+        let limit = self.state.settings.get(QueueSetting::MaxDeliveries);
+        limit > 0 && u64::from(status.counted_deliveries()) >= limit
+    }
+
+    /// Why the queue at `key` cannot do `write`, as far as that is known before it begins.
+    fn refusal(&self, key: &Bytes, write: &QueueWrite) -> Result<Option<Refusal>> {
+        let settings = self.state.settings;
+        match *write {
+            QueueWrite::Push { ref messages, delay_ms, ttl_ms, to_shard, .. } => {
+                let own = || if to_shard { split_shard(key).map(|it| it.1) } else { Some(0) };
+                let is_misplaced =
+                    |it: &Message| it.group.is_some() && it.shard(settings.shards()) != own();
+                if (to_shard && settings.shards() == 1) || messages.iter().any(is_misplaced) {
+                    return Ok(Some(Refusal::NoShard));
+                }
+                let ttl_ms = ttl_ms.unwrap_or(settings.get(QueueSetting::RetentionMs));
+                let outlasts = self.state.is_format_4 && (1..=delay_ms).contains(&ttl_ms);
+                Ok(outlasts.then_some(Refusal::DelayOutlastsTtl))
             }
+            QueueWrite::Return { ref receipts, delay_ms: delay_ms @ 1.., .. }
+                if self.state.is_format_4 =>
+            {
+                for receipt in receipts {
+                    if let Some(status) = self.leased(receipt)?
+                        && !self.is_last_delivery(status)
+                        && (1..=delay_ms).contains(&status.expires.saturating_sub(self.now))
+                    {
+                        return Ok(Some(Refusal::DelayOutlastsTtl));
+                    }
+                }
+                Ok(None)
+            }
+            QueueWrite::RedriveOne { .. } if self.room() == 0 => Ok(Some(Refusal::QueueFull)),
+            _ => Ok(None),
+        }
+    }
+
+    fn change(&mut self, key: &Bytes, write: QueueWrite, ids: &mut UniqueIds<'_>) -> WriteResult {
+        if let Some(refusal) = self.refusal(key, &write)? {
+            return Ok(Err(refusal));
+        }
+        Ok(Ok(match write {
             QueueWrite::Push { messages, priority, delay_ms, ttl_ms, .. } => {
                 let mut pushed = Vec::with_capacity(messages.len());
                 for message in messages {
@@ -297,10 +257,19 @@ impl Queue<'_> {
             QueueWrite::Redrive { count, after, reason } => self.redrive(count, after, &reason)?,
             QueueWrite::RedriveOne { id } => self.redrive_one(id)?,
             QueueWrite::RemoveDead { id } => Reply::Int(self.remove_dead(id)?.into()),
+            QueueWrite::Remove { ids } => {
+                let mut removed = 0;
+                for id in ids {
+                    let Some(status) = load_status(&self.elements, id)? else { continue };
+                    removed += usize::from(self.remove(id, status)?);
+                }
+                Reply::of_size(removed)
+            }
             QueueWrite::Purge => {
                 let removed = self.state.live_count() + self.state.dead;
                 self.elements.clear();
-                self.state = QueueState { settings: self.state.settings, ..QueueState::default() };
+                let QueueState { settings, is_format_4, .. } = self.state;
+                self.state = QueueState { settings, is_format_4, ..QueueState::default() };
                 Reply::of_count(removed)
             }
             QueueWrite::Delete => {
@@ -356,15 +325,17 @@ impl Queue<'_> {
         let encoded = encode_body(&message);
         let ttl_ms = ttl_ms.unwrap_or(self.state.settings.get(QueueSetting::RetentionMs));
         let expires = if ttl_ms > 0 { self.now.saturating_add(ttl_ms) } else { 0 };
-        let mut new = Status {
+        let new = Status {
             priority,
             state: MessageState::Ready,
             deliveries: 0,
             forgiven: 0,
-            until: 0,
+            until: if delay_ms > 0 { self.now.saturating_add(delay_ms) } else { 0 },
             expires,
             bytes: encoded.len() as u64,
+            group: message.group_number(),
         };
+        self.state.grouped += u64::from(new.group != 0);
         self.elements.insert_new(body(id), encoded);
         if expires > 0 {
             self.set_timer(expires, &Timer::Expire(id), Bytes::new());
@@ -372,14 +343,7 @@ impl Queue<'_> {
         if let Some(deduplication) = message.deduplication {
             self.remember_deduplication(deduplication, id)?;
         }
-        if delay_ms > 0 {
-            new.state = MessageState::Delayed;
-            new.until = self.now.saturating_add(delay_ms);
-            self.begin_wait(id, new.state, new.until);
-        } else {
-            self.add_ready(new.rank(), id);
-        }
-        self.set_status(id, None, new);
+        self.enqueue(id, None, new)?;
         Ok(Ok(id))
     }
 
@@ -400,25 +364,6 @@ impl Queue<'_> {
         self.elements.put(deduplication(&deduplication_id), value.into())?;
         self.set_timer(until, &Timer::Forget(deduplication_id), Bytes::new());
         Ok(())
-    }
-
-    /// Removes the oldest ready message of the lowest priority, if the queue is configured to. Returns whether there is room now.
-    fn drop_oldest(&mut self) -> Result<bool> {
-        if self.state.settings.get(QueueSetting::DropOldest) == 0 {
-            return Ok(false);
-        }
-        let Some(rank) = self.state.ready.iter().rposition(|ready| ready.count > 0) else {
-            return Ok(false);
-        };
-        let id = match self.state.ready[rank].head.first() {
-            Some(id) => Some(*id),
-            None => first_behind_head(&self.elements, &self.state, rank, 1)?.pop(),
-        };
-        let Some(id) = id else { return Ok(false) };
-        let Some(status) = load_status(&self.elements, id)? else { return Ok(false) };
-        self.remove_first_ready(rank, id);
-        self.remove_message(id, status)?;
-        Ok(true)
     }
 
     fn lease(&mut self, count: u32, visible_ms: Option<u64>) -> Result<Reply> {
@@ -456,6 +401,14 @@ impl Queue<'_> {
         Ok(Reply::Array(leased))
     }
 
+    /// The status of the message whose `receipt` is still valid.
+    fn leased(&self, receipt: &Receipt) -> Result<Option<Status>> {
+        Ok(load_status(&self.elements, receipt.id)?.filter(|status| {
+            let is_leased = status.state == MessageState::Leased && status.until > self.now;
+            is_leased && status.deliveries == receipt.delivery
+        }))
+    }
+
     /// Ends the lease of each message whose receipt is still valid, and calls `act` with it. Returns how many there were.
     fn for_each_leased(
         &mut self,
@@ -463,12 +416,8 @@ impl Queue<'_> {
         mut act: impl FnMut(&mut Self, u64, Status) -> Result<()>,
     ) -> Result<Reply> {
         let mut valid = 0;
-        for Receipt { id, delivery } in receipts {
-            let Some(status) = load_status(&self.elements, *id)? else { continue };
-            let is_leased = status.state == MessageState::Leased && status.until > self.now;
-            if !is_leased || status.deliveries != *delivery {
-                continue;
-            }
+        for receipt @ Receipt { id, .. } in receipts {
+            let Some(status) = self.leased(receipt)? else { continue };
             self.state.leased = self.state.leased.saturating_sub(1);
             self.elements.remove_existing(timer(status.until, &Timer::EndWait(*id)), 1);
             act(self, *id, status)?;

@@ -20,14 +20,16 @@ pub enum MessageState {
     Leased = 2,
     /// It was delivered too often.
     Dead = 3,
+    /// It waits for an earlier message of its FIFO group. Clients see it as delayed.
+    Blocked = 4,
 }
 
 /// A place among the messages of one state. Ready ones are ordered by priority, delayed and leased ones by the end of their wait,
-/// and dead ones by id alone.
+/// and dead ones by id alone. Blocked ones follow the delayed ones, group by group.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessagePosition {
-    /// The rank of the priority, or the time.
+    /// The rank of the priority, the time, or the group.
     pub order: u64,
     /// The id of the message.
     pub id: u64,
@@ -62,7 +64,7 @@ pub enum Inspection {
 }
 
 impl MessageState {
-    /// Every state, by number.
+    /// Every state that clients see, by number.
     pub const ALL: [MessageState; 4] =
         [MessageState::Ready, MessageState::Delayed, MessageState::Leased, MessageState::Dead];
 
@@ -70,7 +72,7 @@ impl MessageState {
     pub const fn as_str(self) -> &'static str {
         match self {
             MessageState::Ready => "ready",
-            MessageState::Delayed => "delayed",
+            MessageState::Delayed | MessageState::Blocked => "delayed",
             MessageState::Leased => "leased",
             MessageState::Dead => "dead",
         }

@@ -1,7 +1,9 @@
 //! The elements of a queue.
 //!
 //! ```text
+//! B group id           -> nothing: the message is blocked
 //! D id                 -> the reason why a message is dead
+//! G group              -> a FIFO group with an active message: how many are blocked behind that
 //! M id                 -> its headers and payload
 //! R rank id            -> nothing: the message is ready, and not in the head that the record keeps
 //! S id                 -> its status
@@ -13,7 +15,7 @@ use std::ops::ControlFlow;
 
 use bytes::{BufMut, Bytes};
 
-use crate::codec::{self, Decoder, Wire, wire};
+use crate::codec::{self, Decoder, Encoder, Malformed, Wire, wire};
 use crate::collection::Elements;
 use crate::queue::inspection::MessageState;
 use crate::queue::operation::{MESSAGES_MAX, Message, PRIORITY_MAX, Receipt};
@@ -40,6 +42,34 @@ pub(super) struct Status {
     pub expires: u64,
     /// The length of its body: headers and payload.
     pub bytes: u64,
+    /// The [number](Message::group_number) of its FIFO group.
+    #[wire(UnlessZero)]
+    pub group: u64,
+}
+
+/// The form of a last field that earlier formats lack.
+struct UnlessZero;
+
+impl UnlessZero {
+    fn put(number: &u64, out: &mut impl Encoder) {
+        if *number != 0 {
+            number.put(out);
+        }
+    }
+
+    fn take(input: &mut Decoder) -> std::result::Result<u64, Malformed> {
+        Ok(input.take_unless_at_end()?.unwrap_or(0))
+    }
+}
+
+/// A FIFO group that has an active message.
+#[wire]
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct FifoGroup {
+    /// How many of its messages are blocked.
+    pub blocked: u64,
+    /// None of these has a smaller id.
+    pub first: u64,
 }
 
 impl Status {
@@ -53,6 +83,11 @@ impl Status {
 
     pub fn has_expired(self, now: u64) -> bool {
         self.expires > 0 && self.expires <= now
+    }
+
+    /// The deliveries since the last redrive.
+    pub fn counted_deliveries(self) -> u32 {
+        self.deliveries.saturating_sub(self.forgiven)
     }
 
     pub fn rank(self) -> usize {
@@ -88,6 +123,14 @@ pub(super) fn body(id: u64) -> Bytes {
 
 pub(super) fn status(id: u64) -> Bytes {
     by_id(b'S', id)
+}
+
+pub(super) fn fifo_group(group: u64) -> Bytes {
+    by_id(b'G', group)
+}
+
+pub(super) fn blocked(group: u64, id: u64) -> Bytes {
+    [&by_id(b'B', group)[..], &id.to_be_bytes()].concat().into()
 }
 
 pub(super) fn ready(rank: usize, id: u64) -> Bytes {

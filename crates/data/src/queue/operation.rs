@@ -2,12 +2,14 @@
 //!
 //! A message is ready, delayed, leased or dead. A lease belongs to one consumer; if the message is not acknowledged before it
 //! ends, the message is ready again, or dead after too many deliveries. Ready messages are leased in the order of their priority, the
-//! highest first, and within a priority in the order in which they were pushed.
+//! highest first, and within a priority in the order in which they were pushed. Of a FIFO group, only the first message
+//! that is not dead can be ready or leased (ADR 64).
 
 use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::queue::inspection::Inspection;
@@ -29,7 +31,11 @@ pub struct Message {
     /// Names and values in turn, for the consumer.
     pub headers: Vec<Bytes>,
     /// The deduplication id: while the queue remembers a message that was pushed with the same one, this message is not pushed.
+    #[wire(OptionalNames)]
     pub deduplication: Option<Bytes>,
+    /// The name of its FIFO group, whose messages are leased one at a time and in order.
+    #[wire(joined)]
+    pub group: Option<Bytes>,
 }
 
 /// Identifies one delivery of a message, so that only the consumer that has it now can acknowledge, return or extend it.
@@ -70,7 +76,7 @@ pub enum QueueWrite {
     } = 2,
     /// Removes messages that are done. Returns `Int`: how many receipts were still valid.
     Acknowledge { receipts: Vec<Receipt> } = 3,
-    /// Returns leased messages to the queue, where they are ready after `delay_ms`. Those that are
+    /// Returns leased messages to the queue, where they are ready after `delay_ms`; 0: as configured. Those that are
     /// dead after this keep the `reason`. Returns `Int`: how many receipts were still valid.
     Return { receipts: Vec<Receipt>, delay_ms: u64, reason: Bytes } = 4,
     /// Makes leases end in `visible_ms` from now. Returns `Int`: how many receipts were still
@@ -86,11 +92,13 @@ pub enum QueueWrite {
         /// Only messages whose reason contains this.
         reason: Bytes,
     } = 6,
-    /// As [`QueueWrite::Redrive`] for one message. Returns `Int`: 1; 0 if it is not dead; -1 if it stays dead, because its time to
-    /// live is over and it would be removed.
+    /// As [`QueueWrite::Redrive`] for one message. Returns `Int`: 1; 0 if it is not dead; below feature level 4, -1 if it stays
+    /// dead, because its time to live is over and it would be removed.
     RedriveOne { id: u64 } = 11,
     /// Removes a dead message. Returns `Int`: 1, or 0 if it is not dead.
     RemoveDead { id: u64 } = 12,
+    /// Removes messages unless they are leased. Returns `Int`: how many.
+    Remove { ids: Vec<u64> } = 13,
     /// Removes every message, but not the settings. Returns `Int`: how many.
     Purge = 7,
     /// Removes the queue with its messages and settings. Returns `Int`: 1, or 0 if there was none.
@@ -115,6 +123,10 @@ pub enum QueueRead {
     Settings = 4,
     /// A read for people, which defines the reply.
     Inspect(Inspection) = 5,
+    /// Returns `Int`: how many messages belong to FIFO groups.
+    Grouped = 6,
+    /// Returns an `Array` of `Int`: those of these ids that messages have.
+    Existing { ids: Vec<u64> } = 7,
 }
 
 impl fmt::Display for Receipt {
@@ -135,9 +147,37 @@ impl FromStr for Receipt {
 }
 
 impl Message {
+    /// The one among so many `shards` that has to get it: that of its group, or else the one that remembers its deduplication id.
+    pub fn shard(&self, shards: u32) -> Option<u32> {
+        let name = self.group.as_ref().or(self.deduplication.as_ref())?;
+        Some((xxh3_64(name) % u64::from(shards)) as u32)
+    }
+
+    /// The number of its group, which is greater than any time and fits into a reply; 0 without one.
+    pub(super) fn group_number(&self) -> u64 {
+        self.group.as_ref().map_or(0, |name| xxh3_64(name) >> 2 | 1 << 62)
+    }
+
     fn check(&self) -> Result<(), Refusal> {
         check_value(&self.payload)?;
+        self.group.iter().try_for_each(check_name)?;
         self.headers.iter().chain(&self.deduplication).try_for_each(check_key)
+    }
+}
+
+/// The form of the deduplication id and the group of a message: one byte with a bit for each, then those that it has.
+struct OptionalNames;
+
+impl OptionalNames {
+    fn put(deduplication: &Option<Bytes>, group: &Option<Bytes>, out: &mut impl Encoder) {
+        (u8::from(deduplication.is_some()) | u8::from(group.is_some()) << 1).put(out);
+        deduplication.iter().chain(group).for_each(|name| name.put(out));
+    }
+
+    fn take(input: &mut Decoder) -> Result<(Option<Bytes>, Option<Bytes>), Malformed> {
+        let bits = input.take_as("flag", |bits: u8| (bits < 4).then_some(bits))?;
+        let mut name = |bit: u8| (bits & bit != 0).then(|| input.take()).transpose();
+        Ok((name(1)?, name(2)?))
     }
 }
 
@@ -159,6 +199,15 @@ fn check_ms(ms: u64) -> Result<(), Refusal> {
 }
 
 impl QueueWrite {
+    pub(crate) fn is_of_level_4(&self) -> bool {
+        match self {
+            QueueWrite::Push { messages, .. } => messages.iter().any(|it| it.group.is_some()),
+            QueueWrite::Configure { settings } => settings.iter().any(|it| it.0.is_of_level_4()),
+            QueueWrite::Remove { .. } => true,
+            _ => false,
+        }
+    }
+
     pub(crate) fn grows(&self) -> bool {
         matches!(self, QueueWrite::Push { .. })
     }
@@ -186,6 +235,7 @@ impl QueueWrite {
             QueueWrite::Acknowledge { .. }
             | QueueWrite::RedriveOne { .. }
             | QueueWrite::RemoveDead { .. }
+            | QueueWrite::Remove { .. }
             | QueueWrite::Purge
             | QueueWrite::Delete => Ok(()),
         }

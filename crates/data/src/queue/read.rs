@@ -35,6 +35,12 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
         QueueRead::Lengths => lengths(&queue, &state, view.now.0)?,
         QueueRead::Inspect(inspection) => inspect::read(&queue, &state, view.now.0, inspection)?,
         QueueRead::Settings => Reply::of(state.settings),
+        QueueRead::Grouped => Reply::of_count(state.grouped),
+        QueueRead::Existing { ids } => {
+            let existing = |id: &u64| Ok(load_status(&queue, *id)?.map(|_| Reply::of(*id)));
+            let found = ids.iter().map(existing).filter_map(Result::transpose);
+            Reply::Array(found.collect::<Result<_>>()?)
+        }
     })
 }
 
@@ -83,7 +89,7 @@ fn lengths(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<Reply> 
     let (leases_ended, delays_ended) = ended_waits(queue, state, now)?;
     let ready = state.ready_count() + leases_ended + delays_ended;
     let leased = state.leased.saturating_sub(leases_ended);
-    let delayed = state.delayed.saturating_sub(delays_ended);
+    let delayed = state.delayed.saturating_sub(delays_ended) + state.blocked;
     Ok(Reply::of(QueueLengths { ready, leased, delayed, dead: state.dead }))
 }
 

@@ -38,7 +38,7 @@ pub struct QueueLengths {
     pub ready: u64,
     /// Messages that a consumer has.
     pub leased: u64,
-    /// Messages that become ready later.
+    /// Messages that become ready later: after their delay, or in the turn of their FIFO group.
     pub delayed: u64,
     /// Messages that were delivered too often.
     pub dead: u64,
@@ -117,8 +117,14 @@ impl ReplyForm for MessageState {
 }
 
 impl ReplyForm for QueueSettings {
+    /// Nodes of 0.3.0 accept only the settings that they know.
     fn into_reply(self) -> Reply {
-        Reply::Array(self.all().map(|(_, value)| Reply::of(value)).into())
+        let is_new = |(it, value): &(QueueSetting, u64)| {
+            it.is_of_level_4() && *value != QueueSettings::default().get(*it)
+        };
+        let has_new = self.all().iter().any(is_new);
+        let sent = self.all().into_iter().filter(|(it, _)| has_new || !it.is_of_level_4());
+        Reply::Array(sent.map(|(_, value)| Reply::of(value)).collect())
     }
 
     /// A setting that the sender does not know keeps its default.

@@ -29,10 +29,16 @@ pub enum QueueSetting {
     DeduplicationMs = 5,
     /// The number of shards, each in a partition of its own. It can only grow, because the messages in removed shards would be lost.
     Shards = 6,
+    /// The delay after the first delivery that failed, in milliseconds. It doubles with each further one.
+    RetryDelayMs = 7,
+    /// The longest such delay, unless the first one is longer.
+    RetryDelayMaxMs = 8,
 }
 
 /// The number of settings in the first builds.
 const SETTINGS_MIN: usize = 6;
+/// Their number up to feature level 3.
+const SETTINGS_OF_LEVEL_3: usize = 7;
 
 /// The settings of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +46,7 @@ pub struct QueueSettings([u64; QueueSetting::ALL.len()]);
 
 impl QueueSetting {
     /// Every setting, by number.
-    pub const ALL: [QueueSetting; 7] = [
+    pub const ALL: [QueueSetting; 9] = [
         QueueSetting::MaxDeliveries,
         QueueSetting::VisibilityMs,
         QueueSetting::RetentionMs,
@@ -48,6 +54,8 @@ impl QueueSetting {
         QueueSetting::DropOldest,
         QueueSetting::DeduplicationMs,
         QueueSetting::Shards,
+        QueueSetting::RetryDelayMs,
+        QueueSetting::RetryDelayMaxMs,
     ];
 
     /// Its name in commands.
@@ -60,6 +68,8 @@ impl QueueSetting {
             QueueSetting::DropOldest => "drop-oldest",
             QueueSetting::DeduplicationMs => "deduplication-ms",
             QueueSetting::Shards => "shards",
+            QueueSetting::RetryDelayMs => "retry-delay-ms",
+            QueueSetting::RetryDelayMaxMs => "retry-delay-max-ms",
         }
     }
 
@@ -71,10 +81,16 @@ impl QueueSetting {
             QueueSetting::DropOldest => ("", 0..=1),
             QueueSetting::Shards => ("", 1..=u64::from(QUEUE_SHARDS_MAX)),
             QueueSetting::VisibilityMs => ("milliseconds", 1..=QUEUE_MS_MAX),
-            QueueSetting::RetentionMs | QueueSetting::DeduplicationMs => {
-                ("milliseconds", 0..=QUEUE_MS_MAX)
-            }
+            QueueSetting::RetentionMs
+            | QueueSetting::DeduplicationMs
+            | QueueSetting::RetryDelayMs
+            | QueueSetting::RetryDelayMaxMs => ("milliseconds", 0..=QUEUE_MS_MAX),
         }
+    }
+
+    /// Whether it exists from feature level 4 on.
+    pub fn is_of_level_4(self) -> bool {
+        self as usize >= SETTINGS_OF_LEVEL_3
     }
 
     /// Whether this value is allowed.
@@ -85,7 +101,7 @@ impl QueueSetting {
 
 impl Default for QueueSettings {
     fn default() -> Self {
-        QueueSettings([16, 30_000, 0, 0, 0, 300_000, 1])
+        QueueSettings([16, 30_000, 0, 0, 0, 300_000, 1, 0, 900_000])
     }
 }
 
@@ -110,8 +126,22 @@ impl QueueSettings {
         self.0[setting as usize] = value;
     }
 
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        let (first, later) = self.0.split_at(SETTINGS_MIN);
+    /// The number of messages beyond which the oldest are dropped.
+    pub(super) fn dropping_limit(&self) -> Option<u64> {
+        let limit = self.get(QueueSetting::MaxLength);
+        (limit > 0 && self.get(QueueSetting::DropOldest) > 0).then_some(limit)
+    }
+
+    /// The delay of a message whose delivery has failed so many times.
+    pub(super) fn retry_delay_ms(&self, failures: u32) -> u64 {
+        let first = self.get(QueueSetting::RetryDelayMs);
+        let grown = first.saturating_mul(2_u64.saturating_pow(failures.saturating_sub(1)));
+        grown.min(self.get(QueueSetting::RetryDelayMaxMs).max(first))
+    }
+
+    pub(crate) fn put(&self, is_format_4: bool, out: &mut Vec<u8>) {
+        let all = if is_format_4 { &self.0[..] } else { &self.0[..SETTINGS_OF_LEVEL_3] };
+        let (first, later) = all.split_at(SETTINGS_MIN);
         first.iter().for_each(|value| put_varint(out, *value));
         put_varint(out, later.len() as u64);
         later.iter().for_each(|value| put_varint(out, *value));

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use crate::codec::{Decoder, Malformed, put_varint};
+use crate::codec::{Decoder, Malformed, Wire, put_varint};
 use crate::keys::{Extent, Kind, Record};
 use crate::queue::operation::PRIORITY_MAX;
 use crate::queue::settings::{QueueSetting, QueueSettings};
@@ -17,6 +17,9 @@ pub(super) const RANKS: usize = PRIORITY_MAX as usize + 1;
 
 /// The most ready messages of a rank whose ids are in the record.
 pub(super) const HEAD_MAX: usize = 16;
+
+/// Stands in place of a rank before the fields of format 4.
+const FORMAT_4: u8 = 0xFF;
 
 /// The ready messages of one rank.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,8 +43,13 @@ pub(crate) struct QueueState {
     /// Every timer before this time has fired.
     pub(super) timers_done_until: u64,
     /// No timer fires before this time.
-    pub(super) next_timer: u64,
+    pub next_timer: u64,
     pub(super) settings: QueueSettings,
+    /// Whether an entry of feature level 4 has written it. From then on entries of every level treat it by the rules of that one.
+    pub is_format_4: bool,
+    /// How many messages belong to FIFO groups, dead ones included, and how many of these are blocked.
+    pub(super) grouped: u64,
+    pub(super) blocked: u64,
 }
 
 impl Default for QueueState {
@@ -54,6 +62,9 @@ impl Default for QueueState {
             timers_done_until: 0,
             next_timer: u64::MAX,
             settings: QueueSettings::default(),
+            is_format_4: false,
+            grouped: 0,
+            blocked: 0,
         }
     }
 }
@@ -73,7 +84,7 @@ impl QueueState {
 
     /// How many messages are not dead.
     pub(super) fn live_count(&self) -> u64 {
-        self.ready_count() + self.leased + self.delayed
+        self.ready_count() + self.leased + self.delayed + self.blocked
     }
 
     /// The persisted form; empty for a queue with default settings and without elements, so that its record is removed.
@@ -89,7 +100,7 @@ impl QueueState {
         for number in counts.chain(firsts).chain(others) {
             put_varint(&mut out, number);
         }
-        self.settings.put(&mut out);
+        self.settings.put(self.is_format_4, &mut out);
         for (rank, ready) in self.ready.iter().enumerate().filter(|(_, it)| !it.head.is_empty()) {
             out.extend([rank as u8, ready.head.len() as u8]);
             let mut before = 0;
@@ -98,10 +109,13 @@ impl QueueState {
                 before = *id;
             }
         }
+        if self.is_format_4 {
+            (FORMAT_4, self.grouped, self.blocked).append_to(&mut out);
+        }
         Bytes::from(out)
     }
 
-    pub(super) fn decode(bytes: &Bytes) -> Result<Self> {
+    pub fn decode(bytes: &Bytes) -> Result<Self> {
         if bytes.is_empty() {
             return Ok(QueueState::default());
         }
@@ -123,6 +137,11 @@ impl QueueState {
         state.next_timer = input.varint()?;
         state.settings = QueueSettings::take(&mut input)?;
         while !input.is_at_end() {
+            if input.skip(FORMAT_4) {
+                (state.grouped, state.blocked) = input.take()?;
+                state.is_format_4 = true;
+                continue;
+            }
             let error = input.expected("rank");
             let ready = state.ready.get_mut(usize::from(input.byte()?)).ok_or(error)?;
             let mut id = 0_u64;

@@ -12,8 +12,8 @@ use crate::database::Database;
 use crate::database::operation::DatabaseRead;
 use crate::glob;
 use crate::keys::{
-    EngineKey, Kind, Record, RecordHeader, Space, expiry_range, field_expiry_range, hash_range,
-    space_range, unreadable_record, user_key_of_data,
+    EngineKey, Kind, Record, RecordHeader, Space, expiry_range, hash_range, space_range,
+    timer_range, unreadable_record, user_key_of_data,
 };
 use crate::limits::{PAGE_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
@@ -30,7 +30,7 @@ const DUE_COUNTED_MAX: usize = 10_000;
 /// From how many keys of a database its statistics are estimated.
 const SAMPLE_KEYS: u64 = 32;
 
-/// Whether a key or field of `partition` expires between `from` and `now`, so that there is something for
+/// Whether a key of `partition` expires or has a timer between `from` and `now`, so that there is something for
 /// [`crate::operation::Write::ExpireDue`] to remove.
 ///
 /// # Errors
@@ -42,8 +42,7 @@ pub fn has_due(
     now: Timestamp,
 ) -> Result<bool> {
     let has_any = |(from, to): (Vec<u8>, Vec<u8>)| reader.has_any(&from, &to);
-    Ok(has_any(expiry_range(partition, from, now))?
-        || has_any(field_expiry_range(partition, from, now))?)
+    Ok(has_any(expiry_range(partition, from, now))? || has_any(timer_range(partition, from, now))?)
 }
 
 pub(super) fn read(view: &PartitionView<'_>, read: &DatabaseRead) -> ReadResult<Reply> {

@@ -70,7 +70,7 @@ fn store(context: &mut ApplyContext<'_>, row: Row) -> Result<()> {
             // A record that has expired is stored too, so that its elements are removed with it.
             let due_from = &mut context.state.due_from;
             *due_from = record.expires.map_or(*due_from, |expires| expires.min(*due_from));
-            context.note_field_expiry(&record);
+            context.note_record(&record);
             context
                 .buffer
                 .entry_without_value(&row.key.slice_ref(key), Timestamp(0))?

@@ -12,6 +12,8 @@ pub enum RestoreWrite {
     Inquire = 1,
     /// The same for a backup that may have rows of format 3, so that a cluster below that level refuses it at once.
     InquireFormat3 = 5,
+    /// The same for format 4.
+    InquireFormat4 = 6,
     /// Takes a partition that has no keys of clients, or only those of an unfinished restore.
     /// `index_offset` is at least the greatest index that an id or a version in the rows was made
     /// of.

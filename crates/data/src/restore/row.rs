@@ -59,7 +59,7 @@ pub fn read_pages<E>(
     take: impl FnMut(Bytes) -> Result<(), E>,
 ) -> engine::Result<Result<(), E>> {
     let mut pages = Pages { reader, partition, page: Vec::new(), take, taken: Ok(()) };
-    for space in [Space::Expiry, Space::FieldExpiry, Space::Intent, Space::Removal] {
+    for space in [Space::Expiry, Space::Timer, Space::Intent, Space::Removal] {
         pages.add_space(space)?;
     }
     // Otherwise no record has a namespace, and a running restore has elements that no record leads to yet.

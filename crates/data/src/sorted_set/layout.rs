@@ -86,7 +86,18 @@ impl<'a> MemberKey<'a> {
 
 impl<'a> Entry<'a> {
     pub fn encode(self) -> Vec<u8> {
-        [&self.score.0.to_be_bytes()[..], self.key.0].concat()
+        let mut out = Vec::with_capacity(self.size_bytes());
+        self.write(&mut out);
+        out
+    }
+
+    pub fn size_bytes(self) -> usize {
+        SCORE_BYTES + self.key.0.len()
+    }
+
+    pub fn write(self, out: &mut impl BufMut) {
+        out.put_i64(self.score.0);
+        out.put_slice(self.key.0);
     }
 
     /// The entry at the beginning of `bytes`.

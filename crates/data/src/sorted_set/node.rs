@@ -143,13 +143,12 @@ impl Node {
     /// Inserts a slot with `entry`, and in a branch with the `numbers` of its child.
     pub fn insert(&mut self, slot: usize, entry: Entry<'_>, numbers: &[u8]) {
         let (start, end) = (self.offset(slot), self.slots.len());
-        let length = SCORE_BYTES + entry.key.0.len() + numbers.len();
+        let length = entry.size_bytes() + numbers.len();
         self.slots.resize(end + length, 0);
         self.slots.copy_within(start..end, start + length);
 
         let mut gap = &mut self.slots[start..];
-        gap.put_i64(entry.score.0);
-        gap.put_slice(entry.key.0);
+        entry.write(&mut gap);
         gap.put_slice(numbers);
         self.offsets[slot..].iter_mut().for_each(|offset| *offset += length);
         self.offsets.insert(slot, start);

@@ -28,7 +28,7 @@ const ID_BYTES: usize = 16;
 
 /// What a stream keeps in its record, behind the extent. It is never empty, so a stream without entries still exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct StreamState {
+pub(crate) struct StreamState {
     /// The last id that was given.
     pub last: EntryId,
     /// The greatest id that was deleted by XDEL.
@@ -50,6 +50,8 @@ pub(super) struct StreamState {
     pub last_batched: EntryId,
     /// By how much XSETID has changed the number of added entries that clients see. The entries keep their numbers.
     pub added_offset: i64,
+    /// From feature level 4 on: when its limits may next remove an entry.
+    pub timer_ms: Option<u64>,
 }
 
 /// A consumer group.
@@ -109,6 +111,12 @@ impl StreamState {
         self.added.saturating_add_signed(self.added_offset)
     }
 
+    /// The earliest time at which an entry can be older than the retention.
+    pub fn end_of_retention(&self) -> Option<u64> {
+        let [_, ms, ..] = self.limits;
+        (ms > 0 && self.entries > 0).then(|| self.first.ms.saturating_add(ms).saturating_add(1))
+    }
+
     /// Whether only the last entry of each key is kept.
     pub fn is_compacted(&self) -> bool {
         let [.., compact] = self.limits;
@@ -123,12 +131,14 @@ impl Wire for StreamState {
         self.limits.put(out);
 
         // Streams without batches keep the form from before there were any.
-        if self.last_batched != EntryId::default() || self.added_offset != 0 {
+        let has_offset = self.added_offset != 0 || self.timer_ms.is_some();
+        if self.last_batched != EntryId::default() || has_offset {
             self.last_batched.put(out);
         }
-        if self.added_offset != 0 {
+        if has_offset {
             self.added_offset.put(out);
         }
+        self.timer_ms.iter().for_each(|ms| ms.put(out));
     }
 
     fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
@@ -144,6 +154,7 @@ impl Wire for StreamState {
             limits: input.take()?,
             last_batched: input.take_unless_at_end()?.unwrap_or_default(),
             added_offset: input.take_unless_at_end()?.unwrap_or_default(),
+            timer_ms: input.take_unless_at_end()?,
         })
     }
 }

@@ -19,6 +19,7 @@ pub(crate) fn apply(
     write: TopicWrite,
 ) -> Result<Reply> {
     let (now_ms, log_index) = (context.now().0, context.buffer.log_index());
+    let refuses_going_back = context.allows_format_4();
     let Some((mut topic, mut ids)) = context.collection_with_ids(key, Kind::Topic)? else {
         return Ok(Refusal::WrongType.into());
     };
@@ -39,6 +40,12 @@ pub(crate) fn apply(
                 TopicGroupWrite::Delete => false,
             };
             let mut group = stored.unwrap_or_else(|| Group::new(shards));
+            if let TopicGroupWrite::Commit { positions } = &write
+                && refuses_going_back
+                && positions.iter().any(|position| group.is_beyond(position))
+            {
+                return Ok(Refusal::PositionBehindGroup.into());
+            }
             let reply = match change(&mut group, key, write, exists, now_ms, &mut ids) {
                 Err(refusal) => return Ok(refusal.into()),
                 Ok(reply) => reply,

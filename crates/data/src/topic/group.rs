@@ -14,7 +14,7 @@ use crate::collection::{Elements, Stored};
 use crate::limits::SHARDS_MAX;
 use crate::reply::Reply;
 use crate::stream::operation::EntryId;
-use crate::topic::operation::{Start, shard_key};
+use crate::topic::operation::{Position, Start, shard_key};
 use crate::topic::results::{AssignedShard, GroupDescription, MemberDescription, ShardDescription};
 use flin_storage::engine::Result;
 
@@ -123,6 +123,14 @@ impl Group {
         shard.committed = shard.committed.max(id);
         self.members[owner].seen_ms = now_ms;
         true
+    }
+
+    /// Whether the owner of a shard, who sends this `position`, has committed a later one.
+    pub fn is_beyond(&self, position: &Position) -> bool {
+        self.shards.get(position.shard as usize).is_some_and(|shard| {
+            let is_owner = shard.owner.is_some() && shard.generation == position.generation;
+            is_owner && position.id != EntryId::default() && position.id < shard.committed
+        })
     }
 
     /// Takes a shard from its owner.

@@ -15,6 +15,18 @@ pub fn shard_key(topic: &[u8], shard: u32) -> Bytes {
     Bytes::from([topic, format!("[{shard}]").as_bytes()].concat())
 }
 
+/// The key of a queue's shard. The first one is the queue itself.
+pub fn queue_shard_key(queue: &Bytes, shard: u32) -> Bytes {
+    if shard == 0 { queue.clone() } else { shard_key(queue, shard) }
+}
+
+/// The inverse of [`shard_key`]; `None` for a key that has not the name of a shard.
+pub fn split_shard(key: &Bytes) -> Option<(Bytes, u32)> {
+    let (name, number) = key.strip_suffix(b"]")?.split_at(key.iter().rposition(|it| *it == b'[')?);
+    let shard = str::from_utf8(&number[1..]).ok()?.parse().ok()?;
+    (shard_key(name, shard) == *key).then(|| (key.slice(..name.len()), shard))
+}
+
 /// A write of a topic.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +79,7 @@ pub struct Position {
     pub shard: u32,
     /// The generation of the assignment.
     pub generation: u64,
-    /// The last entry that is done. A commit never moves back, so 0-0 changes nothing.
+    /// The last entry that is done. 0-0 changes nothing, and any other id before the last commit is refused.
     pub id: EntryId,
     /// Whether the member releases the shard.
     pub release: bool,

@@ -168,7 +168,7 @@ fn install(
 ) -> Result<()> {
     let now = context.now();
     for change in changes {
-        change.record.iter().for_each(|record| context.note_field_expiry(record));
+        change.record.iter().for_each(|record| context.note_record(record));
         context.command.effects.installed.push(change.key.clone());
         let adopting = change.staged_elements().map(|_| change.key.clone());
         context.buffer.install(change, now)?;

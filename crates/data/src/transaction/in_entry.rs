@@ -107,7 +107,6 @@ impl InEntry<'_, '_> {
         if self.entry.has_locked_key(partition, keys) {
             return Err(Abort::Locked);
         }
-        self.admission.admit_keys(keys, write)?;
         Ok(partition)
     }
 
@@ -163,6 +162,7 @@ impl Scope for InEntry<'_, '_> {
 
     fn write(&mut self, keys: &[Bytes], mut write: Write, call: Call<'_>) -> Result<Reply, Abort> {
         let partition = self.admit(keys, Some(&write))?;
+        self.admission.admit_keys(keys, Some(&write))?;
         if let Write::Delete { keys } = &mut write {
             let dropped = self.entry.context(partition).drop_absent_keys(keys);
             self.in_time(dropped)?;
@@ -190,6 +190,7 @@ impl Scope for InEntry<'_, '_> {
     }
 
     fn read(&mut self, read: Read, _: Call<'_>) -> Result<Reply, Abort> {
+        self.admission.admit_keys(read.keys(), None)?;
         let (partition, reply) = self.read_here(&read)?;
         self.note_used(partition, read.keys());
         Ok(reply)

@@ -23,7 +23,7 @@ use crate::transaction::paged_copy::PagedCopy;
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
 use crate::transaction::scope::{Call, Scope, Transaction};
 use flin_storage::engine::{self, Visit};
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
 
 /// The most keys that are fetched with one request, and the most that are remembered for that.
@@ -34,6 +34,8 @@ const EXPECTED_KEYS_MAX: usize = 1 << 18;
 pub struct Workspace {
     partitions: u16,
     now: Timestamp,
+    /// See [`Workspace::at_level`].
+    level: FeatureLevel,
     shares: BTreeMap<PartitionId, Share>,
     /// The memory of all shares.
     bytes: usize,
@@ -63,6 +65,7 @@ impl Workspace {
         Workspace {
             partitions,
             now,
+            level: FeatureLevel::FIRST,
             shares: BTreeMap::new(),
             bytes: 0,
             fetched_keys: 0,
@@ -76,6 +79,12 @@ impl Workspace {
     #[must_use]
     pub fn with_pages_of(self, elements: u32) -> Self {
         Workspace { page_elements: Some(elements), ..self }
+    }
+
+    /// Says that the cluster has reached this feature `level`. The fetched rows tell only whether that is at least the third.
+    #[must_use]
+    pub fn at_level(self, level: FeatureLevel) -> Self {
+        Workspace { level, ..self }
     }
 
     /// What has to be staged before the transaction can prepare.
@@ -364,7 +373,7 @@ impl Workspace {
 
         // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that these keys have.
         let (index, time) = (share.read_set.indexes.1.next(), share.read_set.time);
-        let (level, mut state) = (share.read_set.level, PartitionState::blank());
+        let (level, mut state) = (share.read_set.level.max(self.level), PartitionState::blank());
         state.restore.index_offset = share.read_set.index_offset;
         let reader = RemoteReader::new(source, &mut share.read_set);
         let (mut run, mut events) = (PartitionRun::new(partition, state), EventLog::default());

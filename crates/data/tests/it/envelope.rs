@@ -45,7 +45,7 @@ fn set_expiring(key: &'static str, ms: i64) -> Write {
 fn lead(leader: &mut Partition, stamp: Timestamp, fill: impl FnOnce(&mut OpenEntry<'_>)) -> Bytes {
     let (reader, state) = (MeteredReader::new(&leader.store), &leader.state);
     let before = |partition| (partition == PARTITION).then_some(state);
-    let mut entry = OpenEntry::new(&reader, &before, stamp);
+    let mut entry = OpenEntry::new(&reader, &before, leader.level.max(LEVEL), stamp);
     entry.require(PARTITION);
     fill(&mut entry);
     let executed = entry.finish(GROUP, state.applied.next());
@@ -87,9 +87,10 @@ fn follow(follower: &mut Partition, entries: &[Bytes]) -> Vec<bool> {
     let reader = Cached(&follower.store);
     let mut apply = Apply::begin(&reader, PARTITION, follower.state.clone());
     let agrees = entries.iter().map(|entry| {
-        let Envelope { stamp, sections, .. } = Envelope::decode(entry.clone()).expect("decodable");
+        let Envelope { level, stamp, sections, .. } =
+            Envelope::decode(entry.clone()).expect("decodable");
         let writes = sections[0].writes().expect("decodable");
-        apply.section(&sections[0], stamp, writes).expect("the store does not fail");
+        apply.section(&sections[0], level, stamp, writes).expect("the store does not fail");
         sections[0].digest == apply.digest(PARTITION)
     });
     let (agrees, mut batch) = (agrees.collect(), Default::default());

@@ -280,7 +280,7 @@ impl Model {
                 Reply::Ok
             }
             // How many records are left to remove depends on what was met before; the test looks at that.
-            Write::ExpireDue { .. } => Reply::Int(0),
+            Write::ExpireDue { .. } | Write::IndexTimers => Reply::Int(0),
             Write::Rename { .. } | Write::String { .. } => unreachable!("is compared with Redis"),
         })
     }

@@ -9,7 +9,7 @@ use flin_data::read::{ReadOutcome, read_partition};
 use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Transaction};
 use flin_storage::engine::WriteBatch;
-use flin_storage::ids::{GroupId, LogIndex, PartitionId, Timestamp};
+use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -35,7 +35,8 @@ impl Replica {
     pub fn lead(&mut self, stamp: u64, fill: impl FnOnce(&mut OpenEntry<'_>)) -> Bytes {
         let reader = MeteredReader::new(&self.store);
         let before = |partition: PartitionId| self.states.get(usize::from(partition.0));
-        let mut entry = OpenEntry::new(&reader, &before, Timestamp(stamp));
+        let mut entry =
+            OpenEntry::new(&reader, &before, FeatureLevel::NEWEST_OF_DATA, Timestamp(stamp));
         fill(&mut entry);
         PARTITIONS.into_iter().for_each(|partition| entry.require(partition));
         let executed = entry.finish(GroupId(1), LogIndex(9)).expect("the store does not fail");
@@ -60,7 +61,8 @@ impl Replica {
             for section in envelope.sections.iter().filter(|it| partitions.contains(&it.partition))
             {
                 let writes = section.writes().expect("they can be decoded");
-                run.section(section, envelope.stamp, writes).expect("the store does not fail");
+                run.section(section, envelope.level, envelope.stamp, writes)
+                    .expect("the store does not fail");
                 assert_eq!(run.digest(section.partition), section.digest);
             }
         }

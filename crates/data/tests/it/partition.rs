@@ -98,6 +98,11 @@ impl Partition {
         partition
     }
 
+    /// The same at level 4.
+    pub fn of_format_4() -> Self {
+        Partition { level: FeatureLevel::FOURTH, ..Partition::of_format_3() }
+    }
+
     /// Applies commands as one run.
     pub fn run(&mut self, commands: impl IntoIterator<Item = Command>) -> Vec<Vec<Reply>> {
         let contents = commands.into_iter().map(Content::Command);
@@ -170,7 +175,7 @@ impl Partition {
                     hashes.push((hash, key.to_vec(), Record::parse(value).expect("an outline")));
                 }
                 (PARTITION, EngineKey::Expiry(at, key)) => expiries.push((at, key.to_vec())),
-                (PARTITION, EngineKey::FieldExpiry(at, key)) => {
+                (PARTITION, EngineKey::Timer(at, key)) => {
                     assert_eq!(field_expiries.insert(key, at), None)
                 }
                 (PARTITION, EngineKey::Meta) => {}
@@ -188,8 +193,7 @@ impl Partition {
         let mut expected: Vec<_> = records.iter().filter_map(moment).collect();
         expected.sort();
         assert_eq!(expiries, expected);
-        let firsts =
-            records.iter().filter_map(|(key, it)| Some((&key[..], it.first_field_expiry()?)));
+        let firsts = records.iter().filter_map(|(key, it)| Some((&key[..], it.first_timer()?)));
         assert_eq!(field_expiries, firsts.collect());
         assert_eq!(self.state.keys, records.len() as u64);
         let collections = records.iter().filter(|(_, record)| record.header().has_elements());

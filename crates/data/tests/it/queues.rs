@@ -203,6 +203,7 @@ impl Model {
                 }
                 Reply::Int(1)
             }
+            QueueWrite::Remove { .. } => unreachable!("is of feature level 4"),
             QueueWrite::Purge => {
                 self.known.clear();
                 Reply::Int(std::mem::take(&mut self.messages).len() as i64)
@@ -312,11 +313,13 @@ fn message() -> impl Strategy<Value = Message> {
         payload: Bytes::from(payload.to_string()),
         headers: Vec::new(),
         deduplication: words.map(Bytes::from),
+        group: None,
     })
 }
 
 fn settings() -> impl Strategy<Value = (QueueSetting, u64)> {
-    let setting = prop::sample::select(QueueSetting::ALL.to_vec());
+    let older = QueueSetting::ALL.into_iter().filter(|it| !it.is_of_level_4());
+    let setting = prop::sample::select(Vec::from_iter(older));
     (setting, 0..4_u64).prop_map(|(setting, value)| match setting {
         QueueSetting::VisibilityMs | QueueSetting::DeduplicationMs => (setting, value * 10 + 1),
         QueueSetting::RetentionMs => (setting, value * 20),

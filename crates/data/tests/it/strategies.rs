@@ -199,8 +199,10 @@ fn queue_write() -> impl Strategy<Value = QueueWrite> {
         })
     };
     let ms = || 0..1_000_000_u64;
-    let message = (value(), keys(), prop::option::of(key()))
-        .prop_map(|(payload, headers, deduplication)| Message { payload, headers, deduplication });
+    let message =
+        (value(), keys(), prop::option::of(key())).prop_map(|(payload, headers, deduplication)| {
+            Message { payload, headers, deduplication, group: None }
+        });
     let messages = prop::collection::vec(message, 0..3);
     prop_oneof![
         (messages, any::<u8>(), ms(), prop::option::of(ms()), any::<bool>()).prop_map(

@@ -1,12 +1,12 @@
 //! All partitions as one keyspace: the operations on keys, queues and topics that RESP and gRPC share.
 
 pub(crate) mod atomic_reads;
-mod queue_settings;
-pub mod queues;
+pub(crate) mod partitions;
 pub mod reply;
 pub(crate) mod shard_counts;
 pub mod status;
-pub mod topics;
+mod store;
+mod take;
 mod wait;
 
 use std::collections::BTreeMap;

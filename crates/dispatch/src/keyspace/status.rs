@@ -16,6 +16,8 @@ pub fn refusal(refusal: Refusal) -> Status {
         | Refusal::GroupInUse
         | Refusal::GroupFull
         | Refusal::TooManyGroups
+        | Refusal::NeedsUpgrade
+        | Refusal::GroupsFixShards
         | Refusal::SequenceTooSmall => Code::FailedPrecondition,
         Refusal::Locked | Refusal::Restoring => Code::Unavailable,
         Refusal::NoTopic | Refusal::NoGroup | Refusal::NoStream => Code::NotFound,

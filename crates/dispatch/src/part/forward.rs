@@ -99,6 +99,7 @@ impl Part {
         let encode_call = |call: &Call| peer::Call {
             database: call.database.number().into(),
             arguments: call.arguments.clone(),
+            shard: call.shard,
         };
         let encode_request = |request: &PartRequest| {
             let (watched, typed) = match &request.content {
@@ -198,9 +199,9 @@ pub async fn serve_part(services: &Arc<Services>, message: Bytes) -> BatchResult
 fn decode(services: &Arc<Services>, message: Bytes) -> Option<Part> {
     let peer::Part { rights, requests, has_flushed_scripts } = peer::Part::decode(message).ok()?;
     let topology = services.router.topology();
-    let decode_call = |peer::Call { database, arguments }| {
+    let decode_call = |peer::Call { database, arguments, shard }| {
         let command = Command::find(arguments.first()?).filter(|it| it.accepts(arguments.len()))?;
-        Some(Call { command, database: Database::new(database.into())?, arguments })
+        Some(Call { command, database: Database::new(database.into())?, arguments, shard })
     };
     let decode_request = |(place, request)| {
         let peer::PartRequest { is_exec, is_resp3, mut calls, watched, typed } = request;

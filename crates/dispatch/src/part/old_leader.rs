@@ -5,8 +5,8 @@
 //! a full disk. So a command of one operation is sent as the operation that its dry run asks for.
 //! As in 0.3.0, these keep their order only within a partition.
 
-use flin_commands::Lookups;
-use flin_data::operation::Refusal;
+use flin_commands::{Group, Lookups};
+use flin_data::operation::{QueueRead, Read, Refusal, Write};
 use flin_groups::Job as _;
 use flin_groups::routing::forward::Run;
 use flin_groups::routing::requests::{Batch, Operations, RequestError, Requests, Route};
@@ -48,7 +48,7 @@ impl Part {
         let mut done = 0;
         if message.encoded_len() <= TRANSACTIONS_BYTES_MAX
             && !message.has_flushed_scripts
-            && message.requests.iter().all(|request| request.typed.is_none())
+            && self.requests.iter().take(count).all(is_old_transaction)
         {
             (done, _) =
                 self.send(leader, count, Run::Transactions(message.encode_to_vec().into())).await?;
@@ -58,14 +58,20 @@ impl Part {
 
     /// `None` if `request` has to run as a transaction.
     fn operations_of(&self, request: &PartRequest) -> Option<Operations> {
-        match &request.content {
+        let operations = match &request.content {
             _ if request.location.spans_partitions => None,
             Content::Call(call) => {
                 call.procedure(self.partitions()).ok()??.into_operation().map(batch_of)
             }
             Content::Typed(typed) if typed.conditions.is_empty() => Some(typed.operations.clone()),
             Content::Typed(_) | Content::Exec(_) => None,
-        }
+        };
+        operations.filter(|operations| match operations {
+            Operations::Writes(writes) => !writes.iter().any(Write::is_of_level_4),
+            Operations::Reads(reads) => !reads
+                .iter()
+                .any(|it| matches!(it, Read::Queue { read: QueueRead::Existing { .. }, .. })),
+        })
     }
 
     /// Executes the operations of the first requests, with one batch for each partition.
@@ -117,4 +123,11 @@ impl Part {
         }
         services.usage.add(lookups);
     }
+}
+
+/// Whether a leader of 0.3.0 can run `request` as a transaction. It would leave out the shards of queues and topics.
+fn is_old_transaction(request: &PartRequest) -> bool {
+    let mut groups = request.content.calls().map(|call| call.command.group);
+    !matches!(request.content, Content::Typed(_))
+        && !groups.any(|group| matches!(group, Group::Queue | Group::Topic))
 }

@@ -6,6 +6,7 @@
 
 mod keys;
 mod run;
+mod shards;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,6 +42,8 @@ pub struct Pipeline {
     replies: Vec<PendingReply>,
     /// The requests that go into parts.
     requests: VecDeque<PartRequest>,
+    /// The places of those that need a shard, each with its dry run.
+    unplaced: VecDeque<(usize, Procedure)>,
     /// What makes the last reply.
     last_request: Option<Box<LastRequest>>,
     reads: usize,
@@ -80,6 +83,7 @@ impl Pipeline {
             services,
             replies: Vec::new(),
             requests: VecDeque::new(),
+            unplaced: VecDeque::new(),
             last_request: None,
             reads: 0,
             may_push_unawaited: false,
@@ -190,12 +194,16 @@ impl Pipeline {
 
         match &request.content {
             Content::Call(call) if may_be_procedure(call, &request) => {
-                let procedure = call.procedure(partitions)?;
-                if let Some(procedure) = procedure.filter(|it| !self.fits_part(it, call, &request))
-                {
-                    let call = call.clone();
-                    self.last_request =
-                        Some(LastRequest::Procedure { call, procedure, stale_reads }.into());
+                match call.procedure(partitions)?.filter(|it| !self.fits_part(it, call, &request)) {
+                    None => {}
+                    Some(procedure) if self.can_choose_shard(&procedure, &request) => {
+                        self.unplaced.push_back((request.place, procedure));
+                    }
+                    Some(procedure) => {
+                        let call = call.clone();
+                        self.last_request =
+                            Some(LastRequest::Procedure { call, procedure, stale_reads }.into());
+                    }
                 }
             }
             Content::Exec(exec) if !request.location.spans_partitions => {
@@ -219,10 +227,10 @@ impl Pipeline {
         match procedure {
             Procedure::Operations(_) => !is_split(call, request),
             // A queue that surely has one shard is like any other key.
-            Procedure::Queue(key, action) => {
-                action.fits_one_shard() && self.services.shard_counts.shards(key) == Some(1)
+            Procedure::Queue(key, action) if action.fits_one_shard() => {
+                self.services.shard_counts.shards(key) == Some(1)
             }
-            _ => false,
+            _ => self.names_only_shards_beside_it(procedure, request),
         }
     }
 }

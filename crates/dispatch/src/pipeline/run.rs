@@ -36,10 +36,14 @@ impl Pipeline {
     ) -> impl Iterator<Item = FinishedReply> + use<> {
         self.services.usage.touch(mem::take(&mut self.used), now_s(&*self.services.clock));
 
-        if !self.requests.is_empty() {
+        while !self.requests.is_empty() {
+            let (requests, mode) = match self.unplaced.is_empty() {
+                true => (mem::take(&mut self.requests), self.mode),
+                false => Box::pin(self.take_together()).await,
+            };
             let origin = Origin::Client(client.caller());
-            let submission = Arc::new(Submission::new(self.services.clone(), origin, self.mode));
-            let part = Part::new(submission, self.topology.clone(), mem::take(&mut self.requests));
+            let submission = Arc::new(Submission::new(self.services.clone(), origin, mode));
+            let part = Part::new(submission, self.topology.clone(), requests);
             for finished in part.run_all(reservation).await {
                 self.replies[finished.place].answer = finished.answer;
             }

@@ -8,7 +8,6 @@ mod databases;
 mod export;
 mod split;
 pub(crate) mod statistics;
-mod topics;
 
 use std::sync::Arc;
 
@@ -20,7 +19,6 @@ use flin_data::slot::slot_of;
 use flin_groups::routing::requests::{Operations, RequestError, Route, Topology};
 use flin_resp::Value;
 
-use crate::keyspace::queues::Queues;
 use crate::keyspace::reply::unexpected;
 use crate::keyspace::{Keyspace, OperationError};
 use crate::{Caller, Client};
@@ -55,7 +53,7 @@ impl Context<'_> {
                 self.queue(&key, action).await.map_or_else(|it| it, |it| reply_to(vec![it]))
             }
             Procedure::Topic(key, action) => {
-                topics::run(self.keyspace, key, action).await.unwrap_or_else(failed)
+                self.keyspace.topics().run(&key, action).await.unwrap_or_else(failed)
             }
             Procedure::Database(action) => {
                 databases::run(self, action).await.unwrap_or_else(failed)
@@ -98,15 +96,11 @@ impl Context<'_> {
             return Err(self.error(Some(key), &OperationError::Failed { error, is_write: true }));
         }
 
-        let queues = Queues { keyspace: self.keyspace };
         let reply = match action {
-            QueueAction::Write(write) => queues.write(key, write).await,
-            QueueAction::Read(read) => queues.read(key, read).await,
             QueueAction::Take(lease, wait) => {
-                queues.take(key, lease, wait, self.client.gone()).await
+                self.keyspace.take(key, lease, wait, self.client.gone()).await
             }
-            QueueAction::Settle(writes) => queues.settle(key, writes).await,
-            QueueAction::Delete => queues.delete(key).await.map(|it| Reply::Int(it.into())),
+            action => self.keyspace.queues().run(key, action).await,
         };
         reply.map_err(|error| self.error(None, &error))
     }

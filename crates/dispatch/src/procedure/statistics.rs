@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flin_commands::Mode;
 use flin_commands::redis::databases::Partitions as _;
 use flin_data::database::Database;
 use flin_data::operation::{DatabaseRead, Read, Reply};
@@ -11,13 +12,16 @@ use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::Context;
+use crate::keyspace::partitions::VisiblePartitions;
 
 /// Partitions that take longer are left out: clients send INFO when they connect, also during a failover.
 const READ_TIME: Duration = Duration::from_millis(250);
 
 /// The reply of INFO: the `other` sections, then this one.
 pub(crate) async fn info(context: &Context<'_>, other: &[u8]) -> Value {
-    let included = if context.topology.serving.is_ok() { context.included() } else { Vec::new() };
+    let only_led = (context.mode == Mode::Redirect).then_some(context.topology);
+    let all = VisiblePartitions { keyspace: context.keyspace, user: None, only_led };
+    let included = if context.topology.serving.is_ok() { all.included() } else { Vec::new() };
     let mut totals = [[0_i64; 3]; Database::COUNT as usize];
     for numbers in join_all(included.into_iter().map(|partition| numbers(context, partition))).await
     {

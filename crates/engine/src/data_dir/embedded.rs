@@ -38,7 +38,7 @@ impl EmbeddedDir {
             }
         }
         match read_owner(&path)? {
-            Some(Owner::Embedded) => {}
+            Some(Owner::Embedded(_)) => {}
             Some(Owner::Node(_)) => return Err(DataDirError::NodeData { path }),
             None => write_identity(&path, FORMAT)?,
         }
@@ -46,12 +46,21 @@ impl EmbeddedDir {
         Ok(EmbeddedDir { path, _lock: lock })
     }
 
-    /// Marks the directory with the newest format of rows, so that versions that cannot read them refuse it.
+    /// The newest format that its rows may have.
+    ///
+    /// # Errors
+    /// If the mark cannot be read.
+    pub fn format(&self) -> Result<FeatureLevel, DataDirError> {
+        let owner = read_owner(&self.path)?;
+        Ok(if let Some(Owner::Embedded(format)) = owner { format } else { FORMAT })
+    }
+
+    /// Marks the directory with at least this `format`, so that versions that cannot read its rows refuse it.
     ///
     /// # Errors
     /// If the mark cannot be written.
-    pub fn raise_format(&self) -> Result<(), DataDirError> {
-        write_identity(&self.path, FeatureLevel::NEWEST_OF_DATA)
+    pub fn raise_format(&self, format: FeatureLevel) -> Result<(), DataDirError> {
+        write_identity(&self.path, self.format()?.max(format))
     }
 
     /// The path of the directory.

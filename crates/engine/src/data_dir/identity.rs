@@ -39,7 +39,8 @@ pub struct Identity {
 /// The kinds of owners of a directory.
 pub(super) enum Owner {
     Node(Identity),
-    Embedded,
+    /// With the format of the directory.
+    Embedded(FeatureLevel),
 }
 
 pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>, DataDirError> {
@@ -66,7 +67,7 @@ pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>, DataDirError> {
         return Err(DataDirError::Newer { path: path.to_path_buf(), found: format });
     }
     if text.lines().nth(2) == Some(EMBEDDED_LINE) {
-        return Ok(Some(Owner::Embedded));
+        return Ok(Some(Owner::Embedded(format)));
     }
     let cluster_id = value("cluster").and_then(|id| id.parse().ok());
     let node_id = value("node").and_then(|id| id.parse().ok().filter(|id| *id > 0));

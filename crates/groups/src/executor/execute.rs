@@ -131,7 +131,8 @@ impl Executor {
         let before =
             |partition| uncommitted.state(partition).or_else(|| machine.partitions.get(&partition));
         let index = uncommitted.last_index().unwrap_or(machine.state.applied).next();
-        let mut entry = OpenEntry::new(&reader, &before, self.clock.now());
+        let level = self.cluster_view.topology().level_of_entries();
+        let mut entry = OpenEntry::new(&reader, &before, level, self.clock.now());
         let has_events = self.worker.change_feeds.is_used() || self.worker.event_sink().is_some();
         entry.event_log().is_enabled = has_events;
 
@@ -250,6 +251,9 @@ impl Execution<'_> {
                 let write = Write::ExpireDue { limit: EXPIRED_PER_COMMAND };
                 let now_ms = self.executor.clock.monotonic_ms();
                 self.run_writes(partition, vec![write], oneshot::channel().0, now_ms)?;
+                if self.entry.take_has_more_timers(partition) {
+                    self.expiring.partitions.push_back(partition);
+                }
             }
         }
         self.expiring.has_filled_entry = self.entry.is_full();

@@ -137,7 +137,7 @@ impl Follower<'_> {
             for (section, writes) in decoded.drain(..) {
                 let Section { partition, index, digest, .. } = *section;
                 let record = self.prepare(run, partition, index, &writes)?;
-                run.section(section, envelope.stamp, writes)?;
+                run.section(section, envelope.level, envelope.stamp, writes)?;
                 if run.digest(partition) != digest {
                     self.effects.mismatches.push((partition, index));
                 }

@@ -166,6 +166,7 @@ impl Executor {
         let mut commits: BTreeMap<GroupId, Commits> = BTreeMap::new();
         let (mut reads, mut bytes) = (Vec::new(), 0);
         let last_sweep = tasks.iter().rposition(|task| matches!(task, Task::Sweep { .. }));
+        let upkeep = tasks.iter().any(|task| matches!(task, Task::Sweep { with_upkeep: true, .. }));
         for (at, task) in tasks.into_iter().enumerate() {
             match task {
                 Task::Commit { group, entries, waiters } => {
@@ -206,7 +207,9 @@ impl Executor {
                     let _ = done.send(());
                     self.worker.tell(Input::Progress);
                 }
-                Task::Sweep { groups } if Some(at) == last_sweep => self.sweep(&groups)?,
+                Task::Sweep { groups, .. } if Some(at) == last_sweep => {
+                    self.sweep(&groups, upkeep)?
+                }
                 // Sweeps pile up while the executor is busy, and the last one does the work of all.
                 Task::Sweep { .. } => {}
             }

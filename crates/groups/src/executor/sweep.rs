@@ -1,4 +1,4 @@
-//! Expires keys that nobody reads, evicts keys of a full cache, and reports how large partitions are.
+//! Expires keys that nobody reads, fires timers, evicts keys of a full cache, and reports how large partitions are.
 //!
 //! State machines have no clock, so a key is not gone when its time to live has passed but when a command
 //! removes it, at the same index on all replicas. The leader's executor looks for such keys from time to time,
@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 
 use flin_data::operation::{DatabaseWrite, Write};
 use flin_data::read::has_due;
-use flin_storage::ids::{GroupId, PartitionId};
+use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
 
 use crate::error::Fatal;
 use crate::executor::Executor;
 use crate::executor::estimate::estimate_bytes;
+use crate::executor::eviction::LedPartition;
 use crate::executor::task::Request;
 
 /// The most keys that one command removes.
@@ -22,16 +23,43 @@ const ESTIMATES_PER_SWEEP: usize = 16;
 
 impl Executor {
     /// Looks after the partitions of `groups`, which are led here.
-    pub(crate) fn sweep(&mut self, groups: &[GroupId]) -> Result<(), Fatal> {
+    pub(crate) fn sweep(&mut self, groups: &[GroupId], with_upkeep: bool) -> Result<(), Fatal> {
         let machines = groups.iter().filter_map(|group| self.groups.get(group));
         let partitions = machines.flat_map(|machine| &machine.partitions);
         let led = Vec::from_iter(partitions.map(|(partition, state)| (*partition, state)));
-        let (mut due, mut uncounted) = (BTreeSet::new(), Vec::new());
+        let mut due = BTreeSet::new();
         for &(partition, state) in &led {
             let now = self.clock.now().max(state.last_time);
             if has_due(&*self.engine, partition, state.due_from, now)? {
                 due.insert(partition);
             }
+        }
+
+        if with_upkeep {
+            self.index_timers(&led);
+            self.next_estimate = self.measure(&led)?;
+            self.eviction.map_or(Ok(()), |policy| self.evict(policy, &led))?;
+        }
+        groups.iter().for_each(|group| self.queue_expirations(*group, &due));
+        Ok(())
+    }
+
+    /// Lets some partitions go on with their queues and streams from before feature level 4.
+    fn index_timers(&self, led: &[LedPartition<'_>]) {
+        if self.cluster_view.topology().allows(FeatureLevel::FOURTH) {
+            let unfinished = led.iter().filter(|(_, state)| {
+                state.keys > 0 && state.timers_indexed_until < u64::MAX && !state.restore.is_running
+            });
+            for (partition, _) in unfinished.take(ESTIMATES_PER_SWEEP) {
+                self.propose(*partition, vec![Write::IndexTimers]);
+            }
+        }
+    }
+
+    /// Reports the sizes of the partitions, and returns where the next estimates begin.
+    fn measure(&self, led: &[LedPartition<'_>]) -> Result<usize, Fatal> {
+        let mut uncounted = Vec::new();
+        for &(partition, state) in led {
             match state.data_bytes() {
                 Some(bytes) => self.cluster_view.set_estimated_bytes(partition, bytes),
                 None => uncounted.push((partition, state)),
@@ -52,10 +80,7 @@ impl Executor {
                 self.propose(partition, vec![Write::Database(DatabaseWrite::CountBytes)]);
             }
         }
-        self.eviction.map_or(Ok(()), |policy| self.evict(policy, &led))?;
-        self.next_estimate = start + ESTIMATES_PER_SWEEP;
-        groups.iter().for_each(|group| self.queue_expirations(*group, &due));
-        Ok(())
+        Ok(start + ESTIMATES_PER_SWEEP)
     }
 
     /// Queues the partitions of `group` that are `due`, behind those that still wait from earlier sweeps.

@@ -37,7 +37,7 @@ pub(crate) enum Task {
     /// Delete the state of a group whose replica was removed from this node.
     RemoveGroup { group: GroupId, done: SyncSender<()> },
     /// Look for expired keys in groups that are led here, evict, and estimate sizes.
-    Sweep { groups: Vec<GroupId> },
+    Sweep { groups: Vec<GroupId>, with_upkeep: bool },
 }
 
 impl Task {

@@ -20,8 +20,9 @@ use crate::routing::requests::RequestError;
 
 /// Ticks between two reports to the peers, and between two checks of placement and preferred leaders.
 const REPORT_TICKS: u64 = 10;
-/// Ticks between two sweeps for expired keys.
-const SWEEP_TICKS: u64 = 10;
+/// Ticks between two sweeps for expired keys and due timers, and between two that also evict and measure.
+const SWEEP_TICKS: u64 = 5;
+const UPKEEP_TICKS: u64 = 2 * SWEEP_TICKS;
 /// The most ticks for which deleted partitions keep their space.
 const RECLAIM_TICKS: u64 = 300;
 /// A replica is behind if it takes longer than this to apply a committed entry. Followers gather entries for less time.
@@ -94,6 +95,8 @@ impl Worker {
         }
         if self.tick.is_multiple_of(SWEEP_TICKS) {
             self.request_sweeps();
+        }
+        if self.tick.is_multiple_of(UPKEEP_TICKS) {
             self.request_reclaim();
         }
         Ok(())
@@ -122,8 +125,9 @@ impl Worker {
                 led.entry(self.executors.number_of(*group)).or_default().push(*group);
             }
         }
+        let with_upkeep = self.tick.is_multiple_of(UPKEEP_TICKS);
         for groups in led.into_values() {
-            self.executors.try_push(groups[0], Task::Sweep { groups });
+            self.executors.try_push(groups[0], Task::Sweep { groups, with_upkeep });
         }
     }
 

@@ -75,6 +75,12 @@ impl Topology {
     pub fn allows(&self, level: FeatureLevel) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.allows(level))
     }
+
+    /// The level of the log entries that this node writes.
+    pub fn level_of_entries(&self) -> FeatureLevel {
+        let newest = FeatureLevel::NEWEST_OF_DATA;
+        if self.allows(newest) { newest } else { FeatureLevel::OLDEST_SERVED }
+    }
 }
 
 /// Operations of one kind on one partition, executed together; there is one reply for each.

@@ -82,7 +82,7 @@ fn leader_goes_on_from_old_entries_once_the_level_is_raised() {
     node.set_feature_level(FeatureLevel::NEWEST);
     node.run_seconds(10);
     assert!(!has_row(&node, b"brief"), "it has expired");
-    assert_eq!(Envelope::level_of(&last_entry(&node).data), FeatureLevel::THIRD);
+    assert_eq!(Envelope::level_of(&last_entry(&node).data), FeatureLevel::NEWEST_OF_DATA);
     assert_eq!(ask(&mut node, increment()), Ok(Reply::Int(2)));
 }
 
@@ -111,10 +111,10 @@ fn followers_apply_sections_before_they_learn_of_level_3() {
 }
 
 #[test]
-fn cluster_of_level_4_logs_entries_of_level_3() {
+fn cluster_of_level_4_logs_entries_of_that_level() {
     let (mut cluster, leader, _) = TestCluster::start();
     cluster.nodes[leader].set_feature_level(FeatureLevel::FOURTH);
-    assert_eq!(Envelope::level_of(&log_increment(&mut cluster, leader).data), FeatureLevel::THIRD);
+    assert_eq!(Envelope::level_of(&log_increment(&mut cluster, leader).data), FeatureLevel::FOURTH);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::Kind;
-use flin_dispatch::keyspace::topics::split_shard;
+use flin_data::operation::split_shard;
 use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};
 
 use super::bullmq;

@@ -67,7 +67,6 @@ pub(in crate::resp) fn reply(
             sub(command, rest, |name| diagnostics::latency(&port.options, name, &rest[1..]))
         }
         "module" => sub(command, rest, |_| Value::Array(Vec::new())),
-        "monitor" => errors::constant("ERR MONITOR is not allowed inside MULTI"),
         "multi" => session.transaction.begin(),
         "ping" => match rest {
             [] => Value::Simple("PONG".into()),

@@ -64,6 +64,9 @@ impl Connection<'_> {
             Some(command) if !command.accepts(arguments.len()) => {
                 Some(errors::wrong_arity(command, None))
             }
+            Some(command) if is_queued && !fits_transaction(command, arguments) => {
+                Some(errors::not_in_transaction(command.name))
+            }
             Some(command) if !command.has(flin_commands::Flag::Loading) => {
                 let serving = &pipeline.topology().serving;
                 serving.as_ref().err().map(|why| Value::error(format!("LOADING {why}")))
@@ -95,7 +98,12 @@ impl Connection<'_> {
 
         let stale_reads = self.note_request(command, arguments);
         let (database, arguments) = (self.session.database, mem::take(arguments));
-        pipeline.push_call(position, protocol, Call { command, database, arguments }, stale_reads);
+        pipeline.push_call(
+            position,
+            protocol,
+            Call::new(command, database, arguments),
+            stale_reads,
+        );
         Flow::Go
     }
 
@@ -161,19 +169,27 @@ impl Connection<'_> {
             let (session, topology) = (&mut self.session, pipeline.topology());
             let known =
                 local::reply(self.port, session, topology, command, &arguments).or_else(|| {
-                    // A change of users would not be atomic with the rest, so the transaction refuses it.
                     let later =
-                        local::reply_later(self.port, session, topology, command, &arguments[1..])
-                            .filter(|_| command.name != "acl")?;
+                        local::reply_later(self.port, session, topology, command, &arguments[1..])?;
                     let deferred = later.map(|reply| self.after_exec.push((steps.len(), reply)));
                     Some(deferred.err().unwrap_or(Value::Null))
                 });
             steps.push(match known {
                 Some(reply) => Step::Known(reply),
-                None => Step::Call(Call { command, database: session.database, arguments }),
+                None => Step::Call(Call::new(command, session.database, arguments)),
             });
         }
         pipeline.push_exec(position, self.session.protocol, Exec { steps, watched });
+    }
+}
+
+/// Whether a request can take effect together with others. Any other one aborts its transaction before anything has run.
+fn fits_transaction(command: &Command, arguments: &[Bytes]) -> bool {
+    let innermost = command.innermost(arguments).map(|it| it.name);
+    match command.name {
+        "acl" => !matches!(innermost, Some("setuser" | "deluser")),
+        "export" | "monitor" => false,
+        name => !name.ends_with("subscribe"),
     }
 }
 

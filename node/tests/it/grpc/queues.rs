@@ -3,8 +3,9 @@
 use flin_proto::keys::push_request::Message;
 use flin_proto::keys::queues_client::QueuesClient;
 use flin_proto::keys::{
-    AcknowledgeRequest, ConfigureQueueRequest, ExtendRequest, Lengths, PeekRequest, PushRequest,
-    QueueRequest, QueueSettings, RedriveRequest, ReturnRequest, TakeRequest,
+    AcknowledgeRequest, ConfigureQueueRequest, ExtendRequest, Lengths, ListQueuesRequest,
+    PeekRequest, PushRequest, QueueRequest, QueueSettings, RedriveRequest, RemoveRequest,
+    ReturnRequest, TakeRequest,
 };
 use tonic::Code;
 
@@ -12,7 +13,12 @@ use super::{TestServer, bytes, set};
 
 fn push(payload: &str) -> PushRequest {
     let headers = [("kind".to_owned(), "mail".to_owned())].into();
-    let message = Message { payload: bytes(payload), headers, deduplication: Some(bytes(payload)) };
+    let message = Message {
+        payload: bytes(payload),
+        headers,
+        deduplication: Some(bytes(payload)),
+        group: None,
+    };
     PushRequest { queue: bytes("jobs"), messages: vec![message], ..Default::default() }
 }
 
@@ -134,5 +140,20 @@ async fn what_is_wrong_is_said() {
     server.keys().set(set("jobs", "text")).await.unwrap();
     let wrong = queues.push(push("a")).await.unwrap_err();
     assert_eq!(wrong.code(), Code::FailedPrecondition);
+    server.close().await;
+}
+
+#[tokio::test]
+async fn messages_of_a_group_wait_and_can_be_removed() {
+    let server = TestServer::open().await;
+    let mut queues = QueuesClient::new(server.authenticated());
+    let message = Message { group: Some(bytes("ada")), ..Message::default() };
+    let request = PushRequest { messages: vec![message; 3], ..push("") };
+    let ids = queues.push(request).await.unwrap().into_inner().ids;
+    assert_eq!(queues.take(take(0)).await.unwrap().into_inner().messages.len(), 1);
+
+    let removed = queues.remove(RemoveRequest { queue: bytes("jobs"), ids }).await.unwrap();
+    assert_eq!(removed.into_inner().count, 2, "the leased one stays");
+    assert_eq!(queues.list(ListQueuesRequest {}).await.unwrap().into_inner().names, ["jobs"]);
     server.close().await;
 }

@@ -7,7 +7,8 @@ use flin_proto::keys::publish_request::{Entry, Producer};
 use flin_proto::keys::streams_client::StreamsClient;
 use flin_proto::keys::{
     Batch, CommitRequest, CreateTopicRequest, DeleteGroupRequest, FetchRequest, Field, JoinRequest,
-    LeaveRequest, PublishRequest, SeekGroupRequest, StreamSettings, TopicRequest, commit_request,
+    LeaveRequest, ListTopicsRequest, PublishRequest, SeekGroupRequest, StreamSettings,
+    TopicRequest, commit_request,
 };
 use lz4_flex::frame::FrameEncoder;
 use prost::Message as _;
@@ -160,5 +161,15 @@ async fn errors_say_what_cannot_be() {
     keys.set(set("word", "value")).await.unwrap();
     let word = TopicRequest { name: bytes("word") };
     assert_eq!(code(streams.get_topic(word).await), Code::FailedPrecondition);
+    server.close().await;
+}
+
+#[tokio::test]
+async fn topics_are_listed_without_their_shards() {
+    let server = TestServer::open().await;
+    let mut streams = StreamsClient::new(server.authenticated());
+    streams.create_topic(create(2)).await.unwrap();
+    let listed = streams.list_topics(ListTopicsRequest {}).await.unwrap();
+    assert_eq!(listed.into_inner().names, ["orders"]);
     server.close().await;
 }

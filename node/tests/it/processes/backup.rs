@@ -25,6 +25,7 @@ use super::place::Place;
 use super::version::{Release, Version};
 use super::{retried, settled};
 use crate::processes::stored_data::backup::{READS, WRITES, command, encrypted};
+use crate::processes::stored_data::format_4;
 
 /// Changes keys of several partitions, once for each argument.
 const TRANSFER: &str = "EVAL if~redis.call('SADD','done',ARGV[1])==1~then~redis.call('DECR','a')~redis.call('INCR','b')~\
@@ -106,10 +107,10 @@ impl<F: Fn() + Sync> Source for Delayed<'_, F> {
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partitions() {
     let ((cluster, source, redis), folder) = (start(3, 8).await, tempfile::tempdir().unwrap());
-    say_all(&redis, &WRITES).await;
+    say_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
     let [message]: [Vec<Value>; 1] = say(&redis, "Q.TAKE jobs COUNT 1 VISIBLE 3600000").await;
     let receipt = String::from_redis_value_ref(&message[1]).unwrap();
-    let expected = say_all(&redis, &READS).await;
+    let expected = say_all(&redis, &[&READS[..], &format_4::READS].concat()).await;
     say::<()>(&redis, &format!("{TRANSFER} 0")).await;
 
     let (stop, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(1)));
@@ -139,7 +140,7 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
 
     let (_cluster, target, redis) = start(1, 5).await;
     restore(&repository, Until::Backup, &target);
-    assert_eq!(say_all(&redis, &READS).await, expected);
+    assert_eq!(say_all(&redis, &[&READS[..], &format_4::READS].concat()).await, expected);
     assert_eq!(say::<u64>(&redis, &format!("Q.ACK jobs {receipt}")).await, 1);
     let done: usize = say(&redis, "SCARD done").await;
     assert!(done >= least.load(SeqCst), "{done} of {least:?} acknowledged transfers");
@@ -159,15 +160,15 @@ async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
     let ((_cluster, remote, redis), folder) = (start(1, 4).await, tempfile::tempdir().unwrap());
     let repository = encrypted(folder.path());
     block_in_place(|| repository.create(&remote, None)).unwrap();
-    say_all(&redis, &WRITES).await;
-    let expected = say_all(&redis, &READS).await;
+    say_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
+    let expected = say_all(&redis, &[&READS[..], &format_4::READS].concat()).await;
     say::<()>(&redis, &format!("{TRANSFER} first")).await;
     let moment = past_moment_ms();
     say_all(&redis, &["SET b second", "FLUSHALL", "FUNCTION FLUSH"]).await;
     block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}"))).unwrap();
     restore(&repository, Until::Time(moment), &remote);
     assert_eq!(say::<[String; 2]>(&redis, "MGET a b").await, ["-1", "1"]);
-    assert_eq!(say_all(&redis, &READS).await, expected);
+    assert_eq!(say_all(&redis, &[&READS[..], &format_4::READS].concat()).await, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -265,6 +266,8 @@ async fn stored_backups_of_every_format_are_restored() {
         let reads: Vec<_> = expected.lines().map(|line| line.split_once(": ").unwrap().0).collect();
         let (_cluster, target, redis) = start(3, 7).await;
         restore(&encrypted(&folder), Until::Latest, &target);
-        assert_eq!(say_all(&redis, &reads).await, expected);
+        // Samples from before feature level 4 lack its settings.
+        let added = r#", bulk-string('"retry-delay-ms"'), int(0), bulk-string('"retry-delay-max-ms"'), int(900000)"#;
+        assert_eq!(say_all(&redis, &reads).await.replace(added, ""), expected.replace(added, ""));
     }
 }

@@ -92,3 +92,31 @@ async fn queues_of_bullmq_are_counted_for_those_who_may_count_their_keys() {
     run("ACL SETUSER default -zcard").await;
     assert_eq!(backlog(&cluster).await.queues, []);
 }
+
+#[tokio::test]
+async fn autoscaler_reads_the_backlog_of_this_moment_if_it_may() {
+    let cluster = Cluster::start(1, 4, &[("console", "false")]).await;
+    let mut redis = cluster.redis(0).await;
+    let mut run = async |line: &str| {
+        let words = Vec::from_iter(line.split(' '));
+        redis::cmd(words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();
+    };
+    let (queue, group) = ("/backlog/queues/shop%2Fjobs", "/backlog/topics/orders/billing");
+    for (line, path, expected) in [
+        ("Q.CONFIG shop/jobs shards 3", queue, r#""backlog":0"#),
+        ("Q.PUSH shop/jobs VALUES a b c", queue, r#""backlog":3"#),
+        ("Q.TAKE shop/jobs", queue, r#""backlog":3"#),
+        ("Q.PUSH shop/jobs GROUP ada VALUES a b", queue, r#""backlog":4"#),
+        ("PING", group, "no such topic"),
+        ("T.CREATE orders 2", group, r#""backlog":0"#),
+        ("T.PUBLISH orders ada n 1", group, r#""backlog":1"#),
+        ("T.SEEK orders billing $", group, r#""backlog":0"#),
+        ("T.PUBLISH orders eve n 2", group, r#""backlog":1"#),
+        ("ACL SETUSER default -q.len", queue, "HTTP/1.1 403"),
+        ("ACL SETUSER default >password", group, "HTTP/1.1 401"),
+    ] {
+        run(line).await;
+        let response = cluster.http(0, path).await;
+        assert!(response.contains(expected), "after {line}: {response}");
+    }
+}

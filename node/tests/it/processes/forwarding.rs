@@ -68,6 +68,9 @@ const REQUESTS: &str = "
     XGROUP SETID K:x g $ ENTRIESREAD 1 | XREADGROUP GROUP g one CLAIM 0 STREAMS K:x > | XACKDEL K:x g IDS 1 3-1 | XDELEX K:x IDS 1 3-1
 ";
 
+/// The commands that the last release does not know.
+const NEW_REQUESTS: [&str; 3] = ["Q.LIST none", "T.LIST none", "Q.REMOVE K:q 1"];
+
 /// A transaction whose replies are nested deepest.
 const TRANSACTION: [&str; 8] = [
     "XADD K:y 1-1 f 1",
@@ -117,12 +120,13 @@ fn form(reply: &str) -> String {
 
 async fn ask(wire: &mut Wire, words: &[Bytes]) -> String {
     wire.send(encode(words)).await;
-    form(&shown(&wire.reply().await.expect("a reply")))
+    let new_settings = r#" "retry-delay-ms" :0 "retry-delay-max-ms" :0"#;
+    form(&shown(&wire.reply().await.expect("a reply"))).replace(new_settings, "")
 }
 
 /// Sends every command to every partition through every node, and compares the replies.
-async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
-    let requests: Vec<&str> =
+async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, new_requests: &[&str]) {
+    let mut requests: Vec<&str> =
         REQUESTS.split(['|', '\n']).map(str::trim).filter(|it| !it.is_empty()).collect();
     for command in Command::all().iter().filter(|command| command.scope != Scope::Connection) {
         let is_asked = |request: &&str| {
@@ -132,8 +136,10 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
         // stands for all.
         let is_elsewhere = ["flushall", "flushdb", "t.batch"].contains(&command.name)
             || matches!(command.group, Group::Scripting | Group::PubSub);
-        assert!(is_elsewhere || requests.iter().any(is_asked), "{} is not tried", command.name);
+        let is_tried = is_elsewhere || requests.iter().chain(&NEW_REQUESTS).any(is_asked);
+        assert!(is_tried, "{} is not tried", command.name);
     }
+    requests.extend(new_requests);
 
     for partition in 0..PARTITIONS {
         let mut expected: Option<Vec<(String, String)>> = None;
@@ -195,7 +201,7 @@ async fn replies(
 async fn reply_of_every_command_is_the_same_through_every_node() {
     let cluster = Cluster::start(NODES, PARTITIONS, &[]).await;
     cluster.ready().await;
-    assert_replies_are_the_same_through_every_node(&cluster).await;
+    assert_replies_are_the_same_through_every_node(&cluster, &NEW_REQUESTS).await;
 }
 
 /// Node 0 runs this version, and the others the last release. Each partition is a group.
@@ -218,7 +224,7 @@ async fn cluster_of_two_versions() -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn reply_of_every_command_is_the_same_through_nodes_of_two_versions() {
     let cluster = cluster_of_two_versions().await;
-    assert_replies_are_the_same_through_every_node(&cluster).await;
+    assert_replies_are_the_same_through_every_node(&cluster, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

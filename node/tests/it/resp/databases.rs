@@ -37,8 +37,8 @@ async fn export_lists_the_keys_of_the_selected_database_in_order() {
         EXPORT 8: => -ERR invalid cursor
         EXPORT 7 => -ERR invalid cursor
         MULTI => OK
-        EXPORT 0 => QUEUED
-        EXEC => [-ERR EXPORT is not allowed in transactions and scripts]
+        EXPORT 0 => -ERR EXPORT like this is not possible inside a transaction
+        EXEC => -EXECABORT Transaction discarded because of previous errors.
         "#,
     )
     .await;

@@ -17,6 +17,7 @@ mod replicas;
 mod scripts;
 mod server;
 mod session;
+mod shards;
 mod streams;
 mod topics;
 mod transactions;

@@ -13,6 +13,7 @@
 //! The queue numbers the deliveries of a message, so most checks need no clock; only the one for the duration
 //! of leases does.
 
+mod groups;
 mod record;
 mod timeline;
 mod verdict;
@@ -54,6 +55,7 @@ pub fn check(history: &History) -> Verdict {
             },
         ));
     }
+    verdict.anomalies.extend(groups::anomalies(history));
     verdict.counts.unknown += history.unanswered_takes.len() as u64;
     for (queue, missing) in missing {
         let requested = history.unanswered_takes.iter().filter(|(name, _)| name == queue);

@@ -1,5 +1,7 @@
 //! Recorded histories of message queues.
 
+use std::collections::BTreeMap;
+
 /// Everything that was recorded until the queues were drained.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
@@ -11,6 +13,8 @@ pub struct History {
     pub dead: Vec<DeadLetter>,
     /// The number of deliveries after which an unacknowledged message becomes a dead letter; 0 means never.
     pub deliveries_max: u32,
+    /// The FIFO group of each message that has one.
+    pub groups: BTreeMap<String, String>,
 }
 
 /// One operation of a client on one message.

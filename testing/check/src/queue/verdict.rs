@@ -8,6 +8,8 @@ use crate::verdict::ANOMALIES_SHOWN;
 /// What is wrong with a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AnomalyKind {
+    /// A message of a FIFO group was delivered while an earlier one was not done.
+    GroupOutOfOrder,
     /// It was pushed, and is neither acknowledged nor a dead letter.
     Lost,
     /// It is in the queue twice, was delivered to two workers at once, or was acknowledged twice.
@@ -73,6 +75,7 @@ impl Verdict {
 impl fmt::Display for AnomalyKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::GroupOutOfOrder => "group out of order",
             Self::Lost => "lost",
             Self::Duplicated => "duplicated",
             Self::Redelivered => "redelivered",

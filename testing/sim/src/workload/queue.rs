@@ -7,13 +7,16 @@ use std::rc::Rc;
 use bytes::Bytes;
 use flin_check::queue::{Action, DeadLetter, Delivery, History, Record, check};
 use flin_data::operation::{
-    Message, QUEUE_MS_MAX, QueueRead, QueueSetting, QueueWrite, Read, Receipt, Reply, Write,
+    Message, QUEUE_MS_MAX, QueueRead, QueueSetting, QueueWrite, Read, Receipt, Refusal, Reply,
+    Write,
 };
 
 use super::client::{Client, Outcome};
 use super::connection::Request;
 
 const QUEUES: [&str; 2] = ["jobs", "mails"];
+/// The FIFO groups that messages get in turn.
+const GROUPS: [Option<&str>; 5] = [None, Some("a"), None, Some("a"), Some("b")];
 /// The number of deliveries after which an unacknowledged message becomes a dead letter.
 const DELIVERIES_MAX: u32 = 4;
 /// The longest pause of a worker.
@@ -139,25 +142,30 @@ impl QueueWorker {
         let payload = Bytes::from(name.clone());
         let deduplication = Some(payload.clone());
         let delay_ms = if self.client.prng.percent(20) { self.client.prng.below(2_000) } else { 0 };
-        let push = QueueWrite::Push {
-            messages: vec![Message { payload, headers: Vec::new(), deduplication }],
-            priority: u8::try_from(self.client.prng.below(10)).unwrap_or(0),
-            delay_ms,
-            ttl_ms: None,
-            to_shard: false,
-        };
+        let priority = u8::try_from(self.client.prng.below(10)).unwrap_or(0);
+        let group = GROUPS[number as usize % GROUPS.len()].map(Bytes::from);
+        let mut message = Message { payload, headers: Vec::new(), deduplication, group };
         while !self.client.activity.is_stopped() {
-            let from = self.client.time.now_us();
-            let request = Request::Write(queue_write(queue, push.clone()));
+            let (from, messages) = (self.client.time.now_us(), vec![message.clone()]);
+            let push =
+                QueueWrite::Push { messages, priority, delay_ms, ttl_ms: None, to_shard: false };
+            let request = Request::Write(queue_write(queue, push));
             let id =
                 match self.client.request(&Bytes::copy_from_slice(queue.as_bytes()), request).await
                 {
                     Outcome::Ok(Reply::Array(ids)) => ids.first().and_then(integer),
+                    Outcome::Ok(Reply::Refused(Refusal::NeedsUpgrade)) => {
+                        message.group = None;
+                        continue;
+                    }
                     Outcome::Ok(_) | Outcome::Failed => continue,
                     Outcome::Unknown => None,
                 };
             self.record(queue, &name, from, Action::Push { id });
             if id.is_some() {
+                let group =
+                    message.group.map(|group| (name, String::from_utf8_lossy(&group).into()));
+                self.history.0.borrow_mut().history.groups.extend(group);
                 return;
             }
         }

@@ -76,7 +76,7 @@ impl RedisRequest {
 
 fn call(arguments: Vec<Bytes>) -> Call {
     let command = Command::find(&arguments[0]).expect("workloads send known commands");
-    Call { command, database: Database::DEFAULT, arguments }
+    Call::new(command, Database::DEFAULT, arguments)
 }
 
 impl Client for DefaultUser {

@@ -7,8 +7,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use flin_proto::keys::push_request::Message;
 use flin_proto::keys::{
-    AcknowledgeRequest, ConfigureQueueRequest, GetRequest, Lengths, PeekRequest, PushRequest,
-    QueueRequest, QueueSettings, RedriveRequest, ReturnRequest, TakeRequest,
+    AcknowledgeRequest, ConfigureQueueRequest, GetRequest, Lengths, ListQueuesRequest, PeekRequest,
+    PushRequest, QueueRequest, QueueSettings, RedriveRequest, RemoveRequest, ReturnRequest,
+    TakeRequest,
 };
 use tonic::Code;
 
@@ -17,7 +18,7 @@ use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Failure;
-use crate::output::{Count, Format, print};
+use crate::output::{Count, Format, Names, print};
 use crate::units::{counted, parse_ms};
 
 /// The most dead messages that a queue makes ready at a time.
@@ -28,6 +29,8 @@ const BATCHES_A_SECOND: u32 = 10;
 /// What to do with a queue.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
+    /// List the names of all queues
+    List,
     /// Show how many messages there are, and the settings
     Status {
         /// The queue
@@ -49,6 +52,14 @@ pub(crate) enum Task {
     Config(Config),
     /// Make dead messages ready again
     Redrive(Redrive),
+    /// Remove single messages that are ready, delayed or dead
+    Remove {
+        /// The queue
+        queue: Data,
+        /// Their ids, as `peek`, `dead` and the console show them
+        #[arg(required = true)]
+        id: Vec<u64>,
+    },
     /// Remove every message; settings stay
     Purge {
         /// The queue
@@ -90,6 +101,9 @@ pub(crate) struct Push {
     /// How long they are kept, as in 7d
     #[arg(long = "ttl", value_name = "TIME", value_parser = parse_ms)]
     ttl_ms: Option<u64>,
+    /// Their FIFO group, whose messages are leased one at a time and in order
+    #[arg(long, value_name = "NAME")]
+    group: Option<Data>,
 }
 
 #[derive(Debug, Args)]
@@ -120,7 +134,7 @@ pub(crate) struct Nack {
     /// What `take` printed with them
     #[arg(required = true)]
     receipt: Vec<String>,
-    /// How long until they can be taken again, as in 5m
+    /// How long until they can be taken again, as in 5m; 0: as the queue is set
     #[arg(long = "delay", value_name = "TIME", default_value = "0", value_parser = parse_ms)]
     delay_ms: u64,
     /// Why; kept with messages that are dead thereby
@@ -153,6 +167,12 @@ pub(crate) struct Config {
     /// Over how many partitions the queue is spread; there can be more later, not fewer
     #[arg(long, value_name = "NUMBER")]
     shards: Option<u64>,
+    /// The delay after the first delivery that fails, as in 1s; it doubles with each further one
+    #[arg(long = "retry-delay", value_name = "TIME", value_parser = parse_ms)]
+    retry_delay_ms: Option<u64>,
+    /// The longest such delay, as in 15m
+    #[arg(long = "retry-delay-max", value_name = "TIME", value_parser = parse_ms)]
+    retry_delay_max_ms: Option<u64>,
 }
 
 impl Config {
@@ -166,6 +186,8 @@ impl Config {
             drop_oldest: self.drop_oldest,
             deduplication_ms: self.deduplication_ms,
             shards: self.shards,
+            retry_delay_ms: self.retry_delay_ms,
+            retry_delay_max_ms: self.retry_delay_max_ms,
         };
         (settings != QueueSettings::default()).then_some(settings)
     }
@@ -202,6 +224,14 @@ pub(crate) async fn run(
     let mut queues = connection.queues();
     let tell = |count, done| print(&Count { count, thing: "message", done }, format);
     match task {
+        Task::List => {
+            let names = connection.answer(queues.list(ListQueuesRequest {}).await)?.names;
+            print(&Names::of(names), format)
+        }
+        Task::Remove { queue, id } => {
+            let removed = queues.remove(RemoveRequest { queue: queue.0, ids: id }).await;
+            tell(connection.answer(removed)?.count, "removed")
+        }
         Task::Status { queue } => {
             let lengths = connection
                 .answer(queues.get_lengths(QueueRequest { queue: queue.0.clone() }).await)?;
@@ -275,8 +305,11 @@ impl Push {
     /// [`Failure::PartlyPushed`] if that is not all of them, and those of the connection.
     async fn run(self, connection: &Connection, format: Format) -> Result<(), Failure> {
         let mut queues = connection.queues();
-        let message =
-            |Data(payload): &Data| Message { payload: payload.clone(), ..Message::default() };
+        let message = |Data(payload): &Data| Message {
+            payload: payload.clone(),
+            group: self.group.as_ref().map(|group| group.0.clone()),
+            ..Message::default()
+        };
         let request = PushRequest {
             queue: self.queue.0.clone(),
             messages: self.payload.iter().map(message).collect(),

@@ -36,7 +36,7 @@ impl Printable for QueueSettings {
     }
 }
 
-fn setting_lines(settings: &QueueSettings) -> [(&'static str, String); 7] {
+fn setting_lines(settings: &QueueSettings) -> [(&'static str, String); 9] {
     [
         ("max-deliveries", settings.max_deliveries().to_string()),
         ("visibility-ms", settings.visibility_ms().to_string()),
@@ -45,6 +45,8 @@ fn setting_lines(settings: &QueueSettings) -> [(&'static str, String); 7] {
         ("drop-oldest", u64::from(settings.drop_oldest()).to_string()),
         ("deduplication-ms", settings.deduplication_ms().to_string()),
         ("shards", settings.shards().to_string()),
+        ("retry-delay-ms", settings.retry_delay_ms().to_string()),
+        ("retry-delay-max-ms", settings.retry_delay_max_ms().to_string()),
     ]
 }
 

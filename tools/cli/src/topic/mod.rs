@@ -6,7 +6,8 @@ mod read;
 
 use clap::{Args, Subcommand};
 use flin_proto::keys::{
-    ConfigureStreamRequest, CreateTopicRequest, StreamSettings, Topic, TopicRequest,
+    ConfigureStreamRequest, CreateTopicRequest, ListTopicsRequest, StreamSettings, Topic,
+    TopicRequest,
 };
 use serde::Serialize;
 
@@ -14,14 +15,16 @@ use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
 use crate::failure::Failure;
-use crate::output::{Format, NONE, Printable, columns, facts, known, or_none, print};
+use crate::output::{Format, NONE, Names, Printable, columns, facts, known, or_none, print};
 use crate::units::{bytes, parse_bytes, parse_ms, seconds};
 pub(crate) use place::{Id, StartPosition};
 
 /// What to do with a topic.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
-    /// Create a topic
+    /// List the names of all topics
+    List,
+    /// Create a topic; one that exists stays as it is
     Create {
         /// Its name
         topic: Data,
@@ -56,7 +59,7 @@ pub(crate) enum Task {
     },
 }
 
-/// How much is kept. Older entries are removed when new ones are added.
+/// How much is kept.
 #[derive(Debug, Args)]
 pub(crate) struct Keep {
     /// About how many entries of each shard are kept; 0: all
@@ -94,6 +97,10 @@ pub(crate) async fn run(
         Task::Create { topic: Data(name), shards, keep } => {
             let request = CreateTopicRequest { name, shards, settings: Some(keep.into()) };
             connection.answer(streams.create_topic(request).await)?
+        }
+        Task::List => {
+            let names = connection.answer(streams.list_topics(ListTopicsRequest {}).await)?.names;
+            return print(&Names::of(names), format);
         }
         Task::Show { topic } => find(connection, &topic).await?,
         Task::Configure { topic: Data(name), keep } => {

@@ -21,7 +21,7 @@ const RAFT_GROUPS: &str = r#"
 
 const QUEUE_SETTINGS: &str = r#"
     "maxDeliveries": 0, "visibilityMs": 0, "retentionMs": 0, "maxLength": 5, "dropOldest": false,
-    "deduplicationMs": 0, "shards": 0"#;
+    "deduplicationMs": 0, "shards": 0, "retryDelayMs": 0, "retryDelayMaxMs": 0"#;
 
 /// Checks what `flin` prints for `line`, apart from white space.
 fn assert_json(line: &str, expected: &str) {

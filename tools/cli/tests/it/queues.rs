@@ -34,3 +34,14 @@ fn status_of_a_queue_that_is_not_there_says_so() {
     let note = String::from_utf8(output.stderr).unwrap();
     assert!(note.contains("no queue `nothing`"), "{note}");
 }
+
+#[test]
+fn queues_are_listed_and_single_messages_removed() {
+    answer("queue push listed a b --group ada");
+    assert!(answer("queue list").lines().any(|name| name == "listed"));
+    assert_eq!(answer("queue remove listed 1 2"), "2 messages removed\n");
+    assert_eq!(failure("queue remove listed first").0, 2);
+
+    answer("topic create listed-topic --shards 1");
+    assert!(answer("topic list -o json").contains("\"listed-topic\""));
+}

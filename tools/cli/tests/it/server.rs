@@ -200,6 +200,14 @@ impl Queues for MemoryQueues {
         }))
     }
 
+    async fn remove(&self, request: Request<RemoveRequest>) -> RpcResult<CountResponse> {
+        ok(CountResponse { count: request.into_inner().ids.len() as u64 })
+    }
+
+    async fn list(&self, _: Request<ListQueuesRequest>) -> RpcResult<ListQueuesResponse> {
+        ok(ListQueuesResponse { names: self.0.lock().unwrap().keys().cloned().collect() })
+    }
+
     async fn take(&self, _: Request<TakeRequest>) -> RpcResult<MessagesResponse> {
         Err(Status::unimplemented("take"))
     }
@@ -267,6 +275,12 @@ fn ms(id: &str) -> u64 {
 
 #[tonic::async_trait]
 impl Streams for MemoryStreams {
+    async fn list_topics(&self, _: Request<ListTopicsRequest>) -> RpcResult<ListTopicsResponse> {
+        ok(ListTopicsResponse {
+            names: self.state.lock().unwrap().topics.keys().cloned().collect(),
+        })
+    }
+
     async fn publish(&self, request: Request<PublishRequest>) -> RpcResult<PublishResponse> {
         let PublishRequest { name, entries, .. } = request.into_inner();
         let mut state = self.state.lock().unwrap();

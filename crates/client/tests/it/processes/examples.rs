@@ -1,6 +1,6 @@
 //! The examples are run, and pages show only what is in them.
 
-use flin_client::{Client, Lengths};
+use flin_client::Client;
 
 use crate::group::Topics;
 use crate::processes::cluster::Cluster;
@@ -11,23 +11,12 @@ mod consumer_group;
 #[allow(dead_code)]
 #[path = "../../../examples/first_steps.rs"]
 mod first_steps;
-#[allow(dead_code)]
-#[path = "../../../examples/worker.rs"]
-mod worker;
 
 #[tokio::test]
 async fn first_steps() {
     let (cluster, client) = Cluster::client().await;
     first_steps::run(&cluster.url).await.unwrap();
     assert_eq!(client.get("reports").await.unwrap().unwrap(), "1");
-}
-
-#[tokio::test]
-async fn worker_leaves_only_what_cannot_be_sent() {
-    let (_cluster, client) = Cluster::client().await;
-    worker::run(client.clone()).await.unwrap();
-    let lengths = client.queue("example/mails").lengths().await.unwrap();
-    assert_eq!(lengths, Lengths { dead: 1, ..Lengths::default() });
 }
 
 #[tokio::test]
@@ -52,10 +41,6 @@ fn pages_show_only_what_is_run_here() {
         (include_str!("../../../src/lib.rs"), first_steps),
         (include_str!("../../../../../docs/build/clients.md"), first_steps),
         (include_str!("../../../../../docs/build/topics.md"), consumer_group),
-        (
-            include_str!("../../../../../docs/build/queues.md"),
-            include_str!("../../../examples/worker.rs"),
-        ),
     ];
     for (page, run) in pages {
         let (page, run) = (flush_left(page), flush_left(run));

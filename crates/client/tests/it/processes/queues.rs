@@ -1,8 +1,10 @@
 //! Queues of a real cluster.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use flin_client::{Lengths, Push, QueueSettings, Take};
+use flin_client::{Lengths, Message, Push, QueueSettings, Take};
+use tokio::sync::Notify;
 
 use crate::processes::cluster::Cluster;
 
@@ -57,4 +59,36 @@ async fn message_that_never_works_is_dead_until_it_is_redriven() {
     assert_eq!(queue.redrive_some(1, "something else").await, Ok(0));
     assert_eq!(queue.redrive().await, Ok(1));
     assert_eq!(queue.lengths().await, Ok(Lengths { ready: 1, ..Lengths::default() }));
+}
+
+#[tokio::test]
+async fn worker_gives_back_what_fails_or_panics_and_finishes_its_jobs_when_it_is_stopped() {
+    let (_cluster, client) = Cluster::client().await;
+    let queue = client.queue("queues/worker");
+    let settings = QueueSettings { max_deliveries: 2, ..queue.settings().await.unwrap() };
+    queue.configure(settings).await.unwrap();
+    queue.set_retry_delay(Duration::from_millis(10), Duration::from_secs(1)).await.unwrap();
+    let cancelled = queue.group("a").push("cancelled").await.unwrap();
+    for payload in ["fails", "panics", "stops"] {
+        queue.group("a").push(payload).await.unwrap();
+    }
+    assert_eq!(queue.remove(cancelled).await, Ok(true));
+
+    let stop = Arc::new(Notify::new());
+    let job = |message: Message| {
+        let stop = stop.clone();
+        async move {
+            assert_ne!(message.payload, "panics");
+            if message.payload == "fails" {
+                return Err("no such address");
+            }
+            stop.notify_one();
+            // It outlasts the wait of the worker's last request, and its own lease.
+            tokio::time::sleep(Duration::from_secs(4)).await;
+            Ok(())
+        }
+    };
+    let worker = queue.worker().concurrency(3).lease(Duration::from_secs(3));
+    worker.run_until(stop.notified(), job).await.unwrap();
+    assert_eq!(queue.lengths().await, Ok(Lengths { dead: 2, ..Lengths::default() }));
 }

@@ -3,8 +3,14 @@
 //! A cursor needs no memory on any node and survives concurrent writes and changes of leadership. Keys that the user does not
 //! see are left out.
 
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
 use flin_data::keys::{HASH_BITS, hash_of};
-use flin_data::operation::{KeyPage, REPLY_BYTES_MAX, Refusal, SCAN_COUNT_MAX};
+use flin_data::operation::{
+    KeyPage, Kind, QUEUE_SHARDS_MAX, REPLY_BYTES_MAX, Refusal, SCAN_COUNT_MAX, split_shard,
+};
+use flin_data::read::matches;
 use flin_data::slot::PARTITIONS_MAX;
 use flin_resp::Value;
 use flin_storage::ids::PartitionId;
@@ -107,7 +113,7 @@ async fn advance<P: Partitions>(
 pub(super) async fn keys<P: Partitions>(
     partitions: &P,
     filter: &Filter,
-) -> Result<Value, P::Error> {
+) -> Result<Vec<Bytes>, P::Error> {
     let (mut keys, mut bytes) = (Vec::new(), 0);
     for partition in partitions.included() {
         let mut next = Some(0);
@@ -116,13 +122,26 @@ pub(super) async fn keys<P: Partitions>(
                 visible_page(partitions, filter, partition, position, SCAN_COUNT_MAX).await?;
             bytes += page.keys.iter().map(|key| size_of::<Value>() + key.len()).sum::<usize>();
             if bytes > REPLY_BYTES_MAX {
-                return Ok(Value::error(Refusal::ReplyTooLarge.error_for("keys")));
+                return Err(Refusal::ReplyTooLarge.into());
             }
-            keys.extend(page.keys.into_iter().map(Value::Bulk));
+            keys.extend(page.keys);
             next = page.next;
         }
     }
-    Ok(Value::Array(keys))
+    Ok(keys)
+}
+
+/// The wanted queues or topics, in order. The shards of a queue are queues too, and are left out.
+pub async fn names<P: Partitions>(partitions: &P, filter: &Filter) -> Result<Vec<Bytes>, P::Error> {
+    let all = BTreeSet::from_iter(keys(partitions, &Filter { pattern: None, ..*filter }).await?);
+    let is_shard = |name: &Bytes| {
+        filter.kind == Some(Kind::Queue)
+            && split_shard(name).is_some_and(|(queue, shard)| {
+                (1..QUEUE_SHARDS_MAX).contains(&shard) && all.contains(&queue)
+            })
+    };
+    let is_wanted = |name: &Bytes| filter.pattern.as_ref().is_none_or(|it| matches(it, name));
+    Ok(all.iter().filter(|name| is_wanted(name) && !is_shard(name)).cloned().collect())
 }
 
 /// A random key, each with the same chance. A partition is chosen by its number of keys; in it a range of hashes and a slot, again

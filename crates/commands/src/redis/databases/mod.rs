@@ -9,6 +9,7 @@ use flin_data::operation::Kind;
 use flin_resp::Value;
 use futures::future::try_join_all;
 
+pub use self::listing::names;
 use self::partitions::InTransaction;
 pub use self::partitions::Partitions;
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
@@ -54,6 +55,15 @@ fn keys(tx: &mut Tx, args: &mut Args) -> Result {
     let filter = Filter { pattern, ..Filter::all(tx.database) };
     filter.read(0, 1).check()?;
     visit(tx, args, DatabaseAction::Keys(filter))
+}
+
+/// `Q.LIST` and `T.LIST`
+pub(super) fn list_names(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
+    let pattern = if args.rest().is_empty() { None } else { Some(args.parse::<Bytes>()?) };
+    args.end()?;
+    let filter = Filter { database: tx.database, pattern, kind: Some(kind) };
+    filter.read(0, 1).check()?;
+    visit(tx, args, DatabaseAction::Names(filter))
 }
 
 fn randomkey(tx: &mut Tx, args: &mut Args) -> Result {
@@ -105,13 +115,18 @@ impl DatabaseAction {
                 Ok(constant("ERR EXPORT is not allowed in transactions and scripts"))
             }
             Self::Flush(database) => remove_keys(partitions, *database).await.map(|()| Value::OK),
-            Self::Keys(filter) => listing::keys(partitions, filter).await,
+            Self::Keys(filter) => listing::keys(partitions, filter).await.map(reply_of_names),
+            Self::Names(filter) => names(partitions, filter).await.map(reply_of_names),
             Self::RandomKey(filter) => listing::random_key(partitions, filter).await,
             Self::Scan { filter, cursor, count } => {
                 listing::scan(partitions, filter, *cursor, *count).await
             }
         }
     }
+}
+
+fn reply_of_names(names: Vec<Bytes>) -> Value {
+    Value::Array(names.into_iter().map(Value::Bulk).collect())
 }
 
 /// Empties one database, or all those of clients, key by key.

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::keys::hash_of;
-use flin_data::operation::{DatabaseRead, DatabaseWrite, KeyPage, Read, Reply, Write};
+use flin_data::operation::{DatabaseRead, DatabaseWrite, KeyPage, Read, Refusal, Reply, Write};
 use flin_data::read::matches;
 use flin_storage::ids::PartitionId;
 
@@ -41,7 +41,7 @@ impl Filter {
 #[expect(async_fn_in_trait, reason = "only some of its futures are sent to other threads")]
 pub trait Partitions {
     /// Why one was not read or written.
-    type Error;
+    type Error: From<Refusal>;
 
     /// How many the cluster has.
     fn total(&self) -> u16;

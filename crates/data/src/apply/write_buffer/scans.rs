@@ -8,9 +8,7 @@ use bytes::Bytes;
 use super::PartitionBuffer;
 use crate::apply::buffered_key::BufferedKey;
 use crate::database::Database;
-use crate::keys::{
-    DataSize, EngineKey, HASH_BITS, Record, expiry_range, field_expiry_range, hash_of, hash_range,
-};
+use crate::keys::{DataSize, EngineKey, Record, expiry_range, hash_of, hash_range, timer_range};
 use crate::transaction::table::TransactionTable;
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
@@ -42,12 +40,15 @@ impl PartitionBuffer<'_> {
         remaining
     }
 
+    /// The first database with keys that may have this [position](DataSize::position) or a later one.
+    pub fn database_from(&self, position: u64) -> Option<Database> {
+        self.key_counts().map(|(database, _)| database).find(|it| DataSize::end_of(*it) > position)
+    }
+
     /// Counts the bytes of the next keys, see [`DataSize`].
     pub fn count_bytes(&mut self) -> Result<()> {
-        let from = self.ledger.size.counted_until;
-        let end = |database| DataSize::position(database, 0) + (1 << HASH_BITS);
-        let Some((database, _)) = self.key_counts().find(|(database, _)| end(*database) > from)
-        else {
+        let (from, end) = (self.ledger.size.counted_until, DataSize::end_of);
+        let Some(database) = self.database_from(from) else {
             self.ledger.size.counted_until = u64::MAX;
             return Ok(());
         };
@@ -177,9 +178,9 @@ impl PartitionBuffer<'_> {
         })
     }
 
-    /// The first `limit` hashes with a field that has expired at `now`, each with its first expiry,
-    /// which is not before `from`.
-    pub fn hashes_with_due_fields(
+    /// The first `limit` keys with a timer that is due at `now`, each with its first timer, which is
+    /// not before `from`.
+    pub fn keys_with_due_timers(
         &self,
         from: Timestamp,
         now: Timestamp,
@@ -187,9 +188,9 @@ impl PartitionBuffer<'_> {
     ) -> Result<Vec<(Timestamp, Bytes)>> {
         let mut due = Vec::new();
         if !self.own.flushed && from <= now {
-            let (from, to) = field_expiry_range(self.own.partition, from, now);
+            let (from, to) = timer_range(self.own.partition, from, now);
             self.reader.scan(&from, &to, &mut |row, _| {
-                if let Some((_, EngineKey::FieldExpiry(first, key))) = EngineKey::parse(row)
+                if let Some((_, EngineKey::Timer(first, key))) = EngineKey::parse(row)
                     && self.get(key).is_none()
                 {
                     due.push((first, Bytes::copy_from_slice(key)));
@@ -198,7 +199,7 @@ impl PartitionBuffer<'_> {
             })?;
         }
         due.extend(self.keys_at(&self.own.positions).filter_map(|(key, buffered)| {
-            let first = buffered.current.as_ref()?.first_field_expiry()?;
+            let first = buffered.current.as_ref()?.first_timer()?;
             (from..=now).contains(&first).then(|| (first, key.clone()))
         }));
         due.sort_unstable();

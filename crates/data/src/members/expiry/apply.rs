@@ -18,31 +18,22 @@ use crate::string::operation::{ExpireCondition, ExpireTime};
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
-/// Removes at most `limit` expired fields of the partition. Returns a time before which no other field expires.
-pub(crate) fn remove_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Result<Timestamp> {
+/// Removes at most `limit` expired fields of the hash at `key`, and returns how many.
+pub(crate) fn remove_due(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    limit: usize,
+) -> Result<usize> {
     let now = context.now();
-    let mut next = now.plus_ms(1);
-    // One more than can be done, to learn where to go on.
-    for (earliest, key) in
-        context.buffer.hashes_with_due_fields(context.state.due_from, now, limit + 1)?
-    {
-        let mut remaining = Some(earliest);
-        if limit > 0
-            && !context.state.transactions.is_locked(&key)
-            && let Some(collection) = context.collection(&key, Kind::Hash)?
-        {
-            let mut hash = ExpiringHash::new(collection, now);
-            hash.remove_due(limit)?;
-            let expired = hash.expired;
-            remaining = hash.finish()?;
-            limit -= expired.max(1);
-            if expired > 0 {
-                context.buffer.event_log.record(&key, "hexpired");
-            }
-        }
-        next = remaining.map_or(next, |remaining| next.min(remaining));
+    let Some(collection) = context.collection(key, Kind::Hash)? else { return Ok(0) };
+    let mut hash = ExpiringHash::new(collection, now);
+    hash.remove_due(limit)?;
+    let expired = hash.expired;
+    hash.finish()?;
+    if expired > 0 {
+        context.buffer.event_log.record(key, "hexpired");
     }
-    Ok(next)
+    Ok(expired)
 }
 
 /// The expiry of a field, if it is a valid one.
@@ -129,8 +120,8 @@ impl<'o> ExpiringHash<'o> {
         Ok(Reply::Int(1))
     }
 
-    /// Updates the record; returns when the first of the remaining fields expires.
-    pub fn finish(mut self) -> Result<Option<Timestamp>> {
+    /// Updates the record.
+    pub fn finish(mut self) -> Result<()> {
         if self.has_loose_bounds {
             self.tighten_bounds()?;
         }
@@ -142,9 +133,8 @@ impl<'o> ExpiringHash<'o> {
         {
             hash.clear();
         }
-        let earliest = hash.field_expiries.map(|expiries| expiries.earliest);
         hash.finish();
-        Ok(earliest)
+        Ok(())
     }
 
     fn expiry(&self, field: &[u8]) -> Result<Option<Timestamp>> {

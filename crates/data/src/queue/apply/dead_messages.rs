@@ -2,17 +2,22 @@
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
+
 use super::Queue;
 use crate::collection::Elements;
-use crate::queue::layout::{DEAD_EXAMINED_MAX, Status, dead, id_of, load_status, reason_contains};
+use crate::queue::layout::{
+    DEAD_EXAMINED_MAX, Status, Timer, dead, id_of, load_status, reason_contains, timer,
+};
 use crate::queue::operation::MESSAGES_MAX;
 use crate::queue::results::Redriven;
+use crate::queue::settings::QueueSetting;
 use crate::reply::Reply;
 use flin_storage::engine::Result;
 
 impl Queue<'_> {
     pub(super) fn redrive(&mut self, count: u32, after: u64, reason_part: &[u8]) -> Result<Reply> {
-        let (mut found, count) = (Vec::new(), count.min(MESSAGES_MAX));
+        let (mut found, count) = (Vec::new(), u64::from(count.min(MESSAGES_MAX)).min(self.room()));
         let (mut examined, mut last, mut has_more) = (0, 0, false);
         let from = dead(after.saturating_add(1));
         self.elements.visit_prefix(b"D", &from, &mut |element, reason| {
@@ -35,10 +40,18 @@ impl Queue<'_> {
 
     pub(super) fn redrive_one(&mut self, id: u64) -> Result<Reply> {
         let Some(reason) = self.elements.get(&dead(id))? else { return Ok(Reply::Int(0)) };
-        if load_status(&self.elements, id)?.is_some_and(|status| status.has_expired(self.now)) {
+        if !self.state.is_format_4
+            && load_status(&self.elements, id)?.is_some_and(|status| status.has_expired(self.now))
+        {
             return Ok(Reply::Int(-1));
         }
         self.revive(id, reason.len()).map(|()| Reply::Int(1))
+    }
+
+    /// How many messages can be redriven without being dropped at once.
+    pub(super) fn room(&self) -> u64 {
+        let limit = self.state.settings.dropping_limit().filter(|_| self.state.is_format_4);
+        limit.map_or(u64::MAX, |limit| limit.saturating_sub(self.state.live_count()))
     }
 
     /// Returns whether the message was dead.
@@ -54,8 +67,28 @@ impl Queue<'_> {
     fn revive(&mut self, id: u64, reason_bytes: usize) -> Result<()> {
         let Some(old) = self.take_dead(id, reason_bytes)? else { return Ok(()) };
         let new = Status { forgiven: old.deliveries, ..old };
-        self.set_status(id, Some(old), new);
-        self.make_ready(id, new)
+        if !self.state.is_format_4 {
+            self.set_status(id, Some(old), new);
+            return self.make_ready(id, new);
+        }
+
+        let expires = self.renewed_expiry(old);
+        if old.expires > 0 {
+            self.elements.remove(timer(old.expires, &Timer::Expire(id)))?;
+        }
+        if expires > 0 {
+            self.set_timer(expires, &Timer::Expire(id), Bytes::new());
+        }
+        self.enqueue(id, Some(old), Status { expires, until: 0, ..new })
+    }
+
+    /// When a redriven message expires. Mending what killed it often takes longer than its time to live.
+    fn renewed_expiry(&self, old: Status) -> u64 {
+        match self.state.settings.get(QueueSetting::RetentionMs) {
+            _ if old.expires == 0 => 0,
+            0 if old.has_expired(self.now) => 0,
+            retention_ms => old.expires.max(self.now.saturating_add(retention_ms)),
+        }
     }
 
     /// Removes a message from the dead ones, and returns its status.

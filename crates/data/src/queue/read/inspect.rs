@@ -9,8 +9,8 @@ use crate::collection::Elements;
 use crate::limits::PAGE_BYTES_MAX;
 use crate::queue::inspection::{Inspection, MessagePosition, MessageState};
 use crate::queue::layout::{
-    DEAD_EXAMINED_MAX, Status, Timer, dead, id_of, load_body, load_status, parse_timer, ready,
-    reason_contains, timer,
+    DEAD_EXAMINED_MAX, Status, Timer, blocked, dead, id_of, load_body, load_status, parse_timer,
+    ready, reason_contains, timer,
 };
 use crate::queue::results::{MessageDescription, MessagePage};
 use crate::queue::state::{QueueState, RANKS};
@@ -41,7 +41,11 @@ pub(super) fn read(
                     page.add_waiting(queue, state, MessageState::Ready, *from)?;
                 }
                 MessageState::Dead => page.add_dead(queue, *from, reason)?,
-                waiting => page.add_waiting(queue, state, *waiting, *from)?,
+                MessageState::Leased => page.add_waiting(queue, state, *wanted, *from)?,
+                MessageState::Delayed | MessageState::Blocked => {
+                    page.add_waiting(queue, state, MessageState::Delayed, *from)?;
+                    page.add_blocked(queue, *from)?;
+                }
             }
             page.into_reply(queue)
         }
@@ -158,6 +162,15 @@ impl Page {
         })
     }
 
+    fn add_blocked(&mut self, queue: &dyn Elements, from: MessagePosition) -> Result<()> {
+        queue.visit_prefix(b"B", &blocked(from.order, from.id), &mut |element, _| {
+            let (order, id) = (id_of(&element[..element.len() - size_of::<u64>()]), id_of(element));
+            self.examine(MessagePosition { order, id }, 0)?;
+            self.found.push((id, None));
+            ControlFlow::Continue(())
+        })
+    }
+
     fn add_dead(&mut self, queue: &dyn Elements, from: MessagePosition, part: &[u8]) -> Result<()> {
         queue.visit_prefix(b"D", &dead(from.id), &mut |element, reason| {
             let id = id_of(element);
@@ -216,10 +229,14 @@ fn describe(
     headers: Vec<Bytes>,
 ) -> MessageDescription {
     let Status { state, deliveries, until: until_ms, expires: expires_ms, bytes, .. } = status;
-    let waits = matches!(state, MessageState::Delayed | MessageState::Leased);
+    let state = match state {
+        MessageState::Delayed | MessageState::Leased if until_ms <= now => MessageState::Ready,
+        MessageState::Blocked => MessageState::Delayed,
+        state => state,
+    };
     MessageDescription {
         id,
-        state: if waits && until_ms <= now { MessageState::Ready } else { state },
+        state,
         priority: status.priority.into(),
         deliveries,
         until_ms,

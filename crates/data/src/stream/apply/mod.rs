@@ -2,13 +2,14 @@
 
 mod consumer_group;
 mod groups;
+mod limits;
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use flin_batch::{BATCH_BYTES_MAX, Batch};
+use flin_batch::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, Batch};
 
 use crate::apply::collection::Collection;
 use crate::apply::context::ApplyContext;
@@ -17,15 +18,12 @@ use crate::keys::Kind;
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::stream::entries::{
-    StoredEntries, batch_of, entries_around, first_ids, unpack, visit_ids,
-};
+use crate::stream::entries::{StoredEntries, batch_of, entries_around, first_ids, unpack};
 use crate::stream::layout::{
     Entry, ProducerState, StreamState, entry, id_of, key_of_entry, last_entry_of_key, producer,
 };
-use crate::stream::operation::{
-    ENTRIES_MAX, EntryId, NewEntryId, Producer, StreamWrite, Trim, TrimStrategy,
-};
+use crate::stream::operation::{ENTRIES_MAX, EntryId, NewEntryId, Producer, StreamWrite, Trim};
+use crate::timers::record::indexed_time;
 use flin_storage::engine::Result;
 
 /// The most batches from which one operation deletes single entries. The entries of each, up to a megabyte, are written anew.
@@ -40,17 +38,15 @@ const PRODUCERS_MAX: usize = 1_000;
 /// The reply, or why nothing was done; the outer error is that of the engine.
 type WriteResult = Result<std::result::Result<Reply, Refusal>>;
 
-/// How much to remove: entries are removed until one of both is reached.
-struct Excess {
-    count: u64,
-    bytes: u64,
-}
-
 struct Stream<'o> {
     elements: Collection<'o>,
     /// `None`: there is no stream.
     state: Option<StreamState>,
     now_ms: u64,
+    /// Whether the entry or the record is of feature level 4.
+    is_format_4: bool,
+    /// The most entries that one trim removes.
+    removals_max: u64,
 }
 
 pub(crate) fn apply(
@@ -58,19 +54,53 @@ pub(crate) fn apply(
     key: &Bytes,
     write: StreamWrite,
 ) -> Result<Reply> {
-    let now_ms = context.now().0;
-    let Some(elements) = context.collection(key, Kind::Stream)? else {
-        return Ok(Refusal::WrongType.into());
-    };
-    let metadata = Some(elements.metadata.clone()).filter(|metadata| !metadata.is_empty());
-    let state = metadata.map(StreamState::decode).transpose()?;
-    let mut stream = Stream { elements, state, now_ms };
-    let result = stream.change(write)?;
-    stream.elements.metadata = stream.state.map(|state| state.encode()).unwrap_or_default();
-    stream.elements.finish();
-    let reply = result.unwrap_or_else(Reply::Refused);
+    let result = update(context, key, |stream| stream.change(write))?;
+    let reply = result.unwrap_or(Err(Refusal::WrongType)).unwrap_or_else(Reply::Refused);
     context.count_value_bytes(reply.value_bytes());
     Ok(reply)
+}
+
+/// Removes some entries beyond the limits of the stream at `key`, and returns how many.
+pub(crate) fn fire_timers(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<usize> {
+    let removed = update(context, key, |stream| {
+        // Clients wait meanwhile, but a batch can only be removed as a whole.
+        stream.removals_max = BATCH_ENTRIES_MAX as u64;
+        stream.remove_beyond_limits(0)
+    })?;
+    let removed = removed.unwrap_or(0) as usize;
+    context.command.effects.installed.extend((removed > 0).then(|| key.clone()));
+    Ok(removed)
+}
+
+/// Gives the stream at `key`, which is from before feature level 4, the timer of its retention.
+pub(crate) fn set_timer(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<()> {
+    let set = |stream: &mut Stream<'_>| {
+        stream.state.iter_mut().for_each(|state| state.timer_ms = state.end_of_retention());
+        Ok(())
+    };
+    update(context, key, set).map(drop)
+}
+
+/// Lets `change` work on the stream at `key`; `None` if the key holds another data type.
+fn update<T>(
+    context: &mut ApplyContext<'_>,
+    key: &Bytes,
+    change: impl FnOnce(&mut Stream<'_>) -> Result<T>,
+) -> Result<Option<T>> {
+    let (now_ms, allows_format_4) = (context.now().0, context.allows_format_4());
+    let Some(elements) = context.collection(key, Kind::Stream)? else { return Ok(None) };
+    let metadata = Some(elements.metadata.clone()).filter(|metadata| !metadata.is_empty());
+    let state = metadata.map(StreamState::decode).transpose()?;
+    let is_format_4 = allows_format_4 || state.is_some_and(|state| state.timer_ms.is_some());
+    let removals_max = ENTRIES_MAX.into();
+    let mut stream = Stream { elements, state, now_ms, is_format_4, removals_max };
+    let result = change(&mut stream)?;
+
+    let timer = stream.state.and_then(|state| indexed_time(state.timer_ms?));
+    stream.elements.metadata = stream.state.map(|state| state.encode()).unwrap_or_default();
+    stream.elements.finish();
+    context.note_timer(timer);
+    Ok(Some(result))
 }
 
 /// Whether the existing stream at `key` has an entry before `id`.
@@ -270,85 +300,6 @@ impl Stream<'_> {
             state.keys -= 1;
         }
         Ok(())
-    }
-
-    /// Removes the oldest entries beyond the stream's limits.
-    fn enforce_limits(&mut self) -> Result<()> {
-        let Some(StreamState { limits: [length, ms, bytes, _], first, .. }) = self.state else {
-            return Ok(());
-        };
-        if length > 0 {
-            self.trim(Trim { keep: TrimStrategy::Length(length), roughly: true, most: 0 })?;
-        }
-        let oldest = self.now_ms.saturating_sub(ms);
-        // A trim reads the oldest entry. So it only runs once entries are 1 % older than allowed.
-        if ms > 0 && first.ms < oldest.saturating_sub(ms / 100) {
-            let keep = TrimStrategy::From(EntryId { ms: oldest, sequence: 0 });
-            self.trim(Trim { keep, roughly: true, most: 0 })?;
-        }
-        let (stored, entries) = self.state.map_or((0, 0), |state| (state.bytes, state.entries));
-        if bytes > 0 && stored > bytes {
-            // The last entry stays, however large it is.
-            let excess = Excess { count: entries.saturating_sub(1), bytes: stored - bytes };
-            self.remove_oldest(excess, EntryId::MAX, false)?;
-        }
-        Ok(())
-    }
-
-    /// Removes the oldest entries and returns how many.
-    fn trim(&mut self, Trim { keep, roughly, most }: Trim) -> Result<u64> {
-        let entries = self.state.map_or(0, |state| state.entries);
-        let limit = if most == 0 { u64::MAX } else { most };
-        let (count, end) = match keep {
-            TrimStrategy::Length(length) => {
-                let excess = entries.saturating_sub(length).min(limit);
-                (excess - if roughly { excess % Trim::ROUGH_STEP } else { 0 }, EntryId::MAX)
-            }
-            TrimStrategy::From(id) => match id.previous() {
-                Some(end) => (entries.min(limit), end),
-                None => return Ok(0),
-            },
-        };
-        self.remove_oldest(Excess { count, bytes: u64::MAX }, end, !roughly)
-    }
-
-    /// Removes the oldest entries up to `end` and returns how many. Part of a batch is removed only if `splits` is set.
-    fn remove_oldest(&mut self, excess: Excess, end: EntryId, splits: bool) -> Result<u64> {
-        let count = excess.count.min(u64::from(ENTRIES_MAX));
-        let Some(state) = self.state.as_mut().filter(|_| count > 0) else { return Ok(0) };
-        let (mut oldest, mut removed, mut freed) = (Vec::new(), 0, 0);
-        let mut first = state.first;
-        visit_ids(&self.elements, state.first, &mut |ids, bytes| {
-            let old = if ids.first > end { 0 } else { ids.until(end).count() };
-            let removable = old.min(count - removed);
-            let is_whole = removable == ids.count();
-            if is_whole {
-                oldest.push((ids.last, bytes));
-                freed += bytes as u64;
-                first = ids.last.next().unwrap_or(EntryId::MAX);
-            } else {
-                first = ids.first;
-            }
-            if is_whole || splits {
-                removed += removable;
-            }
-            if !is_whole && splits {
-                // The batch stays as it is, but reads begin behind the removed entries.
-                first.sequence += removable;
-            }
-            let continues = is_whole && removed < count && freed < excess.bytes;
-            if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        state.first = first;
-        state.entries = state.entries.saturating_sub(removed);
-        state.bytes = state.bytes.saturating_sub(freed);
-        for (id, bytes) in oldest {
-            let element = entry(id);
-            let bytes = bytes - element.len();
-            self.elements.remove_existing(element, bytes);
-            self.remove_key(id)?;
-        }
-        Ok(removed)
     }
 
     /// Deletes an entry; returns whether it existed.

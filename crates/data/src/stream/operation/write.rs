@@ -8,7 +8,7 @@ use crate::codec::wire;
 use crate::refusal::{Refusal, check_key, check_name, check_value};
 
 /// The names of a stream's limits: the number of entries, their age in milliseconds, their size in bytes, and 1 if only the last entry
-/// of each key is kept. 0 is no limit. When entries are added, the oldest ones beyond a limit are removed; it is not exact.
+/// of each key is kept. 0 is no limit. The oldest entries beyond a limit are removed, those beyond the number in steps of up to a tenth.
 pub const STREAM_LIMITS: [&str; 4] = ["max-length", "retention-ms", "max-bytes", "compact"];
 
 /// An idempotent producer: an append that it repeats is done once.

@@ -112,5 +112,15 @@ fn record_of_a_partition_keeps_its_bytes() {
     ] {
         assert!(shown.contains(field), "{field} is not in {shown}");
     }
-    pin(state, (&[], &hex.replace(' ', "")), PartitionState::encode, PartitionState::decode);
+    pin(
+        state.clone(),
+        (&[], &hex.replace(' ', "")),
+        PartitionState::encode,
+        PartitionState::decode,
+    );
+
+    let mut of_level_4 = state;
+    of_level_4.timers_indexed_until = 41;
+    let hex = format!("05{}2a", hex[2..].replace(' ', ""));
+    pin(of_level_4, (&[], &hex), PartitionState::encode, PartitionState::decode);
 }

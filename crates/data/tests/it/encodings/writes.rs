@@ -129,7 +129,8 @@ fn writes_of_sorted_sets_keep_their_bytes() {
 fn writes_of_queues_keep_their_bytes() {
     use QueueWrite::*;
     let pin = |write, hex| pin_write(Write::Queue { key: k(), write }, hex);
-    let messages = vec![Message { payload: a(), headers: vec![b()], deduplication: Some(k()) }];
+    let messages =
+        vec![Message { payload: a(), headers: vec![b()], deduplication: Some(k()), group: None }];
     let receipts = || vec![Receipt { id: 300, delivery: 5 }];
     pin(
         Push { messages, priority: 200, delay_ms: 300, ttl_ms: Some(5), to_shard: false },
@@ -147,11 +148,18 @@ fn writes_of_queues_keep_their_bytes() {
     pin(Redrive { count: 300, after: 5, reason: a() }, "11016b06ac02050161");
     pin(RedriveOne { id: 300 }, "11016b0bac02");
     pin(RemoveDead { id: 300 }, "11016b0cac02");
+    pin(Remove { ids: vec![300, 5] }, "11016b0d02ac0205");
+    let messages = vec![Message { payload: a(), group: Some(b()), ..Message::default() }];
+    pin(
+        Push { messages, priority: 3, delay_ms: 4, ttl_ms: None, to_shard: false },
+        "11016b0101016100020162030400",
+    );
+    pin_write(Write::IndexTimers, "2a");
     pin(Purge, "11016b07");
     pin(Delete, "11016b0a");
     pin(
         Configure { settings: QueueSetting::ALL.into_iter().zip(16..).collect() },
-        "11016b08070010011102120313041405150616",
+        "11016b0809001001110212031304140515061607170818",
     );
 }
 
@@ -248,6 +256,7 @@ fn steps_of_a_restore_keep_their_bytes() {
     let pin = |write, hex| pin_write(Write::Restore { id: 300, write }, hex);
     pin(Inquire, "28ac0201");
     pin(InquireFormat3, "28ac0205");
+    pin(InquireFormat4, "28ac0206");
     pin(Begin { index_offset: 5 }, "28ac020205");
     pin(Rows(vec![Row { key: a(), value: b() }]), "28ac02030101610162");
     pin(Finish, "28ac0204");

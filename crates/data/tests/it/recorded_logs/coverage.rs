@@ -36,6 +36,9 @@ fn recording_of_level_1_has_every_write_of_that_level() {
         "Write::Rename",
         "ConsumerGroupWrite::ClaimAndDeliver",
         "ConsumerGroupWrite::SetEntriesRead",
+        // Level 4 has added these.
+        "Write::IndexTimers",
+        "QueueWrite::Remove",
     ]);
 }
 
@@ -53,8 +56,11 @@ fn recording_of_level_2_has_every_write_of_that_level() {
         "RestoreWrite::InquireFormat3",
         "TransactionWrite::PrepareFlush",
         "TransactionWrite::Stage",
-        // Level 4 has added it.
+        // Level 4 has added these.
+        "Write::IndexTimers",
         "DatabaseWrite::ResetTime",
+        "QueueWrite::Remove",
+        "RestoreWrite::InquireFormat4",
     ]);
 }
 
@@ -71,8 +77,11 @@ fn recordings_have_every_write_of_level_3() {
         "DatabaseWrite::Remove",
         // It takes a node that fails in the middle of a hand-over, and it changes no row.
         "HandoverStep::CallOff",
-        // Level 4 has added it.
+        // Level 4 has added these.
+        "Write::IndexTimers",
         "DatabaseWrite::ResetTime",
+        "QueueWrite::Remove",
+        "RestoreWrite::InquireFormat4",
     ]);
 }
 
@@ -126,7 +135,7 @@ impl Coverage {
             note! { self, write, Write:
                 Set SetMany GetDel GetEx Delete Increment Append SetRange Expire Persist Rename
                 CompareAndSet Atomic IfUnchanged Ask String Members List SortedSet Queue Stream
-                Topic Transaction Restore Database Flush ExpireDue
+                Topic Transaction Restore Database Flush ExpireDue IndexTimers
             }
             self.add_nested(write);
         }
@@ -148,7 +157,7 @@ impl Coverage {
                 Add Increment Remove RemoveRange Pop
             },
             Write::Queue { write, .. } => note! { self, write, QueueWrite:
-                Push Lease Acknowledge Return Extend Redrive RedriveOne RemoveDead Purge Delete
+                Push Lease Acknowledge Return Extend Redrive RedriveOne RemoveDead Remove Purge Delete
                 Configure
             },
             Write::Stream { write, .. } => self.add_stream_write(write),
@@ -157,7 +166,7 @@ impl Coverage {
                 Lock Unlock Stage Prepare PrepareFlush Inquire Finish Forget
             },
             Write::Restore { write, .. } => note! { self, write, RestoreWrite:
-                Inquire InquireFormat3 Begin Rows Finish
+                Inquire InquireFormat3 InquireFormat4 Begin Rows Finish
             },
             Write::Database(write) => note! { self, write, DatabaseWrite:
                 Flush Remove CountBytes Evict ResetTime

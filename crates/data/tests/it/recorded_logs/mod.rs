@@ -160,7 +160,8 @@ fn apply(run: &mut Apply<'_>, partition: PartitionId, entry: PartitionEntry, nam
         PartitionEntry::Section(section, stamp) => {
             assert_eq!(section.index, index, "{name}: the log has a gap");
             let writes = section.writes().expect("the writes can be decoded");
-            run.section(&section, stamp, writes).expect("the store does not fail");
+            run.section(&section, FeatureLevel::THIRD, stamp, writes)
+                .expect("the store does not fail");
             assert_eq!(
                 run.digest(partition),
                 section.digest,

@@ -12,7 +12,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
 
 use super::dev_cluster::DevCluster;
-use super::{FOLDER, format_3, format_of, new_sample};
+use super::{FOLDER, format_3, format_4, format_of, new_sample};
 
 /// One of everything. A `~` stands for a space.
 pub const WRITES: [&str; 22] = [
@@ -105,13 +105,15 @@ async fn new_backup_is_complete() {
     let mut redis = cluster.redis().await;
     transcript(&mut redis, &WRITES[..WRITES_IN_SNAPSHOTS]).await;
     format_3::create(&mut redis).await;
+    transcript(&mut redis, &format_4::WRITES).await;
     let keys: u64 = command("DBSIZE").query_async(&mut redis).await.unwrap();
     block_in_place(|| repository.create(&source, Some("sample"))).unwrap();
     transcript(&mut redis, &WRITES[WRITES_IN_SNAPSHOTS..]).await;
     cluster.regroup(2).await;
     format_3::change(&mut redis, 0).await;
     let digests = format_3::digest_requests();
-    let mut reads = [&READS[..], &format_3::READS, &["ACL GETUSER taker"]].concat();
+    let mut reads =
+        [&READS[..], &format_3::READS, &format_4::READS, &["ACL GETUSER taker"]].concat();
     reads.extend(digests.iter().map(String::as_str));
     std::fs::write(folder.with_extension("txt"), transcript(&mut redis, &reads).await).unwrap();
     block_in_place(|| Archiver::new(&repository, &source).round(|gap| panic!("{gap}"))).unwrap();

@@ -215,5 +215,7 @@ async fn read_queue(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
     let dead: Value = ask(redis, cmd("Q.DEAD").arg(key).arg("COUNT").arg(1_000)).await;
     let dead = items(&dead).iter().map(|message| list(items(message)[1..].iter().map(value)));
     let settings: Value = ask(redis, cmd("Q.CONFIG").arg(key)).await;
+    // The samples of all formats have the first seven.
+    let settings = Value::Array(items(&settings)[..14].to_vec());
     list([list(lengths), list(payloads.into_iter().map(bytes)), list(dead), pairs(&settings)])
 }

@@ -10,6 +10,7 @@ mod content;
 pub mod dev_cluster;
 mod format_2;
 mod format_3;
+pub mod format_4;
 mod notation;
 
 use std::fs;
@@ -26,7 +27,7 @@ pub const FOLDER: &str = "compat";
 /// Keys that were written just before the nodes were killed: `late:1` is `v1`, and so on.
 const LATE_KEYS: std::ops::RangeInclusive<u32> = 1..=300;
 /// The newest format whose additions [`write`] and [`read`] know.
-const FORMAT_WITH_CONTENT_MAX: u32 = 3;
+const FORMAT_WITH_CONTENT_MAX: u32 = 4;
 const CREATE: [&str; 5] = ["--create", "--sparse", "--zstd", "--owner=0", "--group=0"];
 
 fn stored_data() -> PathBuf {
@@ -83,6 +84,7 @@ async fn write(cluster: &DevCluster, format: u32) {
         1 => content::write(&mut redis).await,
         2 => format_2::write(&mut redis).await,
         3 => format_3::write(cluster).await,
+        4 => format_4::write(&mut redis).await,
         _ => {}
     }
 }
@@ -95,6 +97,9 @@ async fn read(cluster: &DevCluster, format: u32) -> Vec<String> {
     }
     if format >= 3 {
         lines.extend(format_3::read(&mut cluster.redis().await).await);
+    }
+    if format >= 4 {
+        lines.extend(format_4::read(&mut cluster.redis().await).await);
     }
     lines
 }

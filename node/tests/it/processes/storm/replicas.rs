@@ -71,7 +71,7 @@ fn records(engine: &RocksEngine, partition: Option<PartitionId>) -> Option<Recor
         Space::DatabaseHash,
         Space::Intent,
         Space::Expiry,
-        Space::FieldExpiry,
+        Space::Timer,
         Space::Removal,
     ] {
         let (from, to) = space_range(partition, space);

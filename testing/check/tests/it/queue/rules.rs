@@ -179,3 +179,21 @@ fn anomaly_lists_all_records_of_the_message() {
                  200 to 205: taken as 7-2 for 100";
     assert!(text.contains(expected), "{text}");
 }
+
+#[test]
+fn message_of_a_group_waits_until_the_one_before_is_done() {
+    let taken_at = |from| {
+        let delivery = Delivery { id: 8, number: 1 };
+        let next = [
+            push(Some(8), 5),
+            record(Action::Take { delivery, lease: LEASE }, from),
+            record(Action::Acknowledge { delivery, accepted: Some(true) }, 90),
+        ];
+        let mut history = history(&[push(Some(7), 0), take(1, 10), acknowledge(1, Some(true), 50)]);
+        history.records.extend(next.map(|record| Record { message: "n".into(), ..record }));
+        history.groups = ["m", "n"].map(|message| (message.into(), "a".into())).into();
+        found(&history)
+    };
+    assert_eq!(taken_at(20), [AnomalyKind::GroupOutOfOrder]);
+    assert_eq!(taken_at(48), [], "the acknowledgement may have come first");
+}

@@ -1,0 +1,119 @@
+//! The rows of a transaction as a [`Store`]. Its futures are ready at once.
+
+use std::cell::RefCell;
+
+use bytes::Bytes;
+use flin_data::operation::{Read, Refusal, Reply, Write};
+use flin_data::slot::partition_of_key;
+use flin_resp::Value;
+use flin_storage::ids::Timestamp;
+
+use super::Store;
+use super::queues::Queues;
+use super::topics::Topics;
+use crate::command::procedure::{Procedure, QueueAction, TopicAction};
+use crate::command::tx::{Result, Stop, Tx};
+
+struct InTransaction<'r, 'a, 't> {
+    tx: RefCell<&'r mut Tx<'a, 't>>,
+    now: Timestamp,
+}
+
+/// Acts on the queue at `key`. A transaction does not wait for messages.
+pub(crate) fn on_queue(tx: &mut Tx, key: Bytes, action: QueueAction) -> Result<Reply> {
+    if tx.is_dry() {
+        return Ok(tx.defer(Procedure::Queue(key, action))?.remove(0).accepted()?);
+    }
+    let queues = Queues { chosen: tx.shard, store: InTransaction::new(tx)? };
+    pollster::block_on(queues.run(&key, action))
+}
+
+/// Acts on the topic at `key`.
+pub(crate) fn on_topic(tx: &mut Tx, key: Bytes, action: TopicAction) -> Result {
+    if tx.is_dry() {
+        return Err(Stop::Dry(Some(Procedure::Topic(key, action).into())));
+    }
+    let topics = Topics { chosen: tx.shard, store: InTransaction::new(tx)? };
+    pollster::block_on(topics.run(&key, action))
+}
+
+impl<'r, 'a, 't> InTransaction<'r, 'a, 't> {
+    fn new(tx: &'r mut Tx<'a, 't>) -> Result<Self> {
+        Ok(InTransaction { now: tx.transaction()?.now(), tx: tx.into() })
+    }
+}
+
+impl Store for InTransaction<'_, '_, '_> {
+    type Error = Stop;
+
+    fn refusal_in(error: &Stop) -> Option<Refusal> {
+        if let Stop::Refused(refusal) = error { Some(*refusal) } else { None }
+    }
+
+    fn after_a_change(error: Stop) -> Stop {
+        match error {
+            Stop::Refused(refusal) => Stop::Rollback(Value::error(refusal.error_for(""))),
+            stop => stop,
+        }
+    }
+
+    fn all_done<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
+        let (mut done, mut refusal) = (Vec::with_capacity(results.len()), None);
+        for result in results {
+            match result {
+                Ok(reply) => done.push(reply),
+                Err(Stop::Refused(why)) => refusal = refusal.or(Some(Stop::Refused(why))),
+                Err(stop) => return Err(stop),
+            }
+        }
+        match refusal {
+            None => Ok(done),
+            Some(stop) if done.is_empty() => Err(stop),
+            Some(stop) => Err(Self::after_a_change(stop)),
+        }
+    }
+
+    fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    async fn write(&self, write: Write) -> Result<Reply> {
+        self.tx.borrow_mut().write(write)
+    }
+
+    async fn write_if(
+        &self,
+        conditions: Vec<(Read, Reply)>,
+        writes: Vec<Write>,
+    ) -> Result<Option<Vec<Reply>>> {
+        let mut tx = self.tx.borrow_mut();
+        for (read, expected) in conditions {
+            if tx.transaction()?.read(read)? != expected {
+                return Ok(None);
+            }
+        }
+        writes.into_iter().map(|write| tx.apply(write)).collect::<Result<_>>().map(Some)
+    }
+
+    async fn read(&self, read: Read) -> Result<Reply> {
+        self.tx.borrow_mut().read(read)
+    }
+
+    async fn read_all(&self, reads: Vec<Read>) -> Result<Vec<Reply>> {
+        reads.into_iter().map(|read| self.tx.borrow_mut().read(read)).collect()
+    }
+
+    async fn read_committed(&self, read: Read) -> Result<Reply> {
+        read.check()?;
+        let mut tx = self.tx.borrow_mut();
+        let (key, transaction) = (&read.keys()[0], tx.transaction()?);
+        let reply = match transaction.has_used(key) {
+            true => transaction.read(read)?,
+            false => {
+                let partition = partition_of_key(key, transaction.partitions());
+                transaction.read_committed(partition, read)?
+            }
+        };
+        Ok(reply.accepted()?)
+    }
+}

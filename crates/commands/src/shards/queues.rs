@@ -1,0 +1,376 @@
+//! Queues. One that a single partition cannot carry is spread over several shards.
+//!
+//! The first shard of the queue `jobs` is the key `jobs` itself, which also holds their number; the others are queues of their own,
+//! `jobs[1]`, `jobs[2]` and so on. A node that does not know of them yet works at the first one alone, which is slow but not wrong.
+//! So a node may cache the number of shards for a while. Only the messages of FIFO groups have to reach one certain shard, and
+//! any other refuses them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use flin_data::operation::{
+    MESSAGES_MAX, Message, QueueLengths, QueueMessage, QueueRead, QueueSetting, QueueSettings,
+    QueueWrite, RUN_REPLY_BYTES, Read, Redriven, Refusal, Reply, TtlUnit, Write, queue_shard_key,
+};
+use futures::future::{join_all, try_join_all};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::store::Store;
+use crate::command::procedure::QueueAction;
+
+/// The queues of a cluster.
+pub struct Queues<S> {
+    /// Where their shards are keys.
+    pub store: S,
+    /// The shard that a pipeline has chosen for a push.
+    pub chosen: Option<u32>,
+}
+
+/// Where a walk over dead messages continues.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DeadMessageCursor {
+    /// The shard that the walk is in.
+    pub shard: u32,
+    /// The last message that was looked at.
+    pub after: u64,
+}
+
+/// A shard for the next request, in pseudo-random order: a client that pushes and takes in turn reaches every shard with both.
+pub fn pick_shard(shards: u32) -> u32 {
+    static TURN: AtomicU64 = AtomicU64::new(0);
+    let turn = if shards > 1 { TURN.fetch_add(1, Ordering::Relaxed) } else { 0 };
+    (xxh3_64(&turn.to_le_bytes()) % u64::from(shards.max(1))) as u32
+}
+
+impl<S: Store> Queues<S> {
+    /// Does `action` without waiting, and replies as a single shard would.
+    pub async fn run(&self, queue: &Bytes, action: QueueAction) -> Result<Reply, S::Error> {
+        match action {
+            QueueAction::Write(write) => self.write(queue, write).await,
+            QueueAction::Read(read) => self.read(queue, read).await,
+            QueueAction::Take(lease, _) => self.lease(queue, lease).await,
+            QueueAction::Settle(writes) => self.settle(queue, writes).await,
+            QueueAction::Delete => self.delete(queue).await.map(|it| Reply::Int(it.into())),
+        }
+    }
+
+    /// Executes a write on one shard.
+    pub async fn write_shard(
+        &self,
+        queue: &Bytes,
+        shard: u32,
+        write: QueueWrite,
+    ) -> Result<Reply, S::Error> {
+        self.store.write(Write::Queue { key: queue_shard_key(queue, shard), write }).await
+    }
+
+    async fn read_shard(
+        &self,
+        queue: &Bytes,
+        shard: u32,
+        read: QueueRead,
+    ) -> Result<Reply, S::Error> {
+        self.store.read(Read::Queue { key: queue_shard_key(queue, shard), read }).await
+    }
+
+    async fn settings(&self, queue: &Bytes, shard: u32) -> Result<QueueSettings, S::Error> {
+        Ok(self.read_shard(queue, shard, QueueRead::Settings).await?.parse()?)
+    }
+
+    async fn count_shards(&self, queue: &Bytes) -> Result<u32, S::Error> {
+        self.store.forget_shards(queue);
+        self.store.queue_shards(queue).await
+    }
+
+    /// Executes a write on the shards that it concerns, and replies as a single shard would.
+    pub async fn write(&self, queue: &Bytes, write: QueueWrite) -> Result<Reply, S::Error> {
+        match write {
+            QueueWrite::Configure { settings } => self.configure(queue, settings).await,
+            QueueWrite::Push { messages, priority, delay_ms, ttl_ms, .. } => {
+                let push = |messages, shard| QueueWrite::Push {
+                    messages,
+                    priority,
+                    delay_ms,
+                    ttl_ms,
+                    to_shard: shard > 0,
+                };
+                self.push(queue, messages, push).await
+            }
+            QueueWrite::Redrive { count, reason, .. } => {
+                let (most, mut done) = (u64::from(count.min(MESSAGES_MAX)), 0_u64);
+                for shard in 0..self.store.queue_shards(queue).await? {
+                    let (count, reason) = ((most - done) as u32, reason.clone());
+                    let redrive = QueueWrite::Redrive { count, after: 0, reason };
+                    let reply = self.write_shard(queue, shard, redrive).await;
+                    let reply =
+                        reply.map_err(|why| if done > 0 { S::after_a_change(why) } else { why })?;
+                    done += reply.parse::<Redriven>()?.count;
+                    if done >= most {
+                        break;
+                    }
+                }
+                Ok(Reply::of(Redriven { count: done, last: 0 }))
+            }
+            QueueWrite::Remove { ids } => self.remove(queue, ids).await,
+            QueueWrite::Purge => {
+                let shards = 0..self.count_shards(queue).await?;
+                self.settle(queue, shards.map(|shard| (shard, QueueWrite::Purge))).await
+            }
+            // Acknowledgements use `settle`, and consumers use `lease`.
+            write => self.write_shard(queue, 0, write).await,
+        }
+    }
+
+    /// Sends writes to several shards, and returns the sum of their counts.
+    pub async fn settle(
+        &self,
+        queue: &Bytes,
+        writes: impl IntoIterator<Item = (u32, QueueWrite)>,
+    ) -> Result<Reply, S::Error> {
+        let writes = writes.into_iter().map(|(shard, write)| self.write_shard(queue, shard, write));
+        let counts = S::all_done(join_all(writes).await)?.into_iter().map(Reply::parse::<u64>);
+        Ok(Reply::of_count(counts.sum::<Result<u64, _>>()?))
+    }
+
+    /// Adds messages. If a shard refuses some because it is the wrong one, they are divided again: by the current number of
+    /// shards, and at last to the first one. That creates a queue again which was deleted a moment ago.
+    async fn push(
+        &self,
+        queue: &Bytes,
+        messages: Vec<Message>,
+        push: impl Fn(Vec<Message>, u32) -> QueueWrite,
+    ) -> Result<Reply, S::Error> {
+        let mut pushed = vec![Reply::from(Refusal::NoShard); messages.len()];
+        let mut unsent = Vec::from_iter(0..messages.len());
+        let is_any = |pushed: &[Reply]| pushed.iter().any(|id| matches!(id, Reply::Int(_)));
+
+        for attempt in 0..3 {
+            if unsent.is_empty() {
+                break;
+            }
+            let failed = |why| if is_any(&pushed) { S::after_a_change(why) } else { why };
+            let chosen = self.chosen.filter(|_| attempt == 0);
+            let shards = match attempt {
+                0 if chosen.is_none() => self.store.queue_shards(queue).await?,
+                1 => self.count_shards(queue).await.map_err(failed)?,
+                _ => 1,
+            };
+
+            let (any, mut parts) = (pick_shard(shards), BTreeMap::<u32, Vec<usize>>::new());
+            for place in mem::take(&mut unsent) {
+                let shard = chosen.or(messages[place].shard(shards)).unwrap_or(any);
+                parts.entry(shard).or_default().push(place);
+            }
+            let mut adding = Vec::with_capacity(parts.len());
+            for (shard, places) in &parts {
+                let messages = places.iter().map(|place| messages[*place].clone()).collect();
+                adding.push(self.push_to(queue, *shard, push(messages, *shard), places.len()));
+            }
+            let added = S::all_done(join_all(adding).await).map_err(failed)?;
+            for (place, id) in parts.into_values().flatten().zip(added.into_iter().flatten()) {
+                unsent.extend((id == Refusal::NoShard.into()).then_some(place));
+                pushed[place] = id;
+            }
+            unsent.sort_unstable();
+        }
+        match pushed.first() {
+            Some(Reply::Refused(why)) if !is_any(&pushed) => Err((*why).into()),
+            _ => Ok(Reply::Array(pushed)),
+        }
+    }
+
+    /// The ids of the `count` messages of `push`. As in one partition, one that did not fit has a refusal in place of its id.
+    async fn push_to(
+        &self,
+        queue: &Bytes,
+        shard: u32,
+        push: QueueWrite,
+        count: usize,
+    ) -> Result<Vec<Reply>, S::Error> {
+        match self.write_shard(queue, shard, push).await {
+            Ok(ids) => Ok(ids.into_array()?),
+            Err(error) => S::refusal_in(&error).map(|why| vec![why.into(); count]).ok_or(error),
+        }
+    }
+
+    /// Leases messages of the first shard that has some. Each call begins at another one, so that none is starved.
+    async fn lease(&self, queue: &Bytes, lease: QueueWrite) -> Result<Reply, S::Error> {
+        let shards = self.store.queue_shards(queue).await?;
+        let first = pick_shard(shards);
+        for shard in (first..shards).chain(0..first) {
+            let look = Read::Queue { key: queue_shard_key(queue, shard), read: QueueRead::Lengths };
+            if shards > 1
+                && self.store.read_committed(look).await?.parse::<QueueLengths>()?.ready == 0
+            {
+                continue;
+            }
+            let mut taken = self.write_shard(queue, shard, lease.clone()).await?.into_array()?;
+            if !taken.is_empty() {
+                add_shard_to_receipts(&mut taken, shard);
+                return Ok(Reply::Array(taken));
+            }
+        }
+        Ok(Reply::Array(Vec::new()))
+    }
+
+    /// Removes messages from the shards that have them.
+    async fn remove(&self, queue: &Bytes, ids: Vec<u64>) -> Result<Reply, S::Error> {
+        if ids.len() > MESSAGES_MAX as usize {
+            return Err(Refusal::TooManyIds.into());
+        }
+        let shards = self.count_shards(queue).await?;
+        let ids = Vec::from_iter(BTreeSet::from_iter(ids));
+        let find = |shard| self.read_shard(queue, shard, QueueRead::Existing { ids: ids.clone() });
+        let (mut writes, mut seen) = (Vec::new(), BTreeSet::new());
+        for (shard, found) in (0..).zip(try_join_all((0..shards).map(find)).await?) {
+            let ids: Vec<u64> = found.parse()?;
+            if !ids.iter().all(|id| seen.insert(*id)) {
+                return Err(Refusal::AmbiguousId.into());
+            }
+            writes.extend((!ids.is_empty()).then_some((shard, QueueWrite::Remove { ids })));
+        }
+        self.settle(queue, writes).await
+    }
+
+    /// Makes dead messages of one shard ready again. Returns how many, and where to continue if
+    /// there may be more.
+    pub async fn redrive(
+        &self,
+        queue: &Bytes,
+        count: u32,
+        reason: Bytes,
+        from: DeadMessageCursor,
+    ) -> Result<(u64, Option<DeadMessageCursor>), S::Error> {
+        let shards = self.store.queue_shards(queue).await?;
+        if from.shard >= shards {
+            return Ok((0, None));
+        }
+        let redrive = QueueWrite::Redrive { count, after: from.after, reason };
+        let redriven: Redriven = self.write_shard(queue, from.shard, redrive).await?.parse()?;
+        let next = match redriven.last {
+            0 => DeadMessageCursor { shard: from.shard + 1, after: 0 },
+            after => DeadMessageCursor { after, ..from },
+        };
+        Ok((redriven.count, Some(next).filter(|next| next.shard < shards)))
+    }
+
+    /// Changes the settings of all shards in one transaction. New shards get all settings of the existing ones.
+    async fn configure(
+        &self,
+        queue: &Bytes,
+        mut settings: Vec<(QueueSetting, u64)>,
+    ) -> Result<Reply, S::Error> {
+        let write = |shard, settings| Write::Queue {
+            key: queue_shard_key(queue, shard),
+            write: QueueWrite::Configure { settings },
+        };
+        let read = |shard, read| Read::Queue { key: queue_shard_key(queue, shard), read };
+        write(0, settings.clone()).check()?;
+
+        let mut before = self.settings(queue, 0).await?;
+        // A cluster below feature level 4 can do it without these.
+        settings.retain(|(it, value)| !it.is_of_level_4() || *value != before.get(*it));
+        let replies = loop {
+            let mut wanted = before;
+            settings.iter().for_each(|(setting, value)| wanted.set(*setting, *value));
+            if wanted.shards() <= 1 || wanted.shards() < before.shards() {
+                break vec![self.store.write(write(0, settings)).await?];
+            }
+            self.check_growth(queue, before.shards(), wanted.shards()).await?;
+
+            let mut whole = wanted.all().to_vec();
+            whole.retain(|(it, value)| {
+                !it.is_of_level_4() || *value != QueueSettings::default().get(*it)
+            });
+            let of_shard = |shard| if shard < before.shards() { &settings } else { &whole };
+            let writes = (0..wanted.shards()).map(|shard| write(shard, of_shard(shard).clone()));
+            let divided = if wanted.shards() > before.shards() { before.shards() } else { 0 };
+            let mut conditions = vec![(read(0, QueueRead::Settings), Reply::of(before))];
+            conditions.extend((0..divided).map(|it| (read(it, QueueRead::Grouped), Reply::Int(0))));
+            if let Some(replies) = self.store.write_if(conditions, writes.collect()).await? {
+                break replies;
+            }
+            // Unless another client has changed the settings meanwhile, a shard has groups.
+            if mem::replace(&mut before, self.settings(queue, 0).await?) == before && divided > 0 {
+                return Err(Refusal::GroupsFixShards.into());
+            }
+        };
+        self.store.forget_shards(queue);
+        S::all_done(replies.into_iter().map(|it| Ok(it.accepted()?)).collect()).map(|_| Reply::Ok)
+    }
+
+    /// Refuses what would keep a queue from going from so many shards to so many.
+    async fn check_growth(&self, queue: &Bytes, from: u32, to: u32) -> Result<(), S::Error> {
+        if queue.contains(&b'{') {
+            return Err(Refusal::TagWithShards.into());
+        }
+        let life = Read::Ttl { key: queue.clone(), unit: TtlUnit::Milliseconds, absolute: false };
+        if from == 1 && matches!(self.store.read(life).await?, Reply::Int(0..)) {
+            return Err(Refusal::SpreadQueue.into());
+        }
+        // This read is refused if the key of a new shard holds something else.
+        try_join_all((from..to).map(|shard| self.settings(queue, shard))).await.map(drop)
+    }
+
+    /// Executes a read of the whole queue, and replies as a single shard would.
+    pub async fn read(&self, queue: &Bytes, read: QueueRead) -> Result<Reply, S::Error> {
+        let shards = self.store.queue_shards(queue).await?;
+        let (count, is_dead) = match read {
+            _ if shards == 1 => return self.read_shard(queue, 0, read).await,
+            // The first shard has the settings. The caller of the others reads each shard.
+            QueueRead::Settings
+            | QueueRead::Inspect(_)
+            | QueueRead::Grouped
+            | QueueRead::Existing { .. } => {
+                return self.read_shard(queue, 0, read).await;
+            }
+            QueueRead::Lengths => {
+                let all =
+                    (0..shards).map(|shard| self.read_shard(queue, shard, QueueRead::Lengths));
+                let mut sum = QueueLengths::default();
+                for lengths in try_join_all(all).await? {
+                    sum.add_shard(lengths.parse()?);
+                }
+                return Ok(Reply::of(sum));
+            }
+            QueueRead::Peek { count } => (count, false),
+            QueueRead::Dead { count } => (count, true),
+        };
+        let (mut found, mut bytes, most) = (Vec::new(), 0, count.min(MESSAGES_MAX) as usize);
+        for shard in 0..shards {
+            if found.len() >= most || bytes > RUN_REPLY_BYTES {
+                break;
+            }
+            let count = (most - found.len()) as u32;
+            let read = if is_dead { QueueRead::Dead { count } } else { QueueRead::Peek { count } };
+            let more = self.read_shard(queue, shard, read).await?;
+            bytes += more.value_bytes();
+            found.extend(more.into_array()?);
+        }
+        Ok(Reply::Array(found))
+    }
+
+    /// Deletes the queue with all its shards; false if it was not there.
+    pub async fn delete(&self, queue: &Bytes) -> Result<bool, S::Error> {
+        // This read is refused if the key is not a queue.
+        let shards = self.count_shards(queue).await?;
+        let delete = |shard| self.write_shard(queue, shard, QueueWrite::Delete);
+        S::all_done(join_all((1..shards).map(delete)).await)?;
+        // The first shard is deleted last, so that a retry finds the remaining ones.
+        let deleted = delete(0).await;
+        self.store.forget_shards(queue);
+        let deleted = if shards > 1 { deleted.map_err(S::after_a_change) } else { deleted };
+        Ok(deleted? == Reply::Int(1))
+    }
+}
+
+/// Appends the number of the shard to the receipts of its leased messages, unless it is the first.
+pub fn add_shard_to_receipts(messages: &mut [Reply], shard: u32) {
+    if shard > 0 {
+        for receipt in messages.iter_mut().filter_map(QueueMessage::note_in) {
+            *receipt = [&receipt[..], format!("-{shard}").as_bytes()].concat().into();
+        }
+    }
+}

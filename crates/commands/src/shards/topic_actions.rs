@@ -1,0 +1,101 @@
+//! The replies of the commands on self.
+
+use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::operation::{Reply, STREAM_LIMITS, TopicGroupWrite, TopicRead};
+use flin_resp::Value;
+
+use super::store::Store;
+use super::topics::{Entry, Group, GroupMember, SESSION_MS, Topics};
+use crate::command::procedure::TopicAction as Action;
+use crate::reply::{plain, table};
+
+impl<S: Store> Topics<S> {
+    /// Does `action`, and returns the reply of its command.
+    pub async fn run(&self, name: &Bytes, action: Action) -> Result<Value, S::Error> {
+        Ok(match action {
+            Action::Create { shards, limits } => flag(self.create(name, shards, limits).await?),
+            Action::SetLimits(limits) => self.limit(name, limits).await.map(|()| Value::OK)?,
+            Action::GetLimits => self.describe(name).await?.map_or(Value::Null, |topic| {
+                Value::map(STREAM_LIMITS.into_iter().zip(topic.limits.map(count)))
+            }),
+            Action::Describe => self.describe(name).await?.map_or(Value::Null, |topic| {
+                let shards = topic.shards.into_iter().map(|(stream, summary)| {
+                    Value::map([
+                        ("stream", stream_name(&stream)),
+                        ("length", count(summary.entries)),
+                        ("bytes", count(summary.bytes)),
+                        ("last-id", Value::bulk(summary.last_id.to_string())),
+                    ])
+                });
+                Value::Array(shards.collect())
+            }),
+            Action::ListShards => {
+                let (streams, _) = self.streams(name).await?;
+                Value::Array(streams.iter().map(stream_name).collect())
+            }
+            Action::Publish { key, fields, producer } => {
+                let places = self.publish(name, vec![Entry { key, fields }], producer).await?;
+                let place = places.into_iter().next().map(|place| {
+                    let id = place.id.map_or(Value::Null, Value::Bulk);
+                    Value::Array(vec![stream_name(&place.stream), id])
+                });
+                place.unwrap_or(Value::Null)
+            }
+            Action::PublishBatch { batch, producer } => {
+                let place = self.publish_batch(name, batch, producer).await?;
+                place.ids.map_or(Value::NullArray, |ids| Value::Array(ids.map(Value::Bulk).into()))
+            }
+            Action::Delete => flag(self.delete(name).await?),
+            Action::Join { group, member, session_ms, start } => {
+                let session_ms = session_ms.unwrap_or(SESSION_MS);
+                let member = GroupMember { group, member, session_ms, start };
+                let mut shards = self.join(name, member).await?;
+                for shard in &mut shards {
+                    shard.stream = Database::split(&shard.stream).1;
+                }
+                table(Reply::of(shards), TopicGroupWrite::SHARE)
+            }
+            Action::Commit { group, positions } => {
+                plain(self.commit(name, &group, positions).await?)
+            }
+            Action::Seek { group, start } => {
+                self.seek(name, &group, start).await.map(|()| Value::OK)?
+            }
+            Action::ListGroups => {
+                Value::Array(self.groups(name, None).await?.into_iter().map(group).collect())
+            }
+            Action::DescribeGroup(one) => {
+                self.groups(name, Some(one)).await?.pop().map_or(Value::Null, group)
+            }
+        })
+    }
+}
+
+fn stream_name(key: &Bytes) -> Value {
+    Value::Bulk(Database::split(key).1)
+}
+
+fn flag(is_done: bool) -> Value {
+    Value::Integer(i64::from(is_done))
+}
+
+fn count(number: u64) -> Value {
+    Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
+}
+
+fn group(Group { description: group, lags }: Group) -> Value {
+    let shards = group.shards.into_iter().zip(lags).map(|(share, lag)| {
+        Value::map([
+            ("shard", count(share.shard.into())),
+            ("owner", share.owner.map_or(Value::Null, Value::Bulk)),
+            ("position", Value::bulk(share.position.to_string())),
+            ("lag", count(lag)),
+        ])
+    });
+    Value::map([
+        ("name", Value::Bulk(group.name)),
+        ("members", table(Reply::of(group.members), TopicRead::MEMBER)),
+        ("shards", Value::Array(shards.collect())),
+    ])
+}

@@ -1,0 +1,105 @@
+//! The ready messages of a queue: their heads in the record, and the elements behind these.
+
+use bytes::Bytes;
+
+use super::Queue;
+use crate::queue::layout::{first_behind_head, load_status, ready};
+use crate::queue::settings::QueueSetting;
+use crate::queue::state::HEAD_MAX;
+use crate::timers::record::at_once;
+use flin_storage::engine::Result;
+
+impl Queue<'_> {
+    /// Removes a message from the ready ones.
+    pub(super) fn remove_ready(&mut self, rank: usize, id: u64) {
+        let messages = &mut self.state.ready[rank];
+        messages.count = messages.count.saturating_sub(1);
+        match messages.head.binary_search(&id) {
+            Ok(index) => drop(messages.head.remove(index)),
+            Err(_) => self.elements.remove_existing(ready(rank, id), 0),
+        }
+    }
+
+    /// As [`Queue::remove_ready`] for the first message of a rank: later scans begin behind it.
+    pub(super) fn remove_first_ready(&mut self, rank: usize, id: u64) {
+        self.remove_ready(rank, id);
+        let first = &mut self.state.ready[rank].first;
+        *first = (*first).max(id + 1);
+    }
+
+    pub(super) fn add_ready(&mut self, rank: usize, id: u64) {
+        let messages = &mut self.state.ready[rank];
+        let behind_head = messages.behind_head();
+        messages.count += 1;
+        // The id that needs an element, because it is not in the head.
+        let mut behind = Some(id);
+        // An element for an old id would make scans begin before the tombstones of all later ones.
+        let is_before_elements = self.state.is_format_4 && id < messages.first;
+        if behind_head == 0
+            || is_before_elements
+            || messages.head.last().is_some_and(|last| id < *last)
+        {
+            let index = messages.head.partition_point(|other| *other < id);
+            messages.head.insert(index, id);
+            behind = if messages.head.len() > HEAD_MAX { messages.head.pop() } else { None };
+        }
+        if let Some(id) = behind {
+            // If it is the only one behind the head, scans can skip every tombstone before it.
+            messages.first = if behind_head == 0 { id } else { messages.first.min(id) };
+            self.elements.insert_new(ready(rank, id), Bytes::new());
+        }
+    }
+
+    /// Moves the first ids into the head of the highest priority that has ready messages, if that head is empty.
+    pub(super) fn refill_head(&mut self) -> Result<()> {
+        let Some(rank) = self.state.ready.iter().position(|ready| ready.count > 0) else {
+            return Ok(());
+        };
+        let messages = &self.state.ready[rank];
+        if !messages.head.is_empty() {
+            return Ok(());
+        }
+        let count = messages.count.min(HEAD_MAX as u64) as usize;
+        let head = first_behind_head(&self.elements, &self.state, rank, count)?;
+        for id in &head {
+            self.elements.remove_existing(ready(rank, *id), 0);
+        }
+        let messages = &mut self.state.ready[rank];
+        messages.first = head.last().map_or(messages.first, |last| last + 1);
+        messages.head = head;
+        Ok(())
+    }
+
+    /// Removes the oldest ready message of the lowest priority, if the queue is configured to. Returns whether there is room now.
+    pub(super) fn drop_oldest(&mut self) -> Result<bool> {
+        if self.state.settings.get(QueueSetting::DropOldest) == 0 {
+            return Ok(false);
+        }
+        let Some(rank) = self.state.ready.iter().rposition(|ready| ready.count > 0) else {
+            return Ok(false);
+        };
+        let id = match self.state.ready[rank].head.first() {
+            Some(id) => Some(*id),
+            None => first_behind_head(&self.elements, &self.state, rank, 1)?.pop(),
+        };
+        let Some(id) = id else { return Ok(false) };
+        let Some(status) = load_status(&self.elements, id)? else { return Ok(false) };
+        self.remove_first_ready(rank, id);
+        self.remove_message(id, status)?;
+        self.activate_successors().map(|()| true)
+    }
+
+    /// Drops messages while there are more than the limit, which may have been lowered. What the budget leaves is due at once.
+    pub(super) fn shrink(&mut self) -> Result<()> {
+        let limit = self.state.settings.dropping_limit().unwrap_or(u64::MAX);
+        while self.state.live_count() > limit && self.state.ready_count() > 0 {
+            if self.budget == 0 {
+                self.state.next_timer = self.state.next_timer.min(at_once(self.now));
+                break;
+            }
+            self.budget -= 1;
+            self.drop_oldest()?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,92 @@
+//! The timers of a queue: delays and leases end, messages expire, deduplication ids are forgotten.
+//!
+//! A write may come at an earlier time than the one before: an optimistic transaction runs by the clock of its coordinator, and a
+//! backup may be restored where the clocks are behind. So the time alone never proves that a timer has not fired.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use super::Queue;
+use crate::collection::Elements;
+use crate::queue::inspection::MessageState;
+use crate::queue::layout::{Timer, deduplication, load_status, parse_timer, timer};
+use flin_storage::engine::Result;
+
+impl Queue<'_> {
+    /// Fires as many of the due timers as the budget allows.
+    pub(super) fn fire_timers(&mut self) -> Result<()> {
+        if self.now < self.state.next_timer {
+            return Ok(());
+        }
+        let (mut due, mut next) = (Vec::new(), u64::MAX);
+        let from = timer(self.state.timers_done_until, &Timer::EndWait(0));
+        self.elements.visit_prefix(b"T", &from, &mut |element, _| {
+            let Some((time, timer)) = parse_timer(element) else { return ControlFlow::Break(()) };
+            if time > self.now || due.len() >= self.budget {
+                next = time;
+                return ControlFlow::Break(());
+            }
+            due.push((Bytes::copy_from_slice(element), timer));
+            ControlFlow::Continue(())
+        })?;
+        self.budget -= due.len();
+        self.state.next_timer = next;
+        self.state.timers_done_until = next.min(self.now);
+        for (element, timer) in due {
+            // A timer that fired before may have removed this one.
+            if self.elements.remove(element)?.is_none() {
+                continue;
+            }
+            match timer {
+                Timer::EndWait(id) => self.end_wait(id)?,
+                Timer::Expire(id) => self.expire(id)?,
+                Timer::Forget(id) => self.forget_deduplication(&id)?,
+            }
+        }
+        self.activate_successors()
+    }
+
+    /// Ends the delay or the lease of a message.
+    fn end_wait(&mut self, id: u64) -> Result<()> {
+        let Some(status) = load_status(&self.elements, id)? else { return Ok(()) };
+        match status.state {
+            MessageState::Delayed => {
+                self.state.delayed = self.state.delayed.saturating_sub(1);
+                self.make_ready(id, status)?;
+            }
+            MessageState::Leased => {
+                self.state.leased = self.state.leased.saturating_sub(1);
+                self.return_message(id, status, 0, b"its lease ended")?;
+            }
+            MessageState::Ready | MessageState::Dead | MessageState::Blocked => {}
+        }
+        Ok(())
+    }
+
+    /// Removes a message whose time to live is over. Leased and dead ones are kept.
+    fn expire(&mut self, id: u64) -> Result<()> {
+        match load_status(&self.elements, id)? {
+            Some(status) if status.state != MessageState::Dead => self.remove(id, status).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Forgets a deduplication id, unless it was used again meanwhile.
+    fn forget_deduplication(&mut self, id: &Bytes) -> Result<()> {
+        if self.message_pushed_with(id)?.is_none() {
+            self.elements.remove(deduplication(id))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_timer(&mut self, time: u64, what: &Timer, value: Bytes) {
+        let done_until = &mut self.state.timers_done_until;
+        if self.state.next_timer == u64::MAX {
+            *done_until = (*done_until).max(self.now);
+        }
+        *done_until = (*done_until).min(time);
+        self.state.next_timer = self.state.next_timer.min(time);
+        self.elements.insert_new(timer(time, what), value);
+    }
+}

@@ -1,0 +1,119 @@
+//! Removes the oldest entries of a stream: on request, and beyond its limits.
+
+use std::ops::ControlFlow;
+
+use super::Stream;
+use crate::stream::entries::visit_ids;
+use crate::stream::layout::{StreamState, entry};
+use crate::stream::operation::{EntryId, Trim, TrimStrategy};
+use crate::timers::record::at_once;
+use flin_storage::engine::Result;
+
+/// How much to remove: entries are removed until one of both is reached.
+struct Excess {
+    count: u64,
+    bytes: u64,
+}
+
+impl Stream<'_> {
+    /// Removes the oldest entries beyond the stream's limits, after a write. A trim reads the oldest entry, so entries may get 1 %
+    /// older than allowed before a write looks for them.
+    pub(super) fn enforce_limits(&mut self) -> Result<()> {
+        let [_, ms, ..] = self.state.unwrap_or_default().limits;
+        self.remove_beyond_limits(ms / 100).map(drop)
+    }
+
+    /// The same with any `slack_ms`. Returns how many entries it has removed.
+    pub(super) fn remove_beyond_limits(&mut self, slack_ms: u64) -> Result<u64> {
+        let Some(StreamState { limits: [length, ms, bytes, _], first, entries, .. }) = self.state
+        else {
+            return Ok(0);
+        };
+        let step = match self.is_format_4 {
+            true => (length / 10 + 1).min(Trim::ROUGH_STEP),
+            false => Trim::ROUGH_STEP,
+        };
+        let too_many = |entries: u64| match length {
+            0 => 0,
+            _ => entries.saturating_sub(length) / step * step,
+        };
+        let excess = Excess { count: too_many(entries), bytes: u64::MAX };
+        let mut removed = self.remove_oldest(excess, EntryId::MAX, false)?;
+
+        let oldest = self.now_ms.saturating_sub(ms);
+        if ms > 0 && first.ms < oldest.saturating_sub(slack_ms) {
+            let keep = TrimStrategy::From(EntryId { ms: oldest, sequence: 0 });
+            removed += self.trim(Trim { keep, roughly: true, most: 0 })?;
+        }
+        let (stored, entries) = self.state.map_or((0, 0), |state| (state.bytes, state.entries));
+        if bytes > 0 && stored > bytes {
+            // The last entry stays, however large it is.
+            let excess = Excess { count: entries.saturating_sub(1), bytes: stored - bytes };
+            removed += self.remove_oldest(excess, EntryId::MAX, false)?;
+        }
+
+        if let Some(state) = self.state.as_mut().filter(|_| self.is_format_4) {
+            // What is beyond a limit may have to stay, like a part of a batch. So only progress asks for another step.
+            let is_beyond = too_many(state.entries) > 0 || (bytes > 0 && state.bytes > bytes);
+            let next_step = (is_beyond && removed > 0).then(|| at_once(self.now_ms));
+            state.timer_ms = next_step.or(state.end_of_retention());
+        }
+        Ok(removed)
+    }
+
+    /// Removes the oldest entries and returns how many.
+    pub(super) fn trim(&mut self, Trim { keep, roughly, most }: Trim) -> Result<u64> {
+        let entries = self.state.map_or(0, |state| state.entries);
+        let limit = if most == 0 { u64::MAX } else { most };
+        let (count, end) = match keep {
+            TrimStrategy::Length(length) => {
+                let excess = entries.saturating_sub(length).min(limit);
+                (excess - if roughly { excess % Trim::ROUGH_STEP } else { 0 }, EntryId::MAX)
+            }
+            TrimStrategy::From(id) => match id.previous() {
+                Some(end) => (entries.min(limit), end),
+                None => return Ok(0),
+            },
+        };
+        self.remove_oldest(Excess { count, bytes: u64::MAX }, end, !roughly)
+    }
+
+    /// Removes the oldest entries up to `end` and returns how many. Part of a batch is removed only if `splits` is set.
+    fn remove_oldest(&mut self, excess: Excess, end: EntryId, splits: bool) -> Result<u64> {
+        let count = excess.count.min(self.removals_max);
+        let Some(state) = self.state.as_mut().filter(|_| count > 0) else { return Ok(0) };
+        let (mut oldest, mut removed, mut freed) = (Vec::new(), 0, 0);
+        let mut first = state.first;
+        visit_ids(&self.elements, state.first, &mut |ids, bytes| {
+            let old = if ids.first > end { 0 } else { ids.until(end).count() };
+            let removable = old.min(count - removed);
+            let is_whole = removable == ids.count();
+            if is_whole {
+                oldest.push((ids.last, bytes));
+                freed += bytes as u64;
+                first = ids.last.next().unwrap_or(EntryId::MAX);
+            } else {
+                first = ids.first;
+            }
+            if is_whole || splits {
+                removed += removable;
+            }
+            if !is_whole && splits {
+                // The batch stays as it is, but reads begin behind the removed entries.
+                first.sequence += removable;
+            }
+            let continues = is_whole && removed < count && freed < excess.bytes;
+            if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        state.first = first;
+        state.entries = state.entries.saturating_sub(removed);
+        state.bytes = state.bytes.saturating_sub(freed);
+        for (id, bytes) in oldest {
+            let element = entry(id);
+            let bytes = bytes - element.len();
+            self.elements.remove_existing(element, bytes);
+            self.remove_key(id)?;
+        }
+        Ok(removed)
+    }
+}

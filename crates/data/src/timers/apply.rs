@@ -1,0 +1,70 @@
+//! The writes that fire timers, and that bring older keys into their index.
+
+use crate::apply::context::ApplyContext;
+use crate::keys::{DataSize, Kind, Record};
+use crate::{members, queue, stream};
+use flin_storage::engine::Result;
+use flin_storage::ids::Timestamp;
+
+/// The most keys that one `IndexTimers` visits.
+const VISITED_KEYS_MAX: usize = 1_000;
+
+/// Fires about `limit` timers of the partition. Returns a time before which no other one is due.
+pub(crate) fn fire_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Result<Timestamp> {
+    let now = context.now();
+    let (mut has_fired, mut next) = (false, now.plus_ms(1));
+    // One more than can be done, to learn where to go on.
+    for (first, key) in
+        context.buffer.keys_with_due_timers(context.state.due_from, now, limit + 1)?
+    {
+        let mut remaining = Some(first);
+        if limit > 0 && !context.state.transactions.is_locked(&key) {
+            let kind = context.buffer.kind(&key)?;
+            let done = match kind {
+                Some(Kind::Queue) => queue::apply::fire_timers(context, &key, limit)?,
+                Some(Kind::Stream) => stream::apply::fire_timers(context, &key)?,
+                _ => members::expiry::apply::remove_due(context, &key, limit)?,
+            };
+            limit -= done.clamp(1, limit);
+            has_fired |= matches!(kind, Some(Kind::Queue | Kind::Stream));
+            remaining = context.buffer.entry(&key, now)?.record().and_then(Record::first_timer);
+        }
+        next = remaining.map_or(next, |remaining| next.min(remaining));
+    }
+    context.command.has_more_timers = has_fired && next <= now;
+    Ok(next)
+}
+
+/// Brings the next queues and streams from before feature level 4 into the index. It stops at one that is locked.
+pub(crate) fn index_older(context: &mut ApplyContext<'_>) -> Result<()> {
+    let from = context.state.timers_indexed_until;
+    let Some(database) = context.buffer.database_from(from) else {
+        context.state.timers_indexed_until = u64::MAX;
+        return Ok(());
+    };
+
+    let position = |hash| DataSize::position(database, hash);
+    let first = from.saturating_sub(position(0));
+    let keys = context.buffer.keys_by_hash(database, first, VISITED_KEYS_MAX)?;
+    let last = keys.get(VISITED_KEYS_MAX - 1);
+    let mut until =
+        last.map_or(DataSize::end_of(database), |(hash, _)| position(*hash).max(from + 1));
+    for (hash, key) in keys {
+        let kind = context.buffer.kind(&key)?;
+        if !matches!(kind, Some(Kind::Queue | Kind::Stream))
+            || !context.buffer.record(&key)?.is_some_and(|it| it.has_unindexed_timers())
+        {
+            continue;
+        }
+        if context.state.transactions.is_locked(&key) {
+            until = position(hash);
+            break;
+        }
+        match kind {
+            Some(Kind::Queue) => queue::apply::fire_timers(context, &key, 0).map(drop)?,
+            _ => stream::apply::set_timer(context, &key)?,
+        }
+    }
+    context.state.timers_indexed_until = until;
+    Ok(())
+}

@@ -1,0 +1,209 @@
+//! Time passes in queues and streams that nobody writes, and nothing is destroyed with a reply of success.
+
+use bytes::Bytes;
+use flin_data::operation::{
+    NewEntryId, QueueRead, QueueSetting, QueueWrite, Read, Refusal, Reply, StreamRead,
+    StreamSummary, StreamWrite, Write,
+};
+use flin_data::read::has_due;
+use flin_storage::ids::{FeatureLevel, Timestamp};
+
+use crate::fifo_groups::{Jobs, REDRIVE, nack, push};
+use crate::partition::{PARTITION, Partition};
+
+/// Does what a leader does at `now`, and returns how many entries that has logged.
+fn sweep(partition: &mut Partition, now: u64) -> usize {
+    let mut entries = 0;
+    while has_due(&partition.store, PARTITION, partition.state.due_from, Timestamp(now))
+        .expect("readable")
+    {
+        partition.write(now, Write::ExpireDue { limit: 1_000 });
+        entries += 1;
+        assert!(entries < 100, "the sweep does not end");
+    }
+    partition.records();
+    entries
+}
+
+impl Jobs {
+    fn pass(&mut self, ms: u64) -> usize {
+        self.now += ms;
+        sweep(&mut self.partition, self.now)
+    }
+
+    fn push_many(&mut self, count: usize, one: QueueWrite) {
+        let QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard } = one else {
+            panic!()
+        };
+        let messages = vec![messages[0].clone(); count];
+        self.write(QueueWrite::Push { messages, priority, delay_ms, ttl_ms, to_shard });
+    }
+}
+
+fn stream(write: StreamWrite) -> Write {
+    Write::Stream { key: "events".into(), write }
+}
+
+fn add(partition: &mut Partition, now: u64, count: usize) {
+    let entries = vec![(Bytes::new(), vec!["f".into(), "v".into()]); count];
+    partition
+        .write(now, stream(StreamWrite::Append { entries, producer: None, if_present: false }));
+}
+
+fn entries(partition: &mut Partition) -> u64 {
+    let read = Read::Stream { key: "events".into(), read: StreamRead::Summary };
+    partition.read(0, &read).parse::<StreamSummary>().expect("its reply").entries
+}
+
+#[test]
+fn last_lease_ends_in_a_dead_message_and_then_nothing_is_logged() {
+    let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 1)]);
+    jobs.push(push(None, 0, None));
+    assert_eq!(jobs.pass(10_000), 0);
+    jobs.take(1, 200);
+    assert_eq!((jobs.pass(199), jobs.pass(1), jobs.lengths()), (0, 1, [0, 0, 0, 1]));
+    assert_eq!(jobs.pass(1_000_000), 0);
+}
+
+#[test]
+fn expired_messages_go_in_steps_even_if_they_are_of_one_group() {
+    for group in [None, Some("a")] {
+        let mut jobs = Jobs::new(&[]);
+        jobs.push_many(3_500, push(group, 0, Some(300)));
+        assert_eq!((jobs.pass(300), jobs.lengths()), (4, [0; 4]));
+        assert_eq!(jobs.partition.records().len(), 0);
+    }
+}
+
+#[test]
+fn queue_comes_down_to_a_lowered_limit() {
+    let mut jobs = Jobs::new(&[]);
+    jobs.push_many(2_500, push(None, 0, None));
+    // Between two times of the index.
+    jobs.now += 1;
+    let settings = vec![(QueueSetting::MaxLength, 10), (QueueSetting::DropOldest, 1)];
+    jobs.write(QueueWrite::Configure { settings });
+    assert_eq!(jobs.lengths()[0], 1_500);
+    assert_eq!((jobs.pass(0), jobs.lengths(), jobs.pass(100)), (2, [10, 0, 0, 0], 0));
+}
+
+#[test]
+fn delay_that_outlasts_the_time_to_live_is_refused() {
+    let mut jobs = Jobs::new(&[(QueueSetting::RetentionMs, 500)]);
+    let refused = Refusal::DelayOutlastsTtl.into();
+    assert_eq!(jobs.write(push(None, 500, None)), refused);
+    assert_eq!(jobs.write(push(None, 50, Some(40))), refused);
+    assert_eq!(jobs.lengths(), [0; 4]);
+
+    jobs.push(push(None, 0, None));
+    let taken = jobs.take(1, 100);
+    assert_eq!((jobs.write(nack(&taken[0], 500)), jobs.lengths()), (refused, [0, 1, 0, 0]));
+    assert_eq!(jobs.write(nack(&taken[0], 499)), Reply::Int(1));
+}
+
+#[test]
+fn redriven_message_gets_the_retention_anew() {
+    for dead_ms in [400, 900] {
+        let mut jobs =
+            Jobs::new(&[(QueueSetting::RetentionMs, 500), (QueueSetting::MaxDeliveries, 1)]);
+        jobs.push(push(None, 0, None));
+        jobs.take(1, 100);
+        jobs.pass(dead_ms);
+        jobs.write(REDRIVE);
+        jobs.pass(400);
+        assert_eq!(jobs.lengths(), [1, 0, 0, 0]);
+        jobs.pass(100);
+        assert_eq!(jobs.lengths(), [0; 4]);
+    }
+}
+
+#[test]
+fn redrive_takes_only_as_many_as_a_dropping_queue_keeps() {
+    let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 1)]);
+    jobs.push_many(5, push(None, 0, None));
+    jobs.take(5, 100);
+    jobs.pass(100);
+    let settings = vec![(QueueSetting::MaxLength, 2), (QueueSetting::DropOldest, 1)];
+    jobs.write(QueueWrite::Configure { settings });
+    assert_eq!(jobs.write(REDRIVE).into_array().unwrap()[0], Reply::Int(2));
+    assert_eq!(jobs.lengths(), [2, 0, 0, 3]);
+}
+
+#[test]
+fn idle_stream_loses_its_entries_after_their_retention() {
+    let mut partition = Partition::of_format_4();
+    partition.write(1_000, stream(StreamWrite::Limit([None, Some(499), None, None])));
+    add(&mut partition, 1_000, 25_000);
+    add(&mut partition, 1_200, 1);
+    assert_eq!((sweep(&mut partition, 1_499), sweep(&mut partition, 1_500)), (0, 3));
+    assert_eq!(entries(&mut partition), 1);
+    assert_eq!((sweep(&mut partition, 1_700), entries(&mut partition)), (1, 0));
+    assert_eq!(sweep(&mut partition, 1_000_000), 0);
+}
+
+#[test]
+fn stream_keeps_at_most_a_tenth_more_than_its_length_and_what_has_to_stay_logs_nothing() {
+    let mut partition = Partition::of_format_4();
+    partition.write(1_000, stream(StreamWrite::Limit([Some(10), None, None, None])));
+    for _ in 0..50 {
+        let fields = vec!["f".into(), "v".into()];
+        let add = StreamWrite::Add { id: NewEntryId::Now, fields, trim: None, if_present: false };
+        partition.write(1_000, stream(add));
+        assert!(entries(&mut partition) <= 11);
+    }
+    partition.write(1_000, stream(StreamWrite::Limit([None, None, Some(1), None])));
+    sweep(&mut partition, 1_100);
+    assert_eq!((entries(&mut partition), sweep(&mut partition, 9_000)), (1, 0));
+}
+
+#[test]
+fn queues_and_streams_of_level_3_are_found_among_many_keys() {
+    let mut jobs = Jobs::with(Partition::of_format_3(), &[(QueueSetting::MaxDeliveries, 1)]);
+    jobs.push(push(None, 0, None));
+    jobs.take(1, 100);
+    jobs.apply(stream(StreamWrite::Limit([None, Some(100), None, None])));
+    add(&mut jobs.partition, jobs.now, 3);
+    let pairs = (0..2_500).map(|number| (number.to_string().into(), "v".into())).collect();
+    jobs.apply(Write::SetMany { pairs });
+    assert_eq!(jobs.pass(5_000), 0, "an older node would not know the rows of an index");
+
+    jobs.partition.level = FeatureLevel::FOURTH;
+    jobs.apply(Write::ExpireDue { limit: 1 });
+    while jobs.partition.state.timers_indexed_until < u64::MAX {
+        jobs.apply(Write::IndexTimers);
+    }
+    jobs.pass(0);
+    assert_eq!((jobs.lengths(), entries(&mut jobs.partition)), ([0, 0, 0, 1], 0));
+}
+
+#[test]
+fn entries_of_lower_levels_keep_what_a_queue_of_level_4_has() {
+    for level in [FeatureLevel::FIRST, FeatureLevel::THIRD] {
+        let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 1)]);
+        jobs.push_many(2, push(Some("a"), 0, None));
+        jobs.partition.level = level;
+        jobs.take(2, 100);
+        assert_eq!((jobs.pass(100), jobs.lengths(), jobs.pass(100)), (1, [1, 0, 0, 1], 0));
+    }
+}
+
+#[test]
+fn message_whose_next_attempt_would_come_too_late_is_dead() {
+    let mut jobs =
+        Jobs::new(&[(QueueSetting::RetentionMs, 500), (QueueSetting::RetryDelayMs, 500)]);
+    jobs.push(push(None, 0, None));
+    let taken = jobs.take(1, 100);
+    jobs.write(nack(&taken[0], 0));
+    jobs.pass(1_000);
+    assert_eq!(jobs.lengths(), [0, 0, 0, 1]);
+}
+
+#[test]
+fn settings_have_the_form_of_0_3_0_until_a_newer_one_is_set() {
+    let count =
+        |settings| Jobs::new(settings).read(QueueRead::Settings).into_array().unwrap().len();
+    assert_eq!(
+        [count(&[(QueueSetting::Shards, 2)]), count(&[(QueueSetting::RetryDelayMs, 1)])],
+        [7, 9]
+    );
+}

@@ -1,0 +1,94 @@
+//! The keyspace as the store of queues and topics: each of their steps is a request of its own.
+
+use bytes::Bytes;
+use flin_commands::shards::Store;
+use flin_commands::shards::queues::Queues;
+use flin_commands::shards::topics::Topics;
+use flin_data::operation::{QueueRead, QueueSettings, Read, Refusal, Reply, Write};
+use flin_groups::routing::requests::Operations;
+use flin_storage::ids::Timestamp;
+use tokio::time::timeout;
+
+use super::take::LAST_GRACE;
+use super::{Keyspace, OperationError, all_writes};
+
+impl Keyspace<'_> {
+    /// Its queues.
+    pub fn queues(self) -> Queues<Self> {
+        Queues { store: self, chosen: None }
+    }
+
+    /// Its topics.
+    pub fn topics(self) -> Topics<Self> {
+        Topics { store: self, chosen: None }
+    }
+
+    async fn count_shards(&self, queue: &Bytes) -> Result<u32, OperationError> {
+        let read = Read::Queue { key: queue.clone(), read: QueueRead::Settings };
+        let shards = Keyspace::read(self, read).await?.parse::<QueueSettings>()?.shards();
+        self.services.shard_counts.note(queue, shards);
+        Ok(shards)
+    }
+}
+
+impl Store for Keyspace<'_> {
+    type Error = OperationError;
+
+    fn refusal_in(error: &OperationError) -> Option<Refusal> {
+        if let OperationError::Refused(refusal) = error { Some(*refusal) } else { None }
+    }
+
+    fn after_a_change(error: OperationError) -> OperationError {
+        error.after_a_change()
+    }
+
+    fn all_done<T>(results: Vec<Result<T, OperationError>>) -> Result<Vec<T>, OperationError> {
+        all_writes(results)
+    }
+
+    fn now(&self) -> Timestamp {
+        self.services.clock.now()
+    }
+
+    async fn write(&self, write: Write) -> Result<Reply, OperationError> {
+        Keyspace::write(self, write).await
+    }
+
+    async fn write_if(
+        &self,
+        conditions: Vec<(Read, Reply)>,
+        writes: Vec<Write>,
+    ) -> Result<Option<Vec<Reply>>, OperationError> {
+        Keyspace::write_if(self, conditions, writes).await
+    }
+
+    async fn read(&self, read: Read) -> Result<Reply, OperationError> {
+        Keyspace::read(self, read).await
+    }
+
+    async fn read_all(&self, reads: Vec<Read>) -> Result<Vec<Reply>, OperationError> {
+        self.run(Operations::Reads(reads)).await
+    }
+
+    async fn queue_shards(&self, queue: &Bytes) -> Result<u32, OperationError> {
+        if let Some(shards) = self.services.shard_counts.shards(queue) {
+            return Ok(shards);
+        }
+        let Some(before) = self.services.shard_counts.stale(queue) else {
+            return self.count_shards(queue).await;
+        };
+        match timeout(LAST_GRACE, self.count_shards(queue)).await {
+            Ok(Ok(shards)) => Ok(shards),
+            Ok(Err(refused @ OperationError::Refused(_))) => Err(refused),
+            // An unavailable first shard must not hold up the others.
+            Ok(Err(OperationError::Failed { .. })) | Err(_) => {
+                self.services.shard_counts.note(queue, before);
+                Ok(before)
+            }
+        }
+    }
+
+    fn forget_shards(&self, queue: &Bytes) {
+        self.services.shard_counts.forget(queue);
+    }
+}

@@ -1,0 +1,146 @@
+//! Chooses the shards of pushes and publications, so that they go into parts like commands on any other key (ADR 65).
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use flin_commands::procedure::{QueueAction, TopicAction};
+use flin_commands::shards::Store;
+use flin_commands::shards::queues::pick_shard;
+use flin_commands::shards::topics::{next_turn, shard_of};
+use flin_commands::{Group, Mode, Procedure};
+use flin_data::operation::{QueueWrite, queue_shard_key, shard_key, split_shard};
+use flin_data::slot::partition_of_key;
+use flin_storage::ids::FeatureLevel;
+
+use super::Pipeline;
+use crate::keyspace::{Keyspace, OperationError};
+use crate::part::Answer;
+use crate::part::request::{Content, Location, PartRequest};
+
+impl Pipeline {
+    /// Whether `procedure` names its shards, and all are in the Raft group of its `request`.
+    pub(super) fn names_only_shards_beside_it(
+        &self,
+        procedure: &Procedure,
+        request: &PartRequest,
+    ) -> bool {
+        let is_beside = |key: Bytes| {
+            let partition = partition_of_key(&key, self.topology.partitions());
+            self.topology.group_of(partition) == request.location.group
+        };
+        self.topology.allows(FeatureLevel::FOURTH)
+            && match procedure {
+                Procedure::Queue(key, QueueAction::Settle(writes)) => {
+                    writes.keys().all(|shard| is_beside(queue_shard_key(key, *shard)))
+                }
+                Procedure::Topic(key, TopicAction::Commit { positions, .. }) => {
+                    positions.iter().all(|position| is_beside(shard_key(key, position.shard)))
+                }
+                _ => false,
+            }
+    }
+
+    /// Whether `procedure` is done by one shard. A client that knows the cluster is told where a queue is instead.
+    pub(super) fn can_choose_shard(&self, procedure: &Procedure, request: &PartRequest) -> bool {
+        let is_redirected = self.mode == Mode::Redirect
+            && !request.location.partition.is_some_and(|it| self.topology.leads(it));
+        self.topology.allows(FeatureLevel::FOURTH)
+            && match procedure {
+                Procedure::Queue(..) if is_redirected => false,
+                Procedure::Queue(_, QueueAction::Write(QueueWrite::Push { .. }))
+                | Procedure::Topic(
+                    _,
+                    TopicAction::Publish { .. } | TopicAction::PublishBatch { .. },
+                ) => true,
+                Procedure::Queue(_, QueueAction::Settle(writes)) => writes.len() == 1,
+                _ => false,
+            }
+    }
+
+    /// Takes out the first requests that can run together, with their shards chosen, and returns them with their mode.
+    ///
+    /// A request with a chosen shard goes to another Raft group than one that names the queue or topic itself, and that one may
+    /// also change the shards. So two such requests never run together. On port 6384 too, a chosen shard is reached by forwarding.
+    pub(super) async fn take_together(&mut self) -> (VecDeque<PartRequest>, Mode) {
+        let (mut counts, mut named, mut placed) =
+            (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+        let (mut together, mut mode) = (VecDeque::with_capacity(self.requests.len()), None);
+        while let Some(request) = self.requests.front() {
+            let unplaced = self.unplaced.front().filter(|(place, _)| *place == request.place);
+            let own_mode = if unplaced.is_some() { Mode::Proxy } else { self.mode };
+            let mut must_wait = *mode.get_or_insert(own_mode) != own_mode;
+            request.content.each_key(&mut |key| match unplaced {
+                Some(_) => {
+                    must_wait |= named.contains(key);
+                    placed.insert(key.clone());
+                }
+                None if is_indifferent(request) => {}
+                None => {
+                    must_wait |= placed.contains(key);
+                    named.insert(key.clone());
+                }
+            });
+            if must_wait {
+                break;
+            }
+
+            let procedure = unplaced.is_some().then(|| self.unplaced.pop_front()).flatten();
+            let mut request = self.requests.pop_front().expect("it is the first one");
+            if let (Some((_, procedure)), Content::Call(call)) = (procedure, &mut request.content) {
+                match choose(Keyspace::new(&self.services), &procedure, &mut counts).await {
+                    Ok(shard) => call.shard = shard,
+                    Err(error) => {
+                        let reply = error.reply(call.command, None, self.mode, &self.topology);
+                        self.replies[request.place].answer = Answer::Value(reply);
+                        continue;
+                    }
+                }
+                request.location = Location::of(&request.content, &self.topology);
+            }
+            together.push_back(request);
+        }
+        (together, mode.unwrap_or(self.mode))
+    }
+}
+
+/// Whether it neither adds to a queue or topic nor changes its shards, like an acknowledgement or a commit.
+fn is_indifferent(request: &PartRequest) -> bool {
+    matches!(&request.content, Content::Call(call)
+        if matches!(call.command.name, "q.ack" | "q.extend" | "q.nack") || call.command.group == Group::Topic)
+}
+
+/// The shard that does `procedure`; `None` if its key is no topic. `counts` keeps the numbers of shards that were read.
+async fn choose(
+    keyspace: Keyspace<'_>,
+    procedure: &Procedure,
+    counts: &mut BTreeMap<Bytes, Result<Option<u32>, OperationError>>,
+) -> Result<Option<u32>, OperationError> {
+    let key = match procedure {
+        Procedure::Queue(_, QueueAction::Settle(writes)) => {
+            return Ok(writes.keys().next().copied());
+        }
+        Procedure::Queue(key, _) => key,
+        Procedure::Topic(key, _) if split_shard(key).is_none() => key,
+        _ => return Ok(None),
+    };
+    if !counts.contains_key(key) {
+        let count = match procedure {
+            Procedure::Queue(..) => keyspace.queue_shards(key).await.map(Some),
+            _ => keyspace.topics().shards(key).await,
+        };
+        counts.insert(key.clone(), count);
+    }
+
+    let Some(shards) = counts[key].clone()? else { return Ok(None) };
+    Ok(match procedure {
+        // The messages of one command have the same group and id.
+        Procedure::Queue(_, QueueAction::Write(QueueWrite::Push { messages, .. })) => {
+            Some(messages[0].shard(shards).unwrap_or_else(|| pick_shard(shards)))
+        }
+        Procedure::Topic(topic, TopicAction::Publish { key, producer, .. }) => {
+            let turn = if key.is_empty() { next_turn(topic, producer.as_ref()) } else { 0 };
+            Some(shard_of(key, turn, shards))
+        }
+        _ => (shards == 1).then_some(0),
+    })
+}

@@ -1,0 +1,84 @@
+# Scales workers by the work that waits for them, for the cluster in flincluster.yaml. It needs KEDA, and the three
+# Deployments that are named here. See docs/build/keda.md.
+apiVersion: flin.io/v1alpha1
+kind: FlinUser
+metadata:
+  name: keda
+  namespace: flin
+spec:
+  cluster: demo
+  access: read
+  # For BullMQ only: KEDA's scaler for Redis counts with a script.
+  rules: [+eval]
+---
+apiVersion: keda.sh/v1alpha1
+kind: TriggerAuthentication
+metadata:
+  name: flin
+  namespace: flin
+spec:
+  secretTargetRef:
+    - {parameter: username, name: keda, key: username}
+    - {parameter: password, name: keda, key: password}
+    - {parameter: ca, name: keda, key: ca.crt}
+---
+apiVersion: keda.sh/v1alpha1
+kind: ScaledObject
+metadata:
+  name: mail-worker
+  namespace: flin
+spec:
+  scaleTargetRef:
+    name: mail-worker
+  pollingInterval: 5
+  triggers:
+    - type: metrics-api
+      metadata:
+        url: https://demo-metrics.flin.svc:6382/backlog/queues/mails
+        valueLocation: backlog
+        targetValue: "100"
+        authMode: basic
+      authenticationRef:
+        name: flin
+---
+apiVersion: keda.sh/v1alpha1
+kind: ScaledObject
+metadata:
+  name: billing
+  namespace: flin
+spec:
+  scaleTargetRef:
+    name: billing
+  pollingInterval: 5
+  # The number of shards of the topic. More members would have nothing to do.
+  maxReplicaCount: 8
+  triggers:
+    - type: metrics-api
+      metadata:
+        url: https://demo-metrics.flin.svc:6382/backlog/topics/orders/billing
+        valueLocation: backlog
+        targetValue: "1000"
+        authMode: basic
+      authenticationRef:
+        name: flin
+---
+apiVersion: keda.sh/v1alpha1
+kind: ScaledObject
+metadata:
+  name: bullmq-worker
+  namespace: flin
+spec:
+  scaleTargetRef:
+    name: bullmq-worker
+  pollingInterval: 5
+  # Only a worker makes delayed jobs of BullMQ ready.
+  minReplicaCount: 1
+  triggers:
+    - type: redis
+      metadata:
+        address: demo.flin.svc:6380
+        enableTLS: "true"
+        listName: bull:photos:wait
+        listLength: "100"
+      authenticationRef:
+        name: flin
