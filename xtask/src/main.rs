@@ -40,6 +40,7 @@ mod stages;
 mod suites;
 mod tidy;
 mod versions;
+mod workers;
 mod workspace;
 
 use std::process::ExitCode;

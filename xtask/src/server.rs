@@ -224,7 +224,8 @@ fn free_ports(lowest: u16, offsets: &[u16]) -> Result<u16> {
     found.context("no free ports on loopback")
 }
 
-fn ask(port: u16, command: &[&str]) -> Result<String> {
+/// What `redis-cli` prints for a `command`.
+pub(crate) fn ask(port: u16, command: &[&str]) -> Result<String> {
     run("redis-cli").args(["-p", &port.to_string()]).args(command).output()
 }
 

@@ -9,7 +9,7 @@ use crate::progress::Step;
 use crate::record::Units;
 use crate::server::ServerOptions;
 use crate::workspace::Workspace;
-use crate::{chart, console, docs, generated, gotools, lint, monitoring, porcupine, tidy};
+use crate::{chart, console, docs, generated, gotools, lint, monitoring, porcupine, tidy, workers};
 
 /// How much is tested. Each tier includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -138,6 +138,7 @@ const STAGES: &[Stage] = {
         tests("frameworks", Default, Build, |workspace, step, _| {
             frameworks::stage(workspace, step, &frameworks::Options::default())
         }),
+        tests("workers", Default, Build, |workspace, step, _| workers::stage(workspace, step)),
         tests("docs-site", Default, Build, |workspace, step, _| docs::site::test(workspace, step)),
         tests("docs-commands", Default, Build, |workspace, step, _| {
             docs::commands::local(workspace, step, &ServerOptions::default())

@@ -1,0 +1,79 @@
+/** Sends commands, and repeats them while the cluster elects a leader. */
+
+import { setTimeout } from "node:timers/promises";
+import type { Redis } from "ioredis";
+
+export type Argument = string | number | Buffer;
+export type Report = (error: Error) => void;
+
+/** For how long a command is repeated, and the pause between two attempts. */
+const PATIENCE_MS = 30_000;
+const PAUSE_MS = 200;
+/** A node answers within ten seconds, so after this time its machine is gone. */
+const SILENCE_MS = 15_000;
+/** How long one command waits for work. Whoever is stopped waits for its reply, and leaves no lease behind. */
+export const WAIT_MS = 1000;
+
+export class Connection {
+  readonly #redis: Redis;
+  readonly #open: () => Redis;
+  readonly report: Report;
+
+  constructor(open: () => Redis, report: Report) {
+    this.#open = open;
+    this.report = report;
+    this.#redis = open().on("error", report);
+    this.#redis.options.socketTimeout ??= SILENCE_MS;
+  }
+
+  /** Lets `use` have another connection, for commands that wait. Those behind them would wait too. */
+  async apart(use: (own: Connection) => Promise<void>): Promise<void> {
+    const own = new Connection(this.#open, this.report);
+    await use(own).finally(() => own.close());
+  }
+
+  /** Sends a command that is safe to repeat. It gives up after a while, or else returns null once `until` aborts. */
+  async send<T>(name: string, words: Argument[], until?: AbortSignal): Promise<T | null> {
+    const deadline = performance.now() + PATIENCE_MS;
+    while (!until?.aborted) {
+      try {
+        return (await this.#redis.callBuffer(name, words)) as T;
+      } catch (error) {
+        const isOver = this.#redis.status === "end" || (!until && performance.now() > deadline);
+        if (isOver || !isTransient(error as Error)) throw error;
+      }
+      await pause(PAUSE_MS, until);
+    }
+    return null;
+  }
+
+  close(): void {
+    this.#redis.disconnect();
+  }
+}
+
+function isTransient(error: Error): boolean {
+  return error.name !== "ReplyError" || /^(TRYAGAIN|CLUSTERDOWN|LOADING|UNKNOWNOUTCOME) /.test(error.message);
+}
+
+/** Waits for so long, or until `signal` aborts. */
+export async function pause(ms: number, signal?: AbortSignal): Promise<void> {
+  await setTimeout(ms, undefined, { signal }).catch(() => {});
+}
+
+/** Calls `run` with `signal`, or else with one that SIGTERM and SIGINT abort meanwhile. */
+export async function untilStopped(
+  signal: AbortSignal | undefined,
+  run: (stop: AbortSignal) => Promise<void>,
+) {
+  if (signal) return run(signal);
+  const controller = new AbortController();
+  const abort = () => controller.abort();
+  process.on("SIGTERM", abort).on("SIGINT", abort);
+  await run(controller.signal).finally(() => process.off("SIGTERM", abort).off("SIGINT", abort));
+}
+
+/** Names and values in turn, as a map. */
+export function toMap<T>(words: T[]): Map<string, T> {
+  return new Map(words.flatMap((name, at) => (at % 2 ? [] : [[String(name), words[at + 1] as T]])));
+}

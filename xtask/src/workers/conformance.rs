@@ -1,0 +1,244 @@
+//! Runs the producers, workers and consumers of all languages at once, while the leader is killed and some of them are stopped.
+//!
+//! Each language has a program `conformance ROLE LANGUAGE PROCESS COUNT`, with a queue and a topic of its own:
+//!
+//! - `produce` pushes and publishes the numbers below `COUNT`. The last digit is the FIFO group and the key.
+//! - `work` runs four jobs at once with leases of 8 seconds. A job takes as long as its header `ms` says, and some fail once. It
+//!   prints `start PROCESS NUMBER` and `done PROCESS NUMBER`.
+//! - `consume` prints `entry PROCESS NUMBER`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Child;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+use super::packages::Installed;
+use crate::server::{Server, ask};
+use crate::shell::{Run, run, tail_of_file};
+
+/// How many numbers a producer sends.
+const COUNT: usize = 200;
+/// The job that takes longer than a lease.
+const SLOW: usize = 1_000;
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// Three nodes, and the folder for the output of the programs.
+pub(super) struct Test<'a> {
+    pub(super) server: &'a Server,
+    pub(super) folder: &'a Path,
+}
+
+/// A program that is killed when this is dropped.
+struct Process {
+    child: Child,
+    errors: PathBuf,
+}
+
+/// The programs of one language, which all append to one file.
+struct Programs {
+    name: &'static str,
+    output: PathBuf,
+    processes: BTreeMap<&'static str, Process>,
+}
+
+impl Test<'_> {
+    /// The examples of the manual print what they get, and end on SIGTERM.
+    pub(super) fn examples(&self, package: &Installed) -> Result<()> {
+        let name = package.language.name();
+        ask(self.server.port, &["T.CREATE", "orders", "2"])?;
+        ask(self.server.port, &["T.PUBLISH", "orders", "ada", "total", name])?;
+        ask(self.server.port, &["Q.PUSH", "mails", name])?;
+
+        for (example, verb) in package.language.examples().iter().zip(["sending", "billing"]) {
+            let output = self.folder.join(format!("{name}-{example}"));
+            let mut process = self.start(package.command(example), &output, example)?;
+            let printed =
+                until(example, || Ok(read(&output).contains(&format!("{verb} {name}\n"))));
+            process.stop().and(printed)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the verdict on each package.
+    pub(super) fn run(&self, packages: &[Installed]) -> Result<Vec<Result<()>>> {
+        let mut all = packages.iter().map(|it| self.begin(it)).collect::<Result<Vec<_>>>()?;
+        for (programs, package) in all.iter_mut().zip(packages) {
+            let command = package.command("conformance");
+            let command = command.args(["produce", programs.name, "producer", &COUNT.to_string()]);
+            programs
+                .processes
+                .insert("producer", self.start(command, &programs.output, "producer")?);
+        }
+        for programs in &all {
+            programs.until("work", |lines| lines.contains("done ") && lines.contains("entry "))?;
+        }
+
+        self.server.kill_leader()?;
+        for Programs { name, processes, .. } in &mut all {
+            drop(processes.remove("killed"));
+            ["stopped", "leaving"].iter().try_for_each(|it| processes[it].terminate())?;
+            let (queue, slow) = (format!("{name}-jobs"), SLOW.to_string());
+            until("the slow job", || {
+                let push =
+                    ["Q.PUSH", &queue, "ID", "slow", "HEADER", "ms", "10000", "VALUES", &slow];
+                Ok(ask(self.server.port, &push)?.parse::<u64>().is_ok())
+            })?;
+        }
+        Ok(all.into_iter().map(|programs| self.finish(programs)).collect())
+    }
+
+    fn begin(&self, package: &Installed) -> Result<Programs> {
+        let (name, port) = (package.language.name(), self.server.port);
+        let settings =
+            ["Q.CONFIG", &format!("{name}-jobs"), "shards", "3", "retry-delay-ms", "100"];
+        ensure!(ask(port, &settings)? == "OK", "the queue was not configured");
+        ask(port, &["T.CREATE", &format!("{name}-events"), "4"])?;
+
+        let (output, mut processes) = (self.folder.join(name), BTreeMap::new());
+        let workers = ["worker", "stopped", "killed"].map(|it| (it, "work"));
+        for (process, role) in
+            workers.into_iter().chain([("consumer", "consume"), ("leaving", "consume")])
+        {
+            let command = package.command("conformance").args([role, name, process, "0"]);
+            processes.insert(process, self.start(command, &output, process)?);
+        }
+        Ok(Programs { name, output, processes })
+    }
+
+    fn finish(&self, mut programs: Programs) -> Result<()> {
+        for name in ["producer", "stopped", "leaving"] {
+            programs.processes.remove(name).context("it was started")?.wait()?;
+        }
+        let queue = format!("{}-jobs", programs.name);
+        until("an empty queue", || {
+            let counts = ask(self.server.port, &["Q.LEN", &queue])?;
+            Ok(counts.lines().filter(|line| *line == "0").count() == 4)
+        })?;
+        programs.until("all entries", |lines| lines.matches("entry ").count() >= COUNT)?;
+        programs.processes.values_mut().try_for_each(Process::stop)?;
+        judge(&read(&programs.output))
+    }
+
+    fn start(&self, command: Run, output: &Path, name: &str) -> Result<Process> {
+        let appending = run("sh").args(["-c", r#"exec "$@" >>"$0""#]).arg(output);
+        let url = format!("redis://127.0.0.1:{}", self.server.other_port);
+        let errors = output.with_extension(format!("{name}.log"));
+        Ok(Process {
+            child: command.through(appending).env("FLIN_URL", url).background(&errors)?,
+            errors,
+        })
+    }
+}
+
+impl Programs {
+    fn until(&self, what: &str, holds: impl Fn(&str) -> bool) -> Result<()> {
+        until(&format!("{what} in {}", self.output.display()), || Ok(holds(&read(&self.output))))
+    }
+}
+
+impl Process {
+    fn terminate(&self) -> Result<()> {
+        run("sh").args(["-c", &format!("kill -TERM {}", self.child.id())]).quiet()
+    }
+
+    fn stop(&mut self) -> Result<()> {
+        self.terminate().and_then(|()| self.wait())
+    }
+
+    /// It has to end with success.
+    fn wait(&mut self) -> Result<()> {
+        until(&format!("the end of {}", self.errors.display()), || {
+            Ok(self.child.try_wait()?.is_some())
+        })?;
+        let status = self.child.wait()?;
+        ensure!(
+            status.success(),
+            "{}: {status}\n{}",
+            self.errors.display(),
+            tail_of_file(&self.errors)
+        );
+        Ok(())
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.child.kill().and_then(|()| self.child.wait()).ok();
+    }
+}
+
+fn read(file: &Path) -> String {
+    std::fs::read_to_string(file).unwrap_or_default()
+}
+
+fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
+    let began = Instant::now();
+    while !holds()? {
+        ensure!(began.elapsed() < PATIENCE, "waited in vain for {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Ok(())
+}
+
+/// Every job is done, in the order of its group, and begins again only after it has failed or its worker was killed. Every entry
+/// is handled once, in the order of its key.
+fn judge(output: &str) -> Result<()> {
+    let mut events = BTreeMap::<(&str, usize), Vec<&str>>::new();
+    let mut last = BTreeMap::<(bool, usize), usize>::new();
+    for line in output.lines() {
+        let words = Vec::from_iter(line.split(' '));
+        let [event, process, number] = words[..] else {
+            anyhow::bail!("unexpected output: {line}")
+        };
+        let number = number.parse().with_context(|| format!("unexpected output: {line}"))?;
+        events.entry((event, number)).or_default().push(process);
+        if number != SLOW {
+            let before = last.insert((event == "entry", number % 10), number).unwrap_or(0);
+            ensure!(before <= number, "`{line}` comes after {before}");
+        }
+    }
+
+    for number in (0..COUNT).chain([SLOW]) {
+        let of = |event| events.get(&(event, number)).cloned().unwrap_or_default();
+        let of_living = |event| of(event).iter().filter(|process| **process != "killed").count();
+        let (started, done) = (of("start"), of("done"));
+        ensure!(!done.is_empty() && of_living("done") <= 1, "job {number} was done by {done:?}");
+        let starts_max = if number % 50 == 7 { 2 } else { 1 };
+        ensure!(of_living("start") <= starts_max, "job {number} was begun by {started:?}");
+        let handled = of("entry");
+        ensure!(handled.len() == usize::from(number != SLOW), "entry {number} went to {handled:?}");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn history() -> String {
+        let lines = |n| format!("start worker {n}\ndone worker {n}\nentry consumer {n}\n");
+        String::from_iter((0..COUNT).map(lines)) + "start worker 1000\ndone worker 1000\n"
+    }
+
+    #[test]
+    fn job_may_run_again_only_after_its_worker_was_killed() {
+        let again = |process| {
+            history().replace("start worker 5\n", &format!("start {process} 5\nstart worker 5\n"))
+        };
+        judge(&again("killed")).unwrap();
+        assert!(judge(&again("stopped")).unwrap_err().to_string().contains("job 5 was begun by"));
+    }
+
+    #[test]
+    fn lost_repeated_and_reordered_work_is_found() {
+        let problem = |from, to| judge(&history().replace(from, to)).unwrap_err().to_string();
+        assert_eq!(problem("done worker 5\n", ""), "job 5 was done by []");
+        let twice = "entry leaving 5\nentry consumer 5\n";
+        assert!(problem("entry consumer 5\n", twice).starts_with("entry 5 went to"));
+        assert!(
+            problem("done worker 5\n", "start stopped 15\ndone worker 5\n").ends_with("after 15")
+        );
+    }
+}
