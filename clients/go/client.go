@@ -66,12 +66,12 @@ func (c *Client) send(ctx context.Context, words ...any) *redis.Cmd {
 
 // insist repeats a command until it has a result or ctx ends. It always waits for the reply of an attempt.
 func (c *Client) insist(ctx context.Context, words ...any) *redis.Cmd {
-	for {
+	for level := slog.LevelWarn; ; level = slog.LevelDebug {
 		cmd := c.Redis.Do(context.WithoutCancel(ctx), words...)
 		if !isTransient(cmd.Err()) || !pause(ctx, retryPause) {
 			return cmd
 		}
-		slog.Debug("flin: repeating a command", "command", words[0], "error", cmd.Err())
+		slog.Log(ctx, level, "flin: repeating a command", "command", words[0], "error", cmd.Err())
 	}
 }
 

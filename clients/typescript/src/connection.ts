@@ -35,16 +35,29 @@ export class Connection {
   /** Sends a command that is safe to repeat. It gives up after a while, or else returns null once `until` aborts. */
   async send<T>(name: string, words: Argument[], until?: AbortSignal): Promise<T | null> {
     const deadline = performance.now() + PATIENCE_MS;
-    while (!until?.aborted) {
+    for (let isFirst = true; !until?.aborted; isFirst = false) {
       try {
-        return (await this.#redis.callBuffer(name, words)) as T;
+        return (await this.#call(name, words, until)) as T | null;
       } catch (error) {
         const isOver = this.#redis.status === "end" || (!until && performance.now() > deadline);
         if (isOver || !isTransient(error as Error)) throw error;
+        if (isFirst) this.report(new Error(`repeating ${name}`, { cause: error }));
       }
       await pause(PAUSE_MS, until);
     }
     return null;
+  }
+
+  /** ioredis keeps a command for long while it connects. That must not hold up whoever is stopped. */
+  #call(name: string, words: Argument[], until?: AbortSignal): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const giveUp = () => until?.aborted && this.#redis.status !== "ready" && resolve(null);
+      const timer = setInterval(giveUp, PAUSE_MS).unref();
+      this.#redis
+        .callBuffer(name, words)
+        .then(resolve, reject)
+        .finally(() => clearInterval(timer));
+    });
   }
 
   close(): void {

@@ -8,13 +8,14 @@
 //! - `consume` prints `entry PROCESS NUMBER`.
 
 use std::collections::BTreeMap;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::packages::Installed;
+use super::packages::{Installed, Language};
 use crate::server::{Server, ask};
 use crate::shell::{Run, run, tail_of_file};
 
@@ -59,6 +60,19 @@ impl Test<'_> {
             process.stop().and(printed)?;
         }
         Ok(())
+    }
+
+    /// A worker that reaches no node says so, and still ends on SIGTERM. Rust's example ends at once, because it connects first.
+    pub(super) fn without_a_node(&self, package: &Installed) -> Result<()> {
+        if package.language == Language::Rust {
+            return Ok(());
+        }
+        let closed = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+        let errors = self.folder.join(format!("{}-alone.log", package.language.name()));
+        let command = package.command("worker").env("FLIN_URL", format!("redis://{closed}"));
+        let mut process = Process { child: command.background(&errors)?, errors };
+        until("a warning", || Ok(read(&process.errors).to_lowercase().contains("refused")))?;
+        process.stop()
     }
 
     /// Returns the verdict on each package.

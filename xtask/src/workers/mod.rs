@@ -30,8 +30,9 @@ pub(crate) fn stage(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let test = conformance::Test { server: &server, folder: &folder };
 
     let page = std::fs::read_to_string(workspace.root.join("docs/build/workers.md"))?;
-    let examples =
-        packages.iter().map(|it| check_page(workspace, &page, it).and(test.examples(it)));
+    let examples = packages.iter().map(|it| {
+        check_page(workspace, &page, it).and(test.examples(it)).and(test.without_a_node(it))
+    });
     let examples: Vec<_> = examples.collect();
     let conformance = test.run(&packages)?;
 

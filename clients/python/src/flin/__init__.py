@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from redis import Redis
+from redis import Redis, RedisCluster
 
 from ._connection import Connection
 from ._queue import Job, Queue
@@ -17,7 +17,7 @@ class Client:
     Its `socket_timeout` must be longer than a second.
     """
 
-    def __init__(self, redis: Redis) -> None:
+    def __init__(self, redis: Redis | RedisCluster) -> None:
         if redis.get_encoder().decode_responses:
             raise ValueError("payloads are bytes: use a client without decode_responses")
         self.redis = redis

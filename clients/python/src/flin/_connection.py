@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from threading import Event
 from typing import Any
 
-from redis import Redis, exceptions
+from redis import Redis, RedisCluster, exceptions
 
 Argument = bytes | str | int
 
@@ -31,7 +31,8 @@ def is_transient(error: Exception) -> bool:
         exceptions.ConnectionError
         | exceptions.TimeoutError
         | exceptions.TryAgainError
-        | exceptions.ClusterDownError,
+        | exceptions.ClusterError
+        | exceptions.RedisClusterException,
     ) or (
         isinstance(error, exceptions.ResponseError)
         and str(error).startswith(("TRYAGAIN ", "CLUSTERDOWN ", "UNKNOWNOUTCOME "))
@@ -41,7 +42,7 @@ def is_transient(error: Exception) -> bool:
 class Connection:
     """The pool of a client. A command that waits has a connection of its own."""
 
-    def __init__(self, redis: Redis) -> None:
+    def __init__(self, redis: Redis | RedisCluster) -> None:
         self._redis = redis
 
     def send(self, *words: Argument, until: Event | None = None) -> Any:
@@ -50,13 +51,15 @@ class Connection:
         It gives up after `PATIENCE`. With `until` it goes on instead, and returns None once that is set.
         """
         deadline = time.monotonic() + PATIENCE
+        level = logging.WARNING
         while True:
             try:
                 return self._redis.execute_command(*words)  # type: ignore[no-untyped-call]
-            except exceptions.RedisError as error:
+            except (exceptions.RedisError, exceptions.RedisClusterException) as error:
                 if not is_transient(error) or (until is None and time.monotonic() > deadline):
                     raise
-                log.info("repeating %s: %s", words[0], error)
+                log.log(level, "repeating %s: %s", words[0], error)
+                level = logging.DEBUG
             if (until or Event()).wait(PAUSE):
                 return None
 
