@@ -39,7 +39,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("replica", &["storage", "meta", "mutant"]),
     ("engine", &["storage", "data", "mutant", "powercut", "fakes"]),
-    ("baseline", &["storage", "engine"]),
+    ("baseline", &[]),
     (
         "groups",
         &["storage", "data", "meta", "replica", "proto", "engine", "mutant", "powercut", "fakes"],

@@ -19,15 +19,18 @@ const PART: Part = Part("cargo xtask bench --embedded");
 pub(crate) fn run(options: &Options) -> Result<()> {
     options.prepare()?;
     let mut figures = format!(
-        "{}; Flin {}.\n\nMedians of {} rounds.\n",
+        "{}; Flin {}.\n\nMedians of {} rounds; one round for `random` and `large`.\n",
         Host::read()?.summary(),
         env!("CARGO_PKG_VERSION"),
         options.rounds
     );
-    for durability in ["fsync", "relaxed"] {
-        println!("measuring with durability {durability}");
+    // A round with random keys takes minutes.
+    for (table, rounds) in
+        [("fsync", options.rounds), ("relaxed", options.rounds), ("random", 1), ("large", 1)]
+    {
+        println!("measuring {table}");
         let mut example = Command::new(beside("examples/throughput")?);
-        example.current_dir(&options.data).args([durability, &options.rounds.to_string()]);
+        example.current_dir(&options.data).args([table, &rounds.to_string()]);
         figures += &format!("\n{}", output(&mut example)?);
     }
     write(&(), None, (&*options.page, PART), &figures)

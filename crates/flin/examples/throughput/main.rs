@@ -1,0 +1,70 @@
+//! Compares Flin with plain RocksDB: the same work on the same machine, in turns, with four threads
+//! and 1 KiB values.
+//!
+//! ```text
+//! cargo run --release -p flin --example throughput -- [relaxed|fsync|random|large] [rounds]
+//! ```
+//! Both have the same memory and the same durability: with `fsync` writes are on the disk on
+//! return, and otherwise they are left to the operating system. Each round begins with an empty
+//! directory. The program prints the medians of all rounds.
+
+mod store;
+mod workloads;
+
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use flin::{Durability, Options};
+use flin_baseline::RocksBaseline;
+
+use crate::store::Store;
+use crate::workloads::{Figures, Round};
+
+fn open(flin: bool, path: &Path, sync: bool) -> Result<Box<dyn Store>> {
+    if flin {
+        let durability = if sync { Durability::Fsync } else { Durability::Relaxed };
+        return Ok(Box::new(Options::new().durability(durability).open(path)?));
+    }
+    Ok(Box::new(RocksBaseline::open(path, sync)?))
+}
+
+fn median(figures: &[f64]) -> f64 {
+    let mut sorted = figures.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    sorted[sorted.len() / 2]
+}
+
+fn main() -> Result<()> {
+    let mut arguments = std::env::args().skip(1);
+    let name = arguments.next().unwrap_or_else(|| "relaxed".to_owned());
+    let work: fn(&mut Round<'_>) -> Result<()> = match &*name {
+        "relaxed" => |round| round.ascending(50_000),
+        "fsync" => |round| round.ascending(2_000),
+        "random" => |round| round.random(50_000, 300_000),
+        "large" => |round| round.random(500_000, 50_000),
+        _ => bail!("`{name}` is none of relaxed, fsync, random and large"),
+    };
+    let rounds: usize = arguments.next().map_or(Ok(5), |text| text.parse()).context("rounds")?;
+    ensure!(rounds > 0, "no rounds, no figures");
+
+    let mut figures = [Figures::new(), Figures::new()];
+    for round in 0..rounds {
+        // They also take turns in being first.
+        for subject in [round % 2, (round + 1) % 2] {
+            let directory = tempfile::tempdir_in(".")?;
+            let store = open(subject == 0, &directory.path().join("data"), name == "fsync")?;
+            work(&mut Round {
+                store: &*store,
+                directory: directory.path(),
+                figures: &mut figures[subject],
+            })?;
+        }
+    }
+    println!("| {name}, keys/s | Flin | RocksDB alone | Flin to RocksDB |");
+    println!("|---|---:|---:|---:|");
+    for (name, flin) in &figures[0] {
+        let (flin, baseline) = (median(flin), median(&figures[1][name]));
+        println!("| {name} | {flin:.0} | {baseline:.0} | {:.2}x |", flin / baseline);
+    }
+    Ok(())
+}

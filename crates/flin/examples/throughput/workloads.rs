@@ -1,0 +1,140 @@
+//! The work that both stores get.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use anyhow::{Result, ensure};
+use rand::rngs::SmallRng;
+use rand::{Rng, RngCore, SeedableRng};
+
+use crate::store::{Key, Store};
+
+const THREADS: u64 = 4;
+const VALUE_BYTES: usize = 1 << 10;
+const BATCH: u64 = 100;
+/// Keys of each thread that are read again and again.
+const HOT_KEYS: u64 = 1_000;
+/// Longer than any run.
+const TTL: Duration = Duration::from_secs(3_600);
+
+/// The figure of each round, by its name.
+pub type Figures = BTreeMap<&'static str, Vec<f64>>;
+
+/// One round of one store.
+pub struct Round<'a> {
+    pub store: &'a dyn Store,
+    pub directory: &'a Path,
+    pub figures: &'a mut Figures,
+}
+
+impl Round<'_> {
+    /// Ascending keys, `count` for each thread, which all have the same value.
+    pub fn ascending(&mut self, count: u64) -> Result<()> {
+        let (store, value) = (self.store, &random_value(&mut SmallRng::seed_from_u64(1)));
+        let hot = |random: &mut SmallRng| random.random_range(0..HOT_KEYS.min(count));
+
+        self.time("E1 set", count, 1, |thread, number, _| store.set(&key(thread, number), value))?;
+        self.time("E2 get", count, 1, |thread, _, random| {
+            require(store.get(&key(thread, hot(random)))?)
+        })?;
+        self.time("E3 70% get, 30% set", count, 1, |thread, _, random| {
+            let key = key(thread, hot(random));
+            if random.random_ratio(7, 10) {
+                require(store.get(&key)?)
+            } else {
+                store.set(&key, value)
+            }
+        })?;
+        self.time("E4 delete", count, 1, |thread, number, _| store.delete(&key(thread, number)))?;
+
+        let batch = |thread, number| -> Vec<Key> {
+            (number * BATCH..(number + 1) * BATCH).map(|number| key(thread, number)).collect()
+        };
+        self.time("E5 set, batches of 100", count, BATCH, |thread, number, _| {
+            store.set_all(&batch(thread, number), value)
+        })?;
+        self.time("E5 get, batches of 100", count, BATCH, |thread, number, _| {
+            require(store.get_all(&batch(thread, number))?)
+        })?;
+        self.time("E6 set with an expiry", count, 1, |thread, number, _| {
+            store.set_with_ttl(&key(THREADS + thread, number), value, TTL)
+        })
+    }
+
+    /// Random keys, `count` for each thread, with values that cannot be compressed. Each thread then does so many `overwrites`.
+    pub fn random(&mut self, count: u64, overwrites: u64) -> Result<()> {
+        let store = self.store;
+        let any = |thread, random: &mut SmallRng| random_key(thread, random.random_range(0..count));
+
+        self.time("R1 set", count, 1, |thread, number, random| {
+            store.set(&random_key(thread, number), &random_value(random))
+        })?;
+        self.time("R2 overwrite", overwrites, 1, |thread, _, random| {
+            store.set(&any(thread, random), &random_value(random))
+        })?;
+        let live_bytes = THREADS * count * (size_of::<Key>() + VALUE_BYTES) as u64;
+        let files = file_bytes(self.directory) as f64 / live_bytes as f64;
+        self.figures.entry("R4 files, in % of the live data").or_default().push(100.0 * files);
+
+        self.time("R3 get", count.min(overwrites), 1, |thread, _, random| {
+            require(store.get(&any(thread, random))?)
+        })
+    }
+
+    /// Notes the keys per second while each thread works on `count` keys, `at_once` in each call of `work`.
+    fn time(
+        &mut self,
+        name: &'static str,
+        count: u64,
+        at_once: u64,
+        work: impl Fn(u64, u64, &mut SmallRng) -> Result<()> + Sync,
+    ) -> Result<()> {
+        // Another seed for each workload, or a read would follow the order of the last writes.
+        let seed: u64 = name.bytes().map(u64::from).sum();
+        let worker = &|thread| {
+            let mut random = SmallRng::seed_from_u64(seed * THREADS + thread);
+            (0..count / at_once).try_for_each(|number| work(thread, number, &mut random))
+        };
+
+        let begun = Instant::now();
+        thread::scope(|scope| {
+            let workers =
+                Vec::from_iter((0..THREADS).map(|thread| scope.spawn(move || worker(thread))));
+            workers.into_iter().try_for_each(|worker| worker.join().expect("no worker panics"))
+        })?;
+        let rate = (THREADS * count) as f64 / begun.elapsed().as_secs_f64();
+        self.figures.entry(name).or_default().push(rate);
+        Ok(())
+    }
+}
+
+fn require(is_found: bool) -> Result<()> {
+    ensure!(is_found, "a key is missing");
+    Ok(())
+}
+
+fn key(thread: u64, number: u64) -> Key {
+    (u128::from(thread) << 64 | u128::from(number)).to_be_bytes()
+}
+
+fn random_key(thread: u64, number: u64) -> Key {
+    SmallRng::seed_from_u64(number * THREADS + thread).random()
+}
+
+fn random_value(random: &mut SmallRng) -> [u8; VALUE_BYTES] {
+    let mut value = [0; VALUE_BYTES];
+    random.fill_bytes(&mut value);
+    value
+}
+
+/// The size of all files below `directory`. A store may remove some meanwhile.
+fn file_bytes(directory: &Path) -> u64 {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let size = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => file_bytes(&entry.path()),
+        metadata => metadata.map_or(0, |it| it.len()),
+    };
+    entries.map(size).sum()
+}
