@@ -5,7 +5,7 @@
 use std::panic;
 
 use flin_mutant::{Bug, activate};
-use flin_sim::fault::Fault;
+use flin_sim::fault::{Fault, Role};
 use flin_sim::plan::{Plan, PlanSize};
 use flin_sim::run::run;
 
@@ -47,12 +47,22 @@ fn plan(bug: Bug, seed: u64) -> Plan {
             Plan { mixes_versions: false, ..plan }
         }
         Bug::KeepOldTransfers => Plan { snapshot_step_us: 2_000_000, ..plan },
-        Bug::ForgetDiscard => Plan {
-            snapshot_step_us: 2_000_000,
-            no_room_percent: 100,
-            mixes_versions: false,
-            ..plan
-        },
+        // A follower has to fall behind, and to restart while its snapshot is on the way.
+        Bug::ForgetDiscard => {
+            for (pair, at_us) in plan.faults.chunks_exact_mut(2).zip((1..).map(|n| n * 9_000_000)) {
+                (pair[0].fault, pair[0].role) = (Fault::Isolate(5_000), Role::Follower);
+                pair[1].fault = Fault::ClusterPowerLoss;
+                (pair[0].at_us, pair[1].at_us) =
+                    (at_us - 8_000_000, at_us - pair[1].choice % 2_500_000);
+            }
+            plan.faults.sort_by_key(|planned| planned.at_us);
+            Plan {
+                snapshot_step_us: 2_000_000,
+                no_room_percent: 100,
+                mixes_versions: false,
+                ..plan
+            }
+        }
         _ => plan,
     }
 }
