@@ -199,8 +199,8 @@ impl RocksEngine {
     }
 }
 
-/// The options with which the engine opens RocksDB. The baseline of benchmarks uses the same.
-pub fn db_options(options: &RocksOptions) -> std::result::Result<Options, rocksdb::Error> {
+/// The options with which the engine opens RocksDB.
+fn db_options(options: &RocksOptions) -> std::result::Result<Options, rocksdb::Error> {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&Cache::new_lru_cache(options.block_cache_bytes));
     blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
