@@ -19,7 +19,7 @@ Commands with several keys depend on the partitions of these keys, which the col
 | partition | atomic for the keys in each partition, not across partitions | the same; `CROSSSLOT` unless all keys share a slot |
 | atomic | any keys, as a [transaction](../build/transactions.md) | the same; `CROSSSLOT` unless all keys share a slot |
 | partitions | all partitions, one after the other | the partitions that the node leads |
-| cluster | all partitions, as a [transaction](../build/transactions.md) | the same |
+| cluster | all partitions; a write is one [transaction](../build/transactions.md) | the same |
 
 Keys with the same `{hash tag}` share a slot and a partition. If a write over several partitions succeeds in some and fails in
 others, its reply is `UNKNOWNOUTCOME`, and the parts that succeeded stay done.
