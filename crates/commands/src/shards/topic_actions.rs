@@ -1,4 +1,4 @@
-//! The replies of the commands on self.
+//! The replies of the commands on topics.
 
 use bytes::Bytes;
 use flin_data::database::Database;
