@@ -50,9 +50,11 @@ impl Store for InTransaction<'_, '_, '_> {
         if let Stop::Refused(refusal) = error { Some(*refusal) } else { None }
     }
 
-    fn after_a_change(error: Stop) -> Stop {
+    fn step_failed(error: Stop, has_changed: bool) -> Stop {
         match error {
-            Stop::Refused(refusal) => Stop::Rollback(Value::error(refusal.error_for(""))),
+            Stop::Refused(refusal) if has_changed => {
+                Stop::Rollback(Value::error(refusal.error_for("")))
+            }
             stop => stop,
         }
     }
@@ -68,8 +70,7 @@ impl Store for InTransaction<'_, '_, '_> {
         }
         match refusal {
             None => Ok(done),
-            Some(stop) if done.is_empty() => Err(stop),
-            Some(stop) => Err(Self::after_a_change(stop)),
+            Some(stop) => Err(Self::step_failed(stop, !done.is_empty())),
         }
     }
 

@@ -104,8 +104,7 @@ impl<S: Store> Queues<S> {
                     let (count, reason) = ((most - done) as u32, reason.clone());
                     let redrive = QueueWrite::Redrive { count, after: 0, reason };
                     let reply = self.write_shard(queue, shard, redrive).await;
-                    let reply =
-                        reply.map_err(|why| if done > 0 { S::after_a_change(why) } else { why })?;
+                    let reply = reply.map_err(|why| S::step_failed(why, done > 0))?;
                     done += reply.parse::<Redriven>()?.count;
                     if done >= most {
                         break;
@@ -150,7 +149,7 @@ impl<S: Store> Queues<S> {
             if unsent.is_empty() {
                 break;
             }
-            let failed = |why| if is_any(&pushed) { S::after_a_change(why) } else { why };
+            let failed = |why| S::step_failed(why, is_any(&pushed));
             let chosen = self.chosen.filter(|_| attempt == 0);
             let shards = match attempt {
                 0 if chosen.is_none() => self.store.queue_shards(queue).await?,
@@ -280,10 +279,7 @@ impl<S: Store> Queues<S> {
             }
             self.check_growth(queue, before.shards(), wanted.shards()).await?;
 
-            let mut whole = wanted.all().to_vec();
-            whole.retain(|(it, value)| {
-                !it.is_of_level_4() || *value != QueueSettings::default().get(*it)
-            });
+            let whole = wanted.to_send();
             let of_shard = |shard| if shard < before.shards() { &settings } else { &whole };
             let writes = (0..wanted.shards()).map(|shard| write(shard, of_shard(shard).clone()));
             let divided = if wanted.shards() > before.shards() { before.shards() } else { 0 };
@@ -361,8 +357,7 @@ impl<S: Store> Queues<S> {
         // The first shard is deleted last, so that a retry finds the remaining ones.
         let deleted = delete(0).await;
         self.store.forget_shards(queue);
-        let deleted = if shards > 1 { deleted.map_err(S::after_a_change) } else { deleted };
-        Ok(deleted? == Reply::Int(1))
+        Ok(deleted.map_err(|why| S::step_failed(why, shards > 1))? == Reply::Int(1))
     }
 }
 

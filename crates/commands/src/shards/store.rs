@@ -14,8 +14,9 @@ pub trait Store {
     /// The refusal that `error` stands for, if it is one.
     fn refusal_in(error: &Self::Error) -> Option<Refusal>;
 
-    /// The same error after an earlier step has changed something.
-    fn after_a_change(error: Self::Error) -> Self::Error;
+    /// The error of a command whose step has failed with `error`. If an earlier step `has_changed` something, it must not say
+    /// that nothing was done.
+    fn step_failed(error: Self::Error, has_changed: bool) -> Self::Error;
 
     /// The results of writes that are steps of one command, or the error of that command.
     fn all_done<T>(results: Vec<Result<T, Self::Error>>) -> Result<Vec<T>, Self::Error>;

@@ -149,7 +149,7 @@ impl<S: Store> Topics<S> {
         };
         let is_new = created == Reply::Int(1);
         let completed = S::all_done(join_all((0..shards).map(complete)).await);
-        completed.map(|_| is_new).map_err(|why| if is_new { S::after_a_change(why) } else { why })
+        completed.map(|_| is_new).map_err(|why| S::step_failed(why, is_new))
     }
 
     /// Sets the given limits of all shards, or of a stream.
@@ -279,18 +279,13 @@ impl<S: Store> Topics<S> {
 
     /// Deletes a topic with its shards, or a stream; false if there is neither.
     pub async fn delete(&self, name: &Bytes) -> Result<bool, S::Error> {
-        if self.describe(name).await?.is_none() {
-            return Ok(false);
-        }
-        let (mut streams, is_topic) = self.streams(name).await?;
-        let delete = |key: &Bytes| Write::Delete { keys: vec![key.clone()] };
+        let Some(topic) = self.describe(name).await? else { return Ok(false) };
+        let delete = |key: &Bytes| self.store.write(Write::Delete { keys: vec![key.clone()] });
         // The topic goes last, so that a retry finds the remaining shards.
-        let last = if is_topic { Some(name.clone()) } else { streams.pop() };
-        S::all_done(join_all(streams.iter().map(|key| self.store.write(delete(key)))).await)?;
-        let Some(last) = last else { return Ok(false) };
-        let deleted = self.store.write(delete(&last)).await;
-        Ok(deleted
-            .map_err(|failure| if is_topic { S::after_a_change(failure) } else { failure })?
+        if topic.has_groups {
+            S::all_done(join_all(topic.shards.iter().map(|(key, _)| delete(key))).await)?;
+        }
+        Ok(delete(name).await.map_err(|why| S::step_failed(why, topic.has_groups))?
             == Reply::Int(1))
     }
 

@@ -117,14 +117,8 @@ impl ReplyForm for MessageState {
 }
 
 impl ReplyForm for QueueSettings {
-    /// Nodes of 0.3.0 accept only the settings that they know.
     fn into_reply(self) -> Reply {
-        let is_new = |(it, value): &(QueueSetting, u64)| {
-            it.is_of_level_4() && *value != QueueSettings::default().get(*it)
-        };
-        let has_new = self.all().iter().any(is_new);
-        let sent = self.all().into_iter().filter(|(it, _)| has_new || !it.is_of_level_4());
-        Reply::Array(sent.map(|(_, value)| Reply::of(value)).collect())
+        Reply::Array(self.to_send().into_iter().map(|(_, value)| Reply::of(value)).collect())
     }
 
     /// A setting that the sender does not know keeps its default.

@@ -116,6 +116,15 @@ impl QueueSettings {
         QueueSetting::ALL.map(|setting| (setting, self.get(setting)))
     }
 
+    /// [`QueueSettings::all`] without those of feature level 4, if they have their defaults. Nodes of 0.3.0 refuse them.
+    pub fn to_send(&self) -> Vec<(QueueSetting, u64)> {
+        let mut all = self.all().to_vec();
+        if self.0[SETTINGS_OF_LEVEL_3..] == QueueSettings::default().0[SETTINGS_OF_LEVEL_3..] {
+            all.truncate(SETTINGS_OF_LEVEL_3);
+        }
+        all
+    }
+
     /// The number of shards, which is at most [`QUEUE_SHARDS_MAX`].
     pub fn shards(&self) -> u32 {
         self.get(QueueSetting::Shards) as u32

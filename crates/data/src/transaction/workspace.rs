@@ -81,10 +81,11 @@ impl Workspace {
         Workspace { page_elements: Some(elements), ..self }
     }
 
-    /// Says that the cluster has reached this feature `level`. The fetched rows tell only whether that is at least the third.
+    /// Says that the cluster has reached this feature `level`. The third counts only where the fetched rows show it,
+    /// because a leader of 0.3.0 may still log the commit at the second.
     #[must_use]
     pub fn at_level(self, level: FeatureLevel) -> Self {
-        Workspace { level, ..self }
+        if level > FeatureLevel::THIRD { Workspace { level, ..self } } else { self }
     }
 
     /// What has to be staged before the transaction can prepare.

@@ -38,8 +38,8 @@ impl Store for Keyspace<'_> {
         if let OperationError::Refused(refusal) = error { Some(*refusal) } else { None }
     }
 
-    fn after_a_change(error: OperationError) -> OperationError {
-        error.after_a_change()
+    fn step_failed(error: OperationError, has_changed: bool) -> OperationError {
+        if has_changed { error.after_a_change() } else { error }
     }
 
     fn all_done<T>(results: Vec<Result<T, OperationError>>) -> Result<Vec<T>, OperationError> {

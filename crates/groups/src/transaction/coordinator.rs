@@ -15,7 +15,7 @@ use flin_data::transaction::{
     Abort, Fetch, Page, PagedCopy, Prepare, Status, Transaction, TransactionId, TransactionWrite,
     Workspace,
 };
-use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
+use flin_storage::ids::{PartitionId, Timestamp};
 use futures::future::join_all;
 
 use super::participants::{Participants, Statuses, for_all, has_committed};
@@ -253,10 +253,8 @@ impl<R: Requests> Coordinator<R> {
         let replicas = self.replicas(attempt);
         let failure = |abort| Failure::of_read(abort, &replicas);
         let mut workspace = Workspace::new(attempt.partitions, self.participants.clock.now())
-            .with_pages_of(self.page_elements);
-        if self.participants.requests.topology().allows(FeatureLevel::FOURTH) {
-            workspace = workspace.at_level(FeatureLevel::FOURTH);
-        }
+            .with_pages_of(self.page_elements)
+            .at_level(self.participants.requests.topology().level_of_entries());
         for keys in Vec::from_iter(keys.iter()).chunks(CONCURRENT_FETCHES) {
             let fetches: Vec<_> =
                 keys.iter().map(|key| replicas.rows(key, Fetch::Record)).collect();
