@@ -1,9 +1,9 @@
 //! The content of an entry of the replicated log, and the form in which it is applied.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
-use crate::codec::{Decoder, Malformed, Wire, put_varint};
-use crate::operation::Write;
+use crate::codec::{Decoder, Malformed, Wire, put_bytes, put_varint};
+use crate::operation::{Condition, Expiry, Write};
 use flin_storage::ids::{LogIndex, Term, Timestamp};
 use flin_storage::membership::Configuration;
 
@@ -11,6 +11,9 @@ use flin_storage::membership::Configuration;
 pub(crate) const VERSION: u8 = 1;
 /// The version, and two numbers: the timestamp, and how many writes follow.
 const HEAD_BYTES_MAX: usize = 21;
+/// What precedes the key in a [`Write::Set`], and in a [`Write::Delete`] of one key.
+const SET: &[u8] = &[1];
+const DELETE_ONE: &[u8] = &[5, 1];
 
 /// What one log entry has for a partition: the writes of any number of clients, applied in order at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +49,57 @@ impl Command {
     }
 }
 
+/// Encodes a [`Command`] of unconditional sets and deletes write by write, with one copy of each key and value.
+#[derive(Clone, Debug, Default)]
+pub struct CommandBuilder {
+    /// Room for the head, and the writes.
+    bytes: Vec<u8>,
+    count: u64,
+}
+
+impl CommandBuilder {
+    /// Adds a [`Write::Set`], and returns the position of its value.
+    pub fn set(&mut self, key: &[u8], value: &[u8], expiry: Expiry) -> usize {
+        self.begin_write(SET, key, value.len());
+        put_bytes(&mut self.bytes, value);
+        let position = self.bytes.len() - value.len();
+        (expiry, Condition::Always as u8).append_to(&mut self.bytes);
+        position
+    }
+
+    /// Adds a [`Write::Delete`].
+    pub fn delete(&mut self, key: &[u8]) {
+        self.begin_write(DELETE_ONE, key, 0);
+    }
+
+    /// The bytes of the writes.
+    pub fn size_bytes(&self) -> usize {
+        self.bytes.len().saturating_sub(HEAD_BYTES_MAX)
+    }
+
+    /// Returns the encoded command, and the position of its first byte.
+    pub fn finish(mut self, stamp: Timestamp) -> (Bytes, usize) {
+        let end = self.bytes.len().max(HEAD_BYTES_MAX);
+        self.bytes.resize(end, 0);
+        (VERSION, stamp, self.count).append_to(&mut self.bytes);
+        let start = HEAD_BYTES_MAX - (self.bytes.len() - end);
+        self.bytes.copy_within(end.., start);
+        self.bytes.truncate(end);
+
+        let mut encoded = Bytes::from(self.bytes);
+        encoded.advance(start);
+        (encoded, start)
+    }
+
+    fn begin_write(&mut self, tag: &[u8], key: &[u8], value_bytes: usize) {
+        self.bytes.reserve(3 * HEAD_BYTES_MAX + key.len() + value_bytes);
+        self.bytes.resize(self.bytes.len().max(HEAD_BYTES_MAX), 0);
+        self.bytes.extend_from_slice(tag);
+        put_bytes(&mut self.bytes, key);
+        self.count += 1;
+    }
+}
+
 /// A committed entry, decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed<C> {
@@ -66,4 +120,37 @@ pub enum Content<C> {
     Command(C),
     /// A new configuration of the group.
     Configuration(Configuration),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn builder_makes_the_bytes_of_the_same_command() {
+        for (stamp, expiry) in
+            [(0, Expiry::None), (1 << 40, Expiry::In(5)), (u64::MAX, Expiry::At(i64::MAX))]
+        {
+            let (mut builder, stamp, value) =
+                (CommandBuilder::default(), Timestamp(stamp), Bytes::from(vec![7; 200]));
+            assert_eq!(
+                builder.clone().finish(stamp).0,
+                Command { stamp, writes: Vec::new() }.encode()
+            );
+
+            builder.delete(b"a");
+            let position = builder.set(b"b", &value, expiry);
+            let (encoded, start) = builder.finish(stamp);
+            assert_eq!(encoded[position - start..][..200], value);
+            let set = Write::Set {
+                key: "b".into(),
+                value,
+                expiry,
+                condition: Condition::Always,
+                return_old: false,
+            };
+            let writes = vec![Write::Delete { keys: vec!["a".into()] }, set];
+            assert_eq!(encoded, Command { stamp, writes }.encode());
+        }
+    }
 }

@@ -4,10 +4,19 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt, OpenOptionsExt as _};
 use std::path::Path;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use flin_storage::disk::{Disk, DiskFile};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
+
+use crate::mapping::Mapping;
+
+/// For a longer write a system call costs less than the faults of its pages.
+pub(crate) const MAPPED_WRITE_BYTES_MAX: usize = 8 << 10;
+/// So much of a mapping is made writable at a time.
+pub(crate) const MAPPED_BLOCK_BYTES: usize = 64 << 10;
 
 /// What [`replace_file`] appends to the name of a file for its draft. A crash may leave the draft.
 pub const DRAFT_SUFFIX: &str = ".new";
@@ -21,7 +30,19 @@ pub struct RealDisk;
 
 /// A file of [`RealDisk`].
 #[derive(Debug)]
-pub struct RealFile(File);
+pub struct RealFile {
+    file: File,
+    /// See [`DiskFile::expect_unsynced_writes`].
+    mapping: OnceLock<Mapping>,
+    /// The end of the block that it has last written to.
+    block_end: AtomicUsize,
+}
+
+impl RealFile {
+    fn new(file: File) -> Self {
+        RealFile { file, mapping: OnceLock::new(), block_end: AtomicUsize::new(0) }
+    }
+}
 
 impl Disk for RealDisk {
     type File = RealFile;
@@ -40,11 +61,11 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<RealFile> {
-        OpenOptions::new().read(true).write(true).create_new(true).open(path).map(RealFile)
+        OpenOptions::new().read(true).write(true).create_new(true).open(path).map(RealFile::new)
     }
 
     fn open(&self, path: &Path) -> io::Result<RealFile> {
-        OpenOptions::new().read(true).write(true).open(path).map(RealFile)
+        OpenOptions::new().read(true).write(true).open(path).map(RealFile::new)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -114,22 +135,41 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
 
 impl DiskFile for RealFile {
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        self.0.read_exact_at(bytes, offset)
+        self.file.read_exact_at(bytes, offset)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        let Some(mapping) = self.mapping.get().filter(|_| bytes.len() <= MAPPED_WRITE_BYTES_MAX)
+        else {
+            return self.file.write_all_at(bytes, offset);
+        };
+        let offset = offset as usize;
+        let block_end = (offset + bytes.len()).next_multiple_of(MAPPED_BLOCK_BYTES);
+        if self.block_end.swap(block_end, Ordering::Relaxed) != block_end {
+            mapping.populate(offset, block_end - offset);
+        }
+        mapping.write(offset, bytes)
+    }
+
+    fn expect_unsynced_writes(&self) {
+        // Only Linux promises that `fdatasync` covers a mapping.
+        if cfg!(target_os = "linux")
+            && let Ok(mapping) = Mapping::new(&self.file, true)
+        {
+            self.mapping.get_or_init(|| mapping);
+        }
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.mapping.get().into_iter().for_each(Mapping::release_pages);
+        self.file.sync_data()
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, len) {
+        match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
             // Some file systems (overlays, network mounts) cannot allocate. A full disk is then
             // noticed by the first write.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) if self.len()? < len => self.0.set_len(len),
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) if self.len()? < len => self.file.set_len(len),
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
             other => other.map_err(io::Error::from),
         }
@@ -137,10 +177,10 @@ impl DiskFile for RealFile {
 
     fn evict(&self) {
         #[cfg(target_os = "linux")]
-        let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed);
+        let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.0.metadata().map(|metadata| metadata.len())
+        self.file.metadata().map(|metadata| metadata.len())
     }
 }

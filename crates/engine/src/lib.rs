@@ -13,6 +13,7 @@
 pub mod data_dir;
 pub mod disk;
 pub mod log;
+pub mod mapping;
 #[cfg(feature = "rocksdb")]
 pub mod priority;
 #[cfg(feature = "rocksdb")]

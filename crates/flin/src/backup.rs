@@ -38,19 +38,20 @@ impl Flin {
     /// [`Error::TryLater`] if the folder cannot be written.
     pub fn backup(&self, backups: &Backups) -> Result<String> {
         // A restore raises the format before it stores a row.
-        let created = self.database.with_lasting_snapshot(|view, now| {
-            self.database.format().map(|format| backups.0.create_embedded(view, format, now.0))
-        })??;
+        let created = self.database.with_lasting_snapshot(|view| {
+            let now = self.database.clock.now();
+            Ok(backups.0.create_embedded(view, self.database.format_of_rows()?, now.0))
+        })?;
         Ok(created.map_err(failure)?.name)
     }
 
     /// Fills this empty database from the backup `name`, or from the newest; it may be that of a cluster. If it is interrupted,
-    /// the database refuses writes until it is repeated. Repeating a finished restore changes nothing. Version 0.1.0 cannot open
-    /// the directory afterwards.
+    /// the database refuses writes until it is repeated. Repeating a finished restore changes nothing.
     ///
     /// # Errors
     /// [`Error::Unusable`] if the database has other keys, or the backup is missing, damaged or has another passphrase.
     pub fn restore(&self, backups: &Backups, name: Option<&str>) -> Result<()> {
+        self.database.reset_count_if_empty()?;
         let selection = Selection { cluster_id: None, name: name.map(str::to_owned) };
         let target = DatabaseTarget {
             database: &self.database,

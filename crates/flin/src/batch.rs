@@ -1,9 +1,16 @@
 //! Batches: writes that are done atomically.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flin_data::operation::{Condition, Expiry, Write};
+use flin_data::command::CommandBuilder;
+use flin_data::keys::EngineKey;
+use flin_data::operation::{COMMAND_BYTES_MAX, Expiry, KEY_BYTES_MAX, Refusal, VALUE_BYTES_MAX};
+use flin_storage::ids::PartitionId;
+
+/// All keys are in a cluster's first partition.
+pub(crate) const PARTITION: PartitionId = PartitionId(0);
 
 /// The longest time to live, about 146 million years. Longer ones are shortened to it.
 const TTL_MS_MAX: u128 = i64::MAX as u128 / 2;
@@ -26,7 +33,28 @@ const TTL_MS_MAX: u128 = i64::MAX as u128 / 2;
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
-    pub(crate) writes: Vec<Write>,
+    /// Its entry of the log, which is so made before any lock is taken.
+    pub(crate) command: CommandBuilder,
+    pub(crate) writes: Vec<KeyWrite>,
+    /// The first limit that a write exceeds.
+    refusal: Option<Refusal>,
+}
+
+/// What a batch does with one key.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyWrite {
+    /// The engine key of its record.
+    pub key: Bytes,
+    /// `None` deletes it.
+    pub value: Option<NewValue>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct NewValue {
+    /// Its positions in the command.
+    pub range: Range<usize>,
+    pub expiry: Expiry,
+    pub checksum: u32,
 }
 
 impl Batch {
@@ -38,8 +66,7 @@ impl Batch {
     /// Sets `key` to `value`, without a time to live. Writes take effect in the order in which they
     /// were added.
     pub fn set(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> &mut Self {
-        self.writes.push(set(key, value, None, Condition::Always));
-        self
+        self.put(key.as_ref(), Some(value.as_ref()), Expiry::None)
     }
 
     /// Sets `key` to `value` with a time to live; see [`Flin::set_with_ttl`](crate::Flin::set_with_ttl).
@@ -49,14 +76,12 @@ impl Batch {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> &mut Self {
-        self.writes.push(set(key, value, Some(ttl), Condition::Always));
-        self
+        self.put(key.as_ref(), Some(value.as_ref()), Expiry::In(ttl_ms(ttl)))
     }
 
     /// Deletes `key` if it exists.
     pub fn delete(&mut self, key: impl AsRef<[u8]>) -> &mut Self {
-        self.writes.push(Write::Delete { keys: vec![bytes(key)] });
-        self
+        self.put(key.as_ref(), None, Expiry::None)
     }
 
     /// The number of writes.
@@ -67,6 +92,44 @@ impl Batch {
     /// Whether there are no writes.
     pub fn is_empty(&self) -> bool {
         self.writes.is_empty()
+    }
+
+    /// A batch that sets or deletes one key.
+    pub(crate) fn of(key: &[u8], value: Option<&[u8]>, ttl: Option<Duration>) -> Batch {
+        let mut batch = Batch::new();
+        batch.put(key, value, ttl.map_or(Expiry::None, |ttl| Expiry::In(ttl_ms(ttl))));
+        batch
+    }
+
+    pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>, expiry: Expiry) -> &mut Self {
+        if key.len() > KEY_BYTES_MAX {
+            self.refusal.get_or_insert(Refusal::KeyTooLong);
+        } else if value.is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
+            self.refusal.get_or_insert(Refusal::ValueTooLong);
+        }
+
+        let value = value.map(|value| {
+            let start = self.command.set(key, value, expiry);
+            NewValue { range: start..start + value.len(), expiry, checksum: crc32fast::hash(value) }
+        });
+        if value.is_none() {
+            self.command.delete(key);
+        }
+        self.writes.push(KeyWrite { key: record_key(key), value });
+        self
+    }
+
+    /// Checks the limits, and leaves the last write of each key, in the order of the keys.
+    pub(crate) fn seal(&mut self) -> Result<(), Refusal> {
+        if self.writes.len() > 1 {
+            if self.command.size_bytes() > COMMAND_BYTES_MAX {
+                return Err(Refusal::BatchTooLarge);
+            }
+            self.writes.reverse();
+            self.writes.sort_by(|a, b| a.key.cmp(&b.key));
+            self.writes.dedup_by(|a, b| a.key == b.key);
+        }
+        self.refusal.map_or(Ok(()), Err)
     }
 }
 
@@ -80,13 +143,7 @@ pub(crate) fn ttl_ms(ttl: Duration) -> i64 {
     i64::try_from(ms).expect("it is at most half of that")
 }
 
-/// The write that sets a key, with or without a time to live.
-pub(crate) fn set(
-    key: impl AsRef<[u8]>,
-    value: impl AsRef<[u8]>,
-    ttl: Option<Duration>,
-    condition: Condition,
-) -> Write {
-    let expiry = ttl.map_or(Expiry::None, |ttl| Expiry::In(ttl_ms(ttl)));
-    Write::Set { key: bytes(key), value: bytes(value), expiry, condition, return_old: false }
+/// The engine key of the record of `key`.
+pub(crate) fn record_key(key: &[u8]) -> Bytes {
+    EngineKey::Data(key).to_bytes(PARTITION)
 }

@@ -26,7 +26,7 @@ pub enum Error {
     #[error(transparent)]
     TryLater(Cause),
     /// The directory has other files, or its database is damaged. Choose another directory, or
-    /// restore this one. The message says what was found.
+    /// restore this one. The message says what was found. If it names a key, only that value is damaged.
     #[error(transparent)]
     Unusable(Cause),
     /// The disk failed. Drop every handle and open the database again: all acknowledged writes are
@@ -63,12 +63,22 @@ impl Error {
 
     /// Converts an error of the engine while the database is opened.
     pub(crate) fn of_opened_engine(error: EngineError) -> Error {
-        match error.source.downcast_ref().map(io::Error::kind) {
-            Some(ErrorKind::InvalidData) => Error::unusable(Damaged(error)),
-            _ => Error::unusable(error),
-        }
+        if is_damage(&error) { Error::unusable(Damaged(error)) } else { Error::unusable(error) }
+    }
+
+    /// Converts an error of a read.
+    pub(crate) fn of_read(error: EngineError) -> Error {
+        if is_damage(&error) { Error::unusable(DamagedValue(error)) } else { error.into() }
     }
 }
+
+fn is_damage(error: &EngineError) -> bool {
+    error.source.downcast_ref().map(io::Error::kind) == Some(ErrorKind::InvalidData)
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {}: {}; set or delete the key, or restore a backup", .0.act, .0.source)]
+struct DamagedValue(EngineError);
 
 #[derive(Debug, thiserror::Error)]
 #[error("the database is damaged: restore a backup into an empty directory")]

@@ -1,4 +1,4 @@
-//! Group commit: threads that write at the same time share one record of the log and one `fdatasync`.
+//! Group commit: threads that write at the same time share one `fdatasync`.
 //!
 //! It works like the write queue of LevelDB and RocksDB. A thread that finds no other thread
 //! writing becomes the leader and writes at once. Threads that come meanwhile wait. When the leader
@@ -9,64 +9,67 @@ use std::collections::VecDeque;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Mutex, MutexGuard};
 
-use flin_data::operation::{Reply, Write};
+use flin_data::operation::Reply;
 
 use crate::error::{Error, Result};
 
-/// A group is complete once its writes take this many bytes. A single write can be longer.
+/// A group is complete once the writes after the first take this many bytes. A single write can be longer.
 const GROUP_BYTES: usize = 1 << 20;
 
 /// The queue of writing threads. It is never longer than the number of threads.
-#[derive(Debug, Default)]
-pub(crate) struct GroupCommit {
-    queue: Mutex<Queue>,
+pub(crate) struct GroupCommit<W> {
+    queue: Mutex<Queue<W>>,
 }
 
-#[derive(Debug, Default)]
-struct Queue {
+struct Queue<W> {
     has_leader: bool,
-    followers: VecDeque<Follower>,
+    followers: VecDeque<Follower<W>>,
 }
 
 /// A thread that waits, and its write.
-#[derive(Debug)]
-struct Follower {
-    write: Write,
-    wake: SyncSender<Role>,
+struct Follower<W> {
+    bytes: usize,
+    write: W,
+    wake: SyncSender<Role<W>>,
 }
 
 /// What a thread does next.
-enum Role {
+enum Role<W> {
     /// Return: the leader has written for this thread.
     Done(Result<Reply>),
     /// Write, for itself and for the threads behind it.
-    Lead(Write),
+    Lead(W),
 }
 
-impl GroupCommit {
-    /// Commits `write` in a group with those of other threads, and returns its reply. `commit` is
+impl<W> GroupCommit<W> {
+    pub fn new() -> Self {
+        GroupCommit { queue: Mutex::new(Queue { has_leader: false, followers: VecDeque::new() }) }
+    }
+
+    /// Commits a `write` of so many `bytes` in a group with those of other threads, and returns its reply. `commit` is
     /// called if this thread becomes the leader: with the writes of the group in order, to return a
     /// reply for each.
     pub fn write(
         &self,
-        write: Write,
-        commit: impl FnOnce(Vec<Write>) -> Result<Vec<Reply>>,
+        bytes: usize,
+        write: W,
+        commit: impl FnOnce(Vec<W>) -> Result<Vec<Result<Reply>>>,
     ) -> Result<Reply> {
-        match self.enqueue(write) {
+        match self.enqueue(bytes, write) {
             Role::Done(result) => result,
             Role::Lead(write) => self.lead(write, commit),
         }
     }
 
     /// Waits until the write is done, or this thread is the leader.
-    fn enqueue(&self, write: Write) -> Role {
+    fn enqueue(&self, bytes: usize, write: W) -> Role<W> {
         let mut queue = self.queue();
         if !queue.has_leader {
             queue.has_leader = true;
             return Role::Lead(write);
         }
         let (wake, woken) = sync_channel(1);
-        queue.followers.push_back(Follower { write, wake });
+        queue.followers.push_back(Follower { bytes, write, wake });
         drop(queue);
         woken.recv().unwrap_or_else(|_| {
             Role::Done(Err(Error::stopped("the thread that wrote for this one panicked")))
@@ -75,8 +78,8 @@ impl GroupCommit {
 
     fn lead(
         &self,
-        own: Write,
-        commit: impl FnOnce(Vec<Write>) -> Result<Vec<Reply>>,
+        own: W,
+        commit: impl FnOnce(Vec<W>) -> Result<Vec<Result<Reply>>>,
     ) -> Result<Reply> {
         let next_leader = NextLeader(self);
         let (writes, followers) = self.take_group(own);
@@ -84,13 +87,13 @@ impl GroupCommit {
         // The next group can be written while this one gets its replies.
         drop(next_leader);
         // A follower whose thread is gone needs no reply; its write took effect all the same.
-        let reply = |wake: SyncSender<Role>, result| drop(wake.send(Role::Done(result)));
+        let reply = |wake: SyncSender<Role<W>>, result| drop(wake.send(Role::Done(result)));
         match result {
             Ok(replies) => {
                 let mut replies = replies.into_iter();
                 let own = replies.next().expect("there is a reply for each write");
-                followers.into_iter().zip(replies).for_each(|(wake, it)| reply(wake, Ok(it)));
-                Ok(own)
+                followers.into_iter().zip(replies).for_each(|(wake, it)| reply(wake, it));
+                own
             }
             Err(error) => {
                 followers.into_iter().for_each(|wake| reply(wake, Err(error.clone())));
@@ -100,29 +103,29 @@ impl GroupCommit {
     }
 
     /// Takes the writes that are queued behind `own`, up to [`GROUP_BYTES`].
-    fn take_group(&self, own: Write) -> (Vec<Write>, Vec<SyncSender<Role>>) {
-        let mut bytes = own.size_bytes();
+    fn take_group(&self, own: W) -> (Vec<W>, Vec<SyncSender<Role<W>>>) {
+        let mut bytes = 0;
         let (mut writes, mut followers) = (vec![own], Vec::new());
         let mut queue = self.queue();
         while bytes < GROUP_BYTES
             && let Some(follower) = queue.followers.pop_front()
         {
-            bytes += follower.write.size_bytes();
+            bytes += follower.bytes;
             writes.push(follower.write);
             followers.push(follower.wake);
         }
         (writes, followers)
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn queue(&self) -> MutexGuard<'_, Queue<W>> {
         self.queue.lock().expect("nothing panics while it holds the queue")
     }
 }
 
 /// Makes the first waiting thread the leader when it is dropped, also if the current leader panicked.
-struct NextLeader<'a>(&'a GroupCommit);
+struct NextLeader<'a, W>(&'a GroupCommit<W>);
 
-impl Drop for NextLeader<'_> {
+impl<W> Drop for NextLeader<'_, W> {
     fn drop(&mut self) {
         let mut queue = self.0.queue();
         match queue.followers.pop_front() {
@@ -141,7 +144,7 @@ mod tests {
     use super::*;
 
     /// Waits until `count` threads are waiting.
-    fn await_followers(group: &GroupCommit, count: usize) {
+    fn await_followers(group: &GroupCommit<&str>, count: usize) {
         let deadline = Instant::now() + Duration::from_secs(60);
         while group.queue().followers.len() < count {
             assert!(Instant::now() < deadline, "waited for {count} threads to write");
@@ -149,7 +152,7 @@ mod tests {
         }
     }
 
-    fn await_leader(group: &GroupCommit) {
+    fn await_leader(group: &GroupCommit<&str>) {
         let deadline = Instant::now() + Duration::from_secs(60);
         while !group.queue().has_leader {
             assert!(Instant::now() < deadline, "waited for the first thread to write");
@@ -157,42 +160,37 @@ mod tests {
         }
     }
 
-    fn write(name: &'static str) -> Write {
-        Write::set(name, "")
-    }
-
     /// Replies to each write with the size of its group.
-    fn commit(writes: Vec<Write>) -> Result<Vec<Reply>> {
-        Ok(writes.iter().map(|_| Reply::Int(writes.len() as i64)).collect())
+    fn commit(writes: Vec<&str>) -> Result<Vec<Result<Reply>>> {
+        Ok(writes.iter().map(|_| Ok(Reply::Int(writes.len() as i64))).collect())
     }
 
     #[test]
     fn waiting_threads_are_written_together() {
-        let group = GroupCommit::default();
+        let group = GroupCommit::new();
         thread::scope(|scope| {
             let first = scope.spawn(|| {
-                group.write(write("first"), |writes| {
+                group.write(1, "first", |writes| {
                     await_followers(&group, 3);
                     commit(writes)
                 })
             });
             await_leader(&group);
-            let others =
-                ["a", "b", "c"].map(|name| scope.spawn(|| group.write(write(name), commit)));
+            let others = ["a", "b", "c"].map(|name| scope.spawn(|| group.write(1, name, commit)));
             assert_eq!(first.join().unwrap().unwrap(), Reply::Int(1));
             for other in others {
                 assert_eq!(other.join().unwrap().unwrap(), Reply::Int(3));
             }
         });
-        assert_eq!(group.write(write("later"), commit).unwrap(), Reply::Int(1));
+        assert_eq!(group.write(1, "later", commit).unwrap(), Reply::Int(1));
     }
 
     #[test]
     fn panic_of_a_leader_leaves_no_thread_waiting() {
-        let group = GroupCommit::default();
+        let group = GroupCommit::new();
         let panicking = |waiting| {
             let write = || {
-                group.write(write("any"), |_| {
+                group.write(1, "any", |_| {
                     await_followers(&group, waiting);
                     panic!("as the test wants it")
                 })
@@ -209,6 +207,6 @@ mod tests {
             assert_eq!(ends.iter().filter(|end| end.is_err()).count(), 1);
             assert!(ends.iter().flatten().all(|reply| matches!(reply, Err(Error::Stopped(_)))));
         });
-        assert_eq!(group.write(write("later"), commit).unwrap(), Reply::Int(1));
+        assert_eq!(group.write(1, "later", commit).unwrap(), Reply::Int(1));
     }
 }

@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::ReplyForm;
-use flin_data::operation::{
-    COMMAND_BYTES_MAX, Condition, ExpireCondition, ExpireTime, Read, Refusal, Reply, TtlUnit, Write,
-};
+use flin_data::operation::{ExpireCondition, ExpireTime, Read, Reply, TtlUnit, Write};
 
-use crate::batch::{Batch, bytes, set, ttl_ms};
-use crate::database::Database;
+use crate::batch::{Batch, bytes, record_key, ttl_ms};
+use crate::database::{Condition, Database};
 use crate::error::Result;
 use crate::maintenance::Maintenance;
 
@@ -21,7 +19,7 @@ use crate::maintenance::Maintenance;
 /// Every call blocks until it is done. Reads never wait for writes.
 #[derive(Clone)]
 pub struct Flin {
-    // Dropped first, because its thread uses the database.
+    // Dropped first, because its threads use the database.
     _maintenance: Arc<Maintenance>,
     pub(crate) database: Arc<Database>,
 }
@@ -59,7 +57,7 @@ impl Flin {
 
     /// Returns the value of `key`; `None` if there is no such key, or it has expired.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        Ok(parse(self.database.read(&Read::Get { key: bytes(key) })?))
+        self.database.get(&record_key(key.as_ref()))
     }
 
     /// Returns the values of `keys`, all as of the same moment. Together they are at most 64 MiB.
@@ -67,33 +65,33 @@ impl Flin {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Bytes>>> {
-        let keys = keys.into_iter().map(bytes).collect();
-        Ok(parse(self.database.read_snapshot(&Read::GetMany { keys })?))
+        self.database
+            .get_many(&Vec::from_iter(keys.into_iter().map(|key| record_key(key.as_ref()))))
     }
 
     /// Returns whether `key` exists.
     pub fn contains(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        Ok(number(&self.database.read(&Read::Exists { keys: vec![bytes(key)] })?) == 1)
+        Ok(number(&self.database.read_header(&Read::Exists { keys: vec![bytes(key)] })?) == 1)
     }
 
     /// Returns the time to live of `key`; `None` if there is no such key.
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Ttl>> {
         let read = Read::Ttl { key: bytes(key), unit: TtlUnit::Milliseconds, absolute: false };
-        Ok(match number(&self.database.read(&read)?) {
+        Ok(match number(&self.database.read_header(&read)?) {
             -2 => None,
             -1 => Some(Ttl::Forever),
             ms => Some(Ttl::Left(Duration::from_millis(ms.unsigned_abs()))),
         })
     }
 
-    /// Returns the number of keys. The database keeps count, so this is fast however many there are.
+    /// Returns the number of keys. The database keeps count, so this looks at most at the latest writes.
     pub fn count(&self) -> Result<u64> {
-        Ok(number(&self.database.read_snapshot(&Read::Count)?).unsigned_abs())
+        Ok(number(&self.database.count()?).unsigned_abs())
     }
 
     /// Sets `key` to `value`, without a time to live, whatever it was before.
     pub fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        self.database.write(set(key, value, None, Condition::Always)).map(drop)
+        self.put(key.as_ref(), Some(value.as_ref()), None, Condition::Always).map(drop)
     }
 
     /// Sets `key` to `value` with a time to live. The key expires after `ttl`, and its space is
@@ -106,12 +104,12 @@ impl Flin {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<()> {
-        self.database.write(set(key, value, Some(ttl), Condition::Always)).map(drop)
+        self.put(key.as_ref(), Some(value.as_ref()), Some(ttl), Condition::Always).map(drop)
     }
 
     /// Sets `key` to `value` if there is no such key, and returns whether it did.
     pub fn insert(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
-        let reply = self.database.write(set(key, value, None, Condition::IfAbsent))?;
+        let reply = self.put(key.as_ref(), Some(value.as_ref()), None, Condition::Absent)?;
         Ok(reply == Reply::Ok)
     }
 
@@ -123,18 +121,18 @@ impl Flin {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<bool> {
-        let reply = self.database.write(set(key, value, Some(ttl), Condition::IfAbsent))?;
+        let reply = self.put(key.as_ref(), Some(value.as_ref()), Some(ttl), Condition::Absent)?;
         Ok(reply == Reply::Ok)
     }
 
     /// Deletes `key`, and returns whether it existed.
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        Ok(number(&self.database.write(Write::Delete { keys: vec![bytes(key)] })?) == 1)
+        Ok(number(&self.put(key.as_ref(), None, None, Condition::Always)?) == 1)
     }
 
     /// Deletes `key` and returns its value. If several threads take the same key, only one gets the value.
     pub fn take(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        Ok(parse(self.database.write(Write::GetDel { key: bytes(key) })?))
+        Ok(parse(self.put(key.as_ref(), None, None, Condition::String)?))
     }
 
     /// Adds `by` to the counter `key` and returns the sum. A missing counter is 0. A counter keeps
@@ -167,9 +165,8 @@ impl Flin {
         expected: Option<impl AsRef<[u8]>>,
         new: Option<impl AsRef<[u8]>>,
     ) -> Result<Swap> {
-        let (expected, value) = (expected.map(bytes), new.map(bytes));
-        let write = Write::CompareAndSet { key: bytes(key), expected, value };
-        Ok(match self.database.write(write)? {
+        let condition = Condition::Equal(expected.map(bytes));
+        Ok(match self.put(key.as_ref(), new.as_ref().map(AsRef::as_ref), None, condition)? {
             Reply::Ok => Swap::Done,
             found => Swap::Found(parse(found)),
         })
@@ -192,11 +189,7 @@ impl Flin {
     /// [`Error::Refused`](crate::Error::Refused) if one write or the whole batch exceeds a limit.
     /// Then none is done.
     pub fn write(&self, batch: Batch) -> Result<()> {
-        let write = Write::Atomic(batch.writes);
-        if write.size_bytes() > COMMAND_BYTES_MAX {
-            return Err(Refusal::BatchTooLarge.into());
-        }
-        self.database.write(write).map(drop)
+        self.database.write_batch(batch, Condition::Always).map(drop)
     }
 
     /// Deletes every key.
@@ -208,6 +201,17 @@ impl Flin {
     /// [`Durability::Fsync`](crate::Durability::Fsync) it always is.
     pub fn sync(&self) -> Result<()> {
         self.database.sync()
+    }
+
+    /// Sets or deletes one key.
+    fn put(
+        &self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        ttl: Option<Duration>,
+        condition: Condition,
+    ) -> Result<Reply> {
+        Ok(self.database.write_batch(Batch::of(key, value, ttl), condition)?.accepted()?)
     }
 }
 

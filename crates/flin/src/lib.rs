@@ -20,29 +20,33 @@
 //! # }
 //! ```
 //!
-//! It has the same state machine, log and formats on disk as a partition of a Flin cluster. A write
+//! It has the same state machine and log as a partition of a Flin cluster. A write
 //! that has returned survives a power failure; threads that write at the same time share one
 //! `fdatasync`. All calls block, and none needs an asynchronous runtime; in asynchronous code use
 //! the runtime's function for blocking calls.
 //!
 //! One process at a time can open a directory.
 
+mod backoff;
 mod backup;
 mod batch;
 mod clock;
+mod collector;
 #[cfg(test)]
 mod crash_tests;
 mod database;
 mod error;
 mod group_commit;
 mod handle;
+mod hash_rows;
 mod maintenance;
 mod open;
 mod options;
 mod queue;
-mod records_only;
 mod scan;
+mod space;
 mod stream;
+mod value_log;
 
 pub use backup::Backups;
 pub use batch::Batch;

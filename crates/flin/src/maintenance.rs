@@ -1,70 +1,105 @@
-//! The background thread of a database: it removes expired keys, truncates the log and, with
-//! relaxed durability, syncs it.
+//! The background threads of a database. Each has one job, so that a long collection or flush holds up no sync.
 
 use std::sync::Arc;
-use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use flin_storage::log::Log;
 use tracing::warn;
 
+use crate::collector::Collector;
 use crate::database::Database;
 use crate::error::{Error, Result};
-use crate::options::Durability;
 
-/// The time between two runs. With relaxed durability it is short because a writer that fills a
-/// segment of the log has to sync what is left of it.
+/// The time between two runs of a job.
 const INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time between two syncs while the log grows quickly. A writer that fills a segment has to sync what is left of it.
+const BUSY_INTERVAL: Duration = Duration::from_millis(2);
+/// So many bytes between two syncs are quick.
+const BUSY_BYTES: u32 = 512 << 10;
 
 /// The size of the log at which the engine is flushed and the log truncated. It limits how much is
 /// applied again when the database is opened.
 pub(crate) const LOG_BYTES_MAX: u64 = 128 << 20;
 
-/// The background thread. Dropping it ends the thread, after everything was synced.
+/// The background threads. Dropping it ends them, and makes everything durable.
 pub(crate) struct Maintenance {
-    stop: Option<SyncSender<()>>,
-    thread: Option<JoinHandle<()>>,
+    database: Arc<Database>,
+    is_closing: Arc<AtomicBool>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 impl Maintenance {
-    /// Starts the thread for `database`.
-    pub fn start(database: Arc<Database>, durability: Durability) -> Result<Self> {
-        let (stop, stopped) = sync_channel::<()>(0);
+    /// Starts the threads for `database`.
+    pub fn start(database: Arc<Database>) -> Result<Self> {
+        let mut maintenance =
+            Maintenance { database, is_closing: Arc::default(), threads: Vec::new() };
+        let (mut collector, is_closing) = (Collector::new(), maintenance.is_closing.clone());
+        maintenance.repeat("flin-collector", move |database| {
+            collector.run(database, &|| is_closing.load(Ordering::Relaxed)).map(|()| INTERVAL)
+        })?;
+        maintenance.repeat("flin-background", |database| {
+            let has_removed = database.remove_expired();
+            if database.values.log.size_bytes() > LOG_BYTES_MAX {
+                database.checkpoint()?;
+            }
+            Ok(if has_removed? { Duration::ZERO } else { INTERVAL })
+        })?;
+        let mut pause = BUSY_INTERVAL;
+        maintenance.repeat("flin-sync", move |database| {
+            let is_busy = database.values.log.unsynced_bytes() >= BUSY_BYTES;
+            pause = if is_busy { BUSY_INTERVAL } else { INTERVAL.min(2 * pause) };
+            database.sync().map(|()| pause)
+        })?;
+        Ok(maintenance)
+    }
+
+    /// Repeats `job`, which returns the time until its next run. The last run is when the database is being closed.
+    fn repeat(
+        &mut self,
+        name: &str,
+        mut job: impl FnMut(&Database) -> Result<Duration> + Send + 'static,
+    ) -> Result<()> {
+        let (database, is_closing) = (self.database.clone(), self.is_closing.clone());
         let run = move || {
-            while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(INTERVAL) {
-                match run_once(&database, durability == Durability::Relaxed) {
-                    Ok(()) => {}
+            let (mut pause, mut is_last) = (BUSY_INTERVAL, false);
+            while !is_last {
+                thread::park_timeout(pause);
+                is_last = is_closing.load(Ordering::Relaxed);
+                pause = match job(&database) {
+                    Ok(pause) => pause,
                     Err(error @ Error::TryLater(_)) => {
-                        warn!(%error, "maintenance of an embedded database has to wait")
+                        warn!(%error, "maintenance of an embedded database has to wait");
+                        INTERVAL
                     }
                     // If the log cannot be truncated, further writes would fill the disk.
                     Err(error) => {
                         warn!(%error, "an embedded database stops");
                         return database.stop(error);
                     }
-                }
-            }
-            if let Err(error) = database.sync() {
-                warn!(%error, "the last writes to an embedded database may not be durable");
+                };
             }
         };
-        let thread = thread::Builder::new().name("flin-background".to_owned()).spawn(run);
-        Ok(Maintenance { stop: Some(stop), thread: Some(thread.map_err(Error::stopped)?) })
+        self.threads
+            .push(thread::Builder::new().name(name.to_owned()).spawn(run).map_err(Error::stopped)?);
+        Ok(())
     }
 }
 
 impl Drop for Maintenance {
     fn drop(&mut self) {
-        drop(self.stop.take());
-        if let Some(thread) = self.thread.take() {
+        self.is_closing.store(true, Ordering::Relaxed);
+        for thread in self.threads.drain(..) {
+            thread.thread().unpark();
             // The thread has logged its errors itself.
             let _ = thread.join();
         }
+        if let Err(error) = self.database.sync() {
+            warn!(%error, "the last writes to an embedded database may not be durable");
+        } else if let Err(error) = self.database.empty_log() {
+            warn!(%error, "an embedded database will read its log when it is opened");
+        }
     }
-}
-
-fn run_once(database: &Database, sync: bool) -> Result<()> {
-    database.remove_expired()?;
-    database.truncate_log(LOG_BYTES_MAX)?;
-    if sync { database.sync() } else { Ok(()) }
 }

@@ -5,16 +5,24 @@ use std::sync::Arc;
 
 use flin_engine::data_dir::EmbeddedDir;
 use flin_engine::disk::RealDisk;
-use flin_engine::log::{LogOptions, SharedLog};
+use flin_engine::log::LogOptions;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_engine::table::{Table, TableOptions};
 
+use crate::batch::PARTITION;
 use crate::clock::Clock;
 use crate::database::{self, Database, Dependencies};
 use crate::error::{Error, Result};
 use crate::handle::Flin;
 use crate::maintenance::{LOG_BYTES_MAX, Maintenance};
 use crate::options::{Durability, Options};
+use crate::value_log::ValueLog;
+
+/// The size of the rows that the table hands to RocksDB at once. They are in memory up to four times.
+const DIRTY_BYTES: usize = 32 << 20;
+const WRITE_BUFFER_BYTES: usize = 8 << 20;
+/// Unlike the caches, the filter takes its memory at once.
+const FILTER_BYTES_MAX: usize = 64 << 20;
 
 impl Flin {
     /// Opens the database in the directory `path`, or creates it. All acknowledged writes are
@@ -36,43 +44,51 @@ impl Options {
     pub fn open(self, path: impl AsRef<Path>) -> Result<Flin> {
         let dependencies = open_files(path.as_ref(), &self)?;
         let database = Arc::new(Database::open(dependencies, self.durability)?);
-        let maintenance = Maintenance::start(database.clone(), self.durability)?;
+        let maintenance = Maintenance::start(database.clone())?;
         Ok(Flin::new(maintenance, database))
     }
 }
 
 /// Opens the log and the engine in `path`.
-fn open_files(path: &Path, options: &Options) -> Result<Dependencies> {
+fn open_files(path: &Path, options: &Options) -> Result<Dependencies<RealDisk>> {
     let directory = EmbeddedDir::open(path)?;
     let log_options = LogOptions {
+        // With relaxed durability the end of a segment is the only time at which writers wait for the disk.
+        segment_bytes: if options.durability == Durability::Fsync { 16 << 20 } else { 32 << 20 },
         budget_bytes: LOG_BYTES_MAX,
-        // The log is read only when the database is opened.
+        // Entries are read only when the database is opened.
         cache_bytes: 0,
         // Preallocated segments make syncs cheaper, but with relaxed durability no write waits for a sync.
         prefill: options.durability == Durability::Fsync,
         ..LogOptions::default()
     };
-    let log = SharedLog::open(RealDisk, &directory.log_dir(), log_options);
-    let log = log.map_err(Error::of_opened_log)?;
-    if !database::exists(&log) {
+    let values = ValueLog::open(RealDisk, &directory.log_dir(), log_options);
+    let values = values.map_err(Error::of_opened_log)?;
+    if options.durability == Durability::Relaxed {
+        values.log.expect_unsynced_writes();
+    }
+    if !database::exists(&*values.log) {
         // The log of a database is created before the first file of the engine.
         if !directory.is_without_state()? {
             let path = directory.path().display();
             return Err(Error::unusable(format!("the log in {path} was removed; restore it")));
         }
-        database::create(&log).map_err(Error::of_opened_log)?;
+        database::create(&*values.log).map_err(Error::of_opened_log)?;
     }
-    // One half is for blocks of RocksDB, the other for records.
-    let cache_bytes = options.cache_bytes / 2;
-    let rocks_options = RocksOptions { block_cache_bytes: cache_bytes, ..RocksOptions::default() };
-    let table_options = TableOptions::beside_rocksdb(rocks_options.write_buffer_bytes, cache_bytes);
-    let engine = RocksEngine::open(directory.state_dir(), rocks_options);
-    let engine = Table::with_flusher(engine.map_err(Error::of_opened_engine)?, table_options);
-    let engine = engine.map_err(Error::unusable)?;
-    Ok(Dependencies {
-        engine: Box::new(engine),
-        log: Box::new(log),
-        clock: Clock::system(),
-        directory: Some(directory),
-    })
+    // A half is for records, and a quarter for blocks of RocksDB and the filter of their keys. The allocator takes the rest, because
+    // each thread that has filled a cache keeps some of its memory.
+    let (cache_bytes, filter_bytes) =
+        (options.cache_bytes / 2, (options.cache_bytes / 16).min(FILTER_BYTES_MAX));
+    let rocks_options = RocksOptions {
+        block_cache_bytes: cache_bytes / 2 - filter_bytes,
+        write_buffer_bytes: WRITE_BUFFER_BYTES,
+        uses_zstd: false,
+        ..RocksOptions::default()
+    };
+    let engine =
+        RocksEngine::open(directory.state_dir(), rocks_options).map_err(Error::of_opened_engine)?;
+    let table = Table::with_flusher(engine, TableOptions { dirty_bytes: DIRTY_BYTES, cache_bytes })
+        .map_err(Error::unusable)?;
+    let table = table.with_key_filter(PARTITION, filter_bytes);
+    Ok(Dependencies { table, values, clock: Clock::system(), directory: Some(directory) })
 }

@@ -88,7 +88,7 @@ impl Queue {
     }
 
     fn read(&self, read: QueueRead) -> Result<Reply> {
-        self.db.database.read_snapshot(&Read::Queue { key: self.key.clone(), read })
+        self.db.database.read(&Read::Queue { key: self.key.clone(), read })
     }
 
     /// Does a write for a single message, and returns whether its lease was not over.

@@ -73,7 +73,7 @@ impl Stream {
     }
 
     fn read(&self, read: StreamRead) -> Result<Reply> {
-        self.db.database.read_snapshot(&Read::Stream { key: self.key.clone(), read })
+        self.db.database.read(&Read::Stream { key: self.key.clone(), read })
     }
 
     /// Adds an entry and returns its id, which is greater than those of all earlier entries.

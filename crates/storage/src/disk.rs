@@ -53,6 +53,9 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Allocates `len` bytes on the disk and makes the file that long. The new bytes are zeros.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
+    /// Advises that many short writes will come between two syncs, none beyond the present length. They may do without a system call.
+    fn expect_unsynced_writes(&self) {}
+
     /// Advises the kernel to drop the file from the page cache. Its content stays the same.
     fn evict(&self);
 

@@ -119,6 +119,9 @@ impl IndexEntry {
     /// The length of the longest entry.
     pub const BYTES_MAX: usize = 13;
 
+    /// What a [blind write](Engine::allows_blind_write) replaces.
+    pub const UNKNOWN: IndexEntry = IndexEntry { bytes: [0; IndexEntry::BYTES_MAX], length: 1 };
+
     /// An entry of one to [`IndexEntry::BYTES_MAX`] bytes.
     pub fn new(bytes: &[u8]) -> Self {
         let mut entry = IndexEntry { length: bytes.len() as u8, ..IndexEntry::default() };
@@ -254,6 +257,22 @@ pub trait Engine: Reader + Send + Sync + 'static {
 
     /// Announces reads of `keys`, so that their memory is fetched at the same time.
     fn prefetch(&self, _keys: &mut dyn Iterator<Item = &[u8]>) {}
+
+    /// The values of `keys`, which are looked up together. They need not be of one moment.
+    fn get_many(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
+        keys.iter().map(|key| self.get(key)).collect()
+    }
+
+    /// Brings the records at `keys` from the disk into the cache, so that [`Reader::peek`] is likely to know them.
+    fn preload(&self, _keys: &mut dyn Iterator<Item = &[u8]>) -> Result<()> {
+        Ok(())
+    }
+
+    /// Whether the record at `key` would have to be read from the disk, and is sure to have no expiry and no elements. A *blind
+    /// write* replaces it without that read, and counts the key as new. The engine counts later how often that was wrong.
+    fn allows_blind_write(&self, _key: &[u8]) -> bool {
+        false
+    }
 
     /// Whether the record of `key` was read since the last call, as far as the engine knows.
     fn was_read(&self, _key: &[u8]) -> bool {

@@ -50,7 +50,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         &["storage", "data", "groups", "proto", "resp", "acl", "commands", "batch", "mutant"],
     ),
     ("backup", &["storage", "data", "engine", "proto", "tls", "fakes"]),
-    ("flin", &["storage", "data", "engine", "backup", "fakes", "baseline"]),
+    ("flin", &["storage", "data", "engine", "backup", "fakes", "baseline", "powercut"]),
     (
         "node",
         &[

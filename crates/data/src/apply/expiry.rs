@@ -8,7 +8,10 @@ use flin_storage::ids::Timestamp;
 const TIME_MAX: u64 = i64::MAX as u64;
 
 /// When a value that is written at `now` expires, if the key expired at `old` before.
-pub(crate) fn resolve_expiry(
+///
+/// # Errors
+/// If the time is not positive, or too late.
+pub fn resolve_expiry(
     expiry: Expiry,
     old: Option<Timestamp>,
     now: Timestamp,

@@ -27,6 +27,7 @@ pub(crate) mod meter;
 mod open_entry;
 mod record_edits;
 mod removal_size;
+mod replace;
 mod unchanged;
 pub(crate) mod unique_ids;
 pub(crate) mod write_buffer;
@@ -53,8 +54,10 @@ use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
 
 pub use context::CommandEffects;
 pub use digest::Digest;
+pub use expiry::resolve_expiry;
 pub use meter::MeteredReader;
 pub use open_entry::{ExecutedEntry, ExecutedSection, OpenEntry, PartitionStates};
+pub use replace::replace_record;
 
 /// A run that keeps more than this in memory is full: finish it and begin another.
 pub const RUN_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -297,7 +297,7 @@ pub fn is_user_record(engine_key: &[u8]) -> bool {
 }
 
 /// The user key of an engine key in the data space.
-pub(crate) fn user_key_of_data(engine_key: &[u8]) -> &[u8] {
+pub fn user_key_of_data(engine_key: &[u8]) -> &[u8] {
     &engine_key[PREFIX_BYTES.min(engine_key.len())..]
 }
 

@@ -13,6 +13,8 @@
 //!   X  field expiry index: first expiry of a field (as in `T`) user key -> nothing
 //! 00 00 C                                                 -> the cluster's state, JSON
 //! 00 00 M                                                 -> GroupState of the meta group
+//! 00 00 O                                                 -> keys that an embedded database has counted twice (as `V`)
+//! 00 00 V                                                 -> live bytes of an embedded database (8 bytes, big endian)
 //! FF FF G | group (2 bytes, big endian)                   -> GroupState
 //! ```
 //!
@@ -25,13 +27,14 @@
 //! ids of nodes, or before format 3 positions (8 bytes, big endian).
 //!
 //! Every `D` has exactly one `H` or `I`, and one `T` if and only if it has an expiry. The engine keeps these
-//! [indexes]. A partition is one contiguous range,
+//! [indexes], in an embedded database of format 4 only `T`. A partition is one contiguous range,
 //! whichever group owns it.
 
 mod group_state;
 pub mod indexes;
 mod layout;
 mod partition_state;
+mod pointer;
 mod record;
 pub(crate) mod removals;
 
@@ -39,9 +42,10 @@ pub use group_state::GroupState;
 pub use layout::{
     CLUSTER_KEY, EngineKey, HASH_BITS, Space, expiry_range, group_key, group_range, hash_of,
     hash_range, holds_only_elements, is_user_record, may_hold_user_records, partition_of_row,
-    partition_range, prefix_end, space_range,
+    partition_range, prefix_end, space_range, user_key_of_data,
 };
-pub(crate) use layout::{element_of, element_range, prefix_of, timer_range, user_key_of_data};
+pub(crate) use layout::{element_of, element_range, prefix_of, timer_range};
 pub use partition_state::{DataSize, Owner, PartitionState, PartitionVersion};
+pub use pointer::ValuePointer;
 pub use record::{Extent, Kind, Layout, Record, RecordHeader};
 pub(crate) use record::{FieldExpiries, unreadable_record};

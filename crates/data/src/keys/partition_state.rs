@@ -160,6 +160,17 @@ impl PartitionState {
         }
     }
 
+    /// Changes the number of records of `database`.
+    pub(crate) fn add_keys(&mut self, database: Database, count: i64) {
+        self.keys = self.keys.saturating_add_signed(count);
+        if database != Database::DEFAULT {
+            match self.keys_in(database).saturating_add_signed(count) {
+                0 => self.database_keys.remove(&database),
+                keys => self.database_keys.insert(database, keys),
+            };
+        }
+    }
+
     /// The engine key of the record.
     pub fn key(partition: PartitionId) -> Bytes {
         EngineKey::Meta.to_bytes(partition)

@@ -96,12 +96,16 @@ pub enum Layout {
     Plain,
     /// From format 3 on, in blocks of limited size: a hash or set in its record, a list in a tree, a string in chunks.
     Blocks,
+    /// A string whose record has a [pointer](super::ValuePointer) in place of its value. No node has such a record.
+    Pointer,
 }
 
 /// The flags in the first byte of a record, from format 3 on.
 const HAS_VERSION: u8 = 0x80;
 const HAS_BLOCKS: u8 = 0x40;
 const HAS_NAMESPACE: u8 = 0x20;
+/// Stands for the data type in a record with [`Layout::Pointer`].
+const POINTER_KIND: u8 = 9;
 
 /// The record of a user key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -150,8 +154,12 @@ impl RecordHeader {
 
     /// Appends its bytes, with these further `flags`.
     pub(crate) fn write(self, flags: u8, out: &mut impl BufMut) {
-        let blocks = if self.layout == Layout::Blocks { HAS_BLOCKS } else { 0 };
-        let tag = (2 * self.kind as u8) | blocks | flags;
+        let tag = flags
+            | match self.layout {
+                Layout::Plain => 2 * self.kind as u8,
+                Layout::Blocks => (2 * self.kind as u8) | HAS_BLOCKS,
+                Layout::Pointer => 2 * POINTER_KIND,
+            };
         match self.expires {
             None => out.put_u8(tag - 1),
             Some(moment) => {
@@ -161,11 +169,22 @@ impl RecordHeader {
         }
     }
 
+    /// Its bytes, with room to append a value of `value_bytes`.
+    pub fn begin_record(self, value_bytes: usize) -> Vec<u8> {
+        let mut record = Vec::with_capacity(self.size_bytes() + value_bytes);
+        self.write(0, &mut record);
+        record
+    }
+
     /// The header of a record, and the offset of its value; `None` for bytes that no build has written.
-    pub(crate) fn parse(bytes: &[u8]) -> Option<(RecordHeader, usize)> {
+    pub fn parse(bytes: &[u8]) -> Option<(RecordHeader, usize)> {
         let (tag, rest) = bytes.split_first()?;
-        let kind = Kind::of((tag & !(HAS_VERSION | HAS_BLOCKS | HAS_NAMESPACE)).div_ceil(2))?;
-        let layout = if tag & HAS_BLOCKS == 0 { Layout::Plain } else { Layout::Blocks };
+        let number = (tag & !(HAS_VERSION | HAS_BLOCKS | HAS_NAMESPACE)).div_ceil(2);
+        let (kind, layout) = match (number, tag & HAS_BLOCKS) {
+            (POINTER_KIND, 0) => (Kind::String, Layout::Pointer),
+            (_, 0) => (Kind::of(number)?, Layout::Plain),
+            _ => (Kind::of(number)?, Layout::Blocks),
+        };
         let expires = match tag.is_multiple_of(2) {
             false => None,
             true => Some(Timestamp(u64::from_be_bytes(*rest.first_chunk::<8>()?))),

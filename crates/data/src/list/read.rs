@@ -20,7 +20,7 @@ const INDEXES_MAX: usize = REPLY_BYTES_MAX / size_of::<Reply>();
 pub(crate) fn read(stored: StoredCollection<'_>, read: &ListRead) -> Result<Reply> {
     match stored.layout {
         Layout::Blocks => reply_to(&ListTree::open(stored.metadata.clone(), stored)?, read),
-        Layout::Plain => reply_to(&PositionalList::new(stored), read),
+        _ => reply_to(&PositionalList::new(stored), read),
     }
 }
 

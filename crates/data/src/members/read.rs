@@ -33,7 +33,7 @@ pub(crate) fn read(
     let stored = view.collection(key, kind)?;
     let members = match stored.layout {
         Layout::Blocks => Members::Packed(Packed::decode(stored.metadata)?),
-        Layout::Plain => Members::Rows(LiveMembers::new(view, stored, read.members())?),
+        _ => Members::Rows(LiveMembers::new(view, stored, read.members())?),
     };
     Ok(reply_to(&members, read)?)
 }

@@ -3,7 +3,7 @@
 use crate::apply::context::ApplyContext;
 use crate::database::Database;
 use crate::database::operation::DatabaseWrite;
-use crate::keys::{EngineKey, Record};
+use crate::keys::{EngineKey, Layout, Record};
 use crate::operation::Write;
 use crate::reply::Reply;
 use crate::restore::RestoreState;
@@ -66,7 +66,7 @@ fn store(context: &mut ApplyContext<'_>, row: Row) -> Result<()> {
         (Some((_, element @ EngineKey::Element(..))), _) => {
             context.buffer.put_orphan(&element, row.value);
         }
-        (Some((_, EngineKey::Data(key))), Some(record)) => {
+        (Some((_, EngineKey::Data(key))), Some(record)) if record.layout != Layout::Pointer => {
             // A record that has expired is stored too, so that its elements are removed with it.
             let due_from = &mut context.state.due_from;
             *due_from = record.expires.map_or(*due_from, |expires| expires.min(*due_from));

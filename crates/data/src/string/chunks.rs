@@ -31,7 +31,7 @@ pub(crate) enum StringValue<'a> {
 /// The length of the string that has this record.
 pub(crate) fn length_of(record: &Record) -> Result<usize> {
     match record.layout {
-        Layout::Plain => Ok(record.value.len()),
+        Layout::Plain | Layout::Pointer => Ok(record.value.len()),
         Layout::Blocks => record
             .value
             .last_chunk()

@@ -76,7 +76,7 @@ pub(crate) fn bitmap(view: &PartitionView<'_>, key: &[u8], read: &BitmapRead) ->
 /// The value of the string that has `record`, unless it is too long for a reply.
 pub(crate) fn whole(view: &PartitionView<'_>, key: &[u8], record: Record) -> ReadResult<Bytes> {
     match record.layout {
-        Layout::Plain => Ok(record.value),
+        Layout::Plain | Layout::Pointer => Ok(record.value),
         Layout::Blocks => {
             with_value(view, key, Some(record), |value| slice(value, 0..value.length()))
         }

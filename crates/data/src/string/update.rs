@@ -98,7 +98,7 @@ pub(crate) fn reply_if_unchanged(
         return Ok(None);
     }
     let chunks = match record.layout {
-        Layout::Plain => None,
+        Layout::Plain | Layout::Pointer => None,
         Layout::Blocks => context.collection(key, Kind::String)?,
     };
     let bitmap = match &chunks {

@@ -4,14 +4,15 @@ use std::path::{Path, PathBuf};
 
 use flin_storage::feature_level::FeatureLevel;
 
-use super::identity::EMBEDDED_LINE;
+use super::identity::{EMBEDDED_LINE, ROWS};
 use super::{
     DataDirError, IDENTITY, JOINING, LOG, Lock, Owner, RETIRED, STATE, TITLE, create_and_lock,
     create_subdirs, failed, is_empty_dir, read_owner, write_atomically,
 };
+use crate::disk::sync_dir;
 
-/// The format of new directories: nothing that a later feature level added is stored in them.
-const FORMAT: FeatureLevel = FeatureLevel::FIRST;
+/// The format of a directory that this version has written to: values may be in the log, and there is no hash index.
+const FORMAT: FeatureLevel = FeatureLevel::FOURTH;
 
 /// The directory of an embedded database that this process has locked. Dropping it unlocks the directory.
 #[derive(Debug)]
@@ -40,27 +41,41 @@ impl EmbeddedDir {
         match read_owner(&path)? {
             Some(Owner::Embedded(_)) => {}
             Some(Owner::Node(_)) => return Err(DataDirError::NodeData { path }),
-            None => write_identity(&path, FORMAT)?,
+            None => write_identity(&path, FeatureLevel::FIRST)?,
         }
         create_subdirs(&path)?;
         Ok(EmbeddedDir { path, _lock: lock })
     }
 
-    /// The newest format that its rows may have.
+    /// The newest format that its rows may have in a backup. Only a restore raises it.
     ///
     /// # Errors
     /// If the mark cannot be read.
-    pub fn format(&self) -> Result<FeatureLevel, DataDirError> {
-        let owner = read_owner(&self.path)?;
-        Ok(if let Some(Owner::Embedded(format)) = owner { format } else { FORMAT })
+    pub fn format_of_rows(&self) -> Result<FeatureLevel, DataDirError> {
+        Ok(self.formats()?[1])
     }
 
-    /// Marks the directory with at least this `format`, so that versions that cannot read its rows refuse it.
+    /// Marks the directory with the format of this version, so that older ones refuse it, and its `rows` with at least that one.
     ///
     /// # Errors
     /// If the mark cannot be written.
-    pub fn raise_format(&self, format: FeatureLevel) -> Result<(), DataDirError> {
-        write_identity(&self.path, self.format()?.max(format))
+    pub fn raise_format(&self, rows: FeatureLevel) -> Result<(), DataDirError> {
+        match self.formats()? {
+            // A process may have been killed before the mark was durable.
+            [FORMAT, marked] if marked >= rows => {
+                sync_dir(&self.path).map_err(failed("sync", &self.path))
+            }
+            [_, marked] => write_identity(&self.path, marked.max(rows)),
+        }
+    }
+
+    fn formats(&self) -> Result<[FeatureLevel; 2], DataDirError> {
+        let owner = read_owner(&self.path)?;
+        Ok(if let Some(Owner::Embedded(formats)) = owner {
+            formats
+        } else {
+            [FeatureLevel::FIRST; 2]
+        })
     }
 
     /// The path of the directory.
@@ -88,7 +103,7 @@ impl EmbeddedDir {
     }
 }
 
-fn write_identity(path: &Path, format: FeatureLevel) -> Result<(), DataDirError> {
-    let text = format!("{TITLE}\nformat = {format}\n{EMBEDDED_LINE}\n");
+fn write_identity(path: &Path, rows: FeatureLevel) -> Result<(), DataDirError> {
+    let text = format!("{TITLE}\nformat = {FORMAT}\n{EMBEDDED_LINE}\n{ROWS}{rows}\n");
     write_atomically(path, IDENTITY, &text, "write the identity in")
 }

@@ -21,6 +21,8 @@ use crate::disk::if_exists;
 
 /// The third line of the identity of an embedded database. That of a node has its cluster there.
 pub(super) const EMBEDDED_LINE: &str = "embedded";
+/// Its fourth line. Without it the rows have the format of the directory.
+pub(super) const ROWS: &str = "rows = ";
 
 const CHECKSUM: &str = "checksum = ";
 
@@ -39,8 +41,8 @@ pub struct Identity {
 /// The kinds of owners of a directory.
 pub(super) enum Owner {
     Node(Identity),
-    /// With the format of the directory.
-    Embedded(FeatureLevel),
+    /// With the formats of the directory, and of its rows as a backup has them.
+    Embedded([FeatureLevel; 2]),
 }
 
 pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>, DataDirError> {
@@ -67,7 +69,8 @@ pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>, DataDirError> {
         return Err(DataDirError::Newer { path: path.to_path_buf(), found: format });
     }
     if text.lines().nth(2) == Some(EMBEDDED_LINE) {
-        return Ok(Some(Owner::Embedded(format)));
+        let rows = text.lines().nth(3).and_then(|line| line.strip_prefix(ROWS)?.parse().ok());
+        return Ok(Some(Owner::Embedded([format, rows.map_or(format, FeatureLevel)])));
     }
     let cluster_id = value("cluster").and_then(|id| id.parse().ok());
     let node_id = value("node").and_then(|id| id.parse().ok().filter(|id| *id > 0));

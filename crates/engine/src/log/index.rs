@@ -293,7 +293,7 @@ impl GroupLog {
 /// usually need only the newest entries.
 #[derive(Debug)]
 pub(super) struct CacheEviction {
-    bytes_max: u64,
+    pub bytes_max: u64,
     bytes: u64,
     entries: usize,
     /// The runs of entries that were written, each by its last index, the oldest first.

@@ -25,6 +25,7 @@
 mod end_marker;
 mod format;
 mod index;
+mod kept;
 mod locations;
 mod metadata;
 mod page_cache;
@@ -133,7 +134,20 @@ impl<D: Disk> SharedLog<D> {
     /// invalid.
     pub fn open(disk: D, dir: &Path, options: LogOptions) -> Result<Self, LogError> {
         options.validate()?;
-        recovery::open(disk, dir, &options)
+        recovery::open(disk, dir, &options, D::remove)
+    }
+
+    /// Gives [that advice](DiskFile::expect_unsynced_writes) for each segment from now on.
+    pub fn expect_unsynced_writes(&self) {
+        let mut writer = self.writer();
+        writer.is_rarely_synced = true;
+        writer.active.file.expect_unsynced_writes();
+    }
+
+    /// What a sync would have to write now.
+    pub fn unsynced_bytes(&self) -> u32 {
+        let writer = self.writer();
+        writer.position.saturating_sub(writer.active.synced())
     }
 
     /// Notes outside of the segments how far the log is durable, so that opening notices if any of that is lost. Each new segment

@@ -105,8 +105,8 @@ fn run<F: DiskFile>(queued: &Receiver<(Job, Weak<Segment<F>>)>) {
         let Some(segment) = segment.upgrade() else { continue };
         match job {
             Job::Prefetch => prefetch(&segment),
-            // The Raft thread counts on finding it there.
-            Job::Evict if segment.is_prefetched() => {}
+            // The Raft thread counts on finding it there, or readers of values do.
+            Job::Evict if segment.is_prefetched() || segment.is_kept() => {}
             Job::Evict => segment.file.evict(),
         }
     }

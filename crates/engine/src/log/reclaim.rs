@@ -21,6 +21,7 @@ use flin_storage::log::LogError;
 
 use super::SharedLog;
 use super::index::{EntrySource, Index};
+use super::kept::set_aside;
 use super::locations::EntryLocation;
 use super::payload::encode_moved;
 use super::segment::Segment;
@@ -61,7 +62,9 @@ impl<D: Disk> SharedLog<D> {
             return Ok(());
         }
         let free_bytes_max = budget_bytes.saturating_sub(self.index().segments_bytes());
-        self.pool.retire(dead, free_bytes_max).map_err(|source| {
+        let (kept, dead): (Vec<_>, _) = dead.into_iter().partition(|segment| segment.is_kept());
+        let renamed = kept.iter().try_for_each(|segment| set_aside(&self.disk, &segment.path));
+        renamed.and_then(|()| self.pool.retire(dead, free_bytes_max)).map_err(|source| {
             let act = format!("recycle or remove old log segments in {}", self.dir.display());
             self.stop(LogError::Disk { act, source })
         })

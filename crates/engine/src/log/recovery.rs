@@ -56,10 +56,12 @@ struct Tail {
     synced: usize,
 }
 
+/// `discard` gets the files of segments that an interrupted reclaim or opening has left.
 pub(super) fn open<D: Disk>(
     disk: D,
     dir: &Path,
     options: &LogOptions,
+    discard: fn(&D, &Path) -> io::Result<()>,
 ) -> Result<SharedLog<D>, LogError> {
     let failed = |source| LogError::Disk { act: format!("open the log {}", dir.display()), source };
     disk.create_dir(dir).map_err(failed)?;
@@ -77,7 +79,7 @@ pub(super) fn open<D: Disk>(
     check_end(dir, newest.as_ref(), end_marker.position())?;
 
     for path in unlinked {
-        disk.remove(&path).map_err(failed)?;
+        discard(&disk, &path).map_err(failed)?;
     }
     // A new log numbers its segments from one. If all segments of an earlier log were lost, its
     // free files may hold records of segments with the same numbers, which would be valid here. So
@@ -359,7 +361,7 @@ mod tests {
         disk.create_dir(dir).expect("an empty disk");
         let file = disk.create(&segment_path(dir, 1)).expect("an empty disk");
         file.write_at(&bytes, 0).expect("the disk works");
-        open(disk, dir, &LogOptions { prefill: false, ..LogOptions::default() })
+        SharedLog::open(disk, dir, LogOptions { prefill: false, ..LogOptions::default() })
     }
 
     fn corruption(payloads: &[Vec<u8>]) -> String {

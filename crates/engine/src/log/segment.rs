@@ -1,7 +1,10 @@
 //! Segment files and their names.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
+
+/// The extension of a [kept](super::kept) segment that the log has dropped.
+pub(super) const KEPT_EXTENSION: &str = "values";
 
 /// An open segment file.
 #[derive(Debug)]
@@ -15,6 +18,8 @@ pub(super) struct Segment<F> {
     /// Everything below this offset is durable.
     synced: AtomicU32,
     prefetch: AtomicU8,
+    /// See [`super::kept`]. It is set under the lock of the index.
+    pub is_kept: AtomicBool,
 }
 
 /// How far a segment is on its way into the page cache.
@@ -28,7 +33,12 @@ pub(super) enum Prefetch {
 impl<F> Segment<F> {
     pub fn new(sequence: u64, path: PathBuf, file: F, length: u64, synced: u32) -> Self {
         let prefetch = AtomicU8::new(Prefetch::NotRequested as u8);
-        Segment { sequence, path, file, length, synced: AtomicU32::new(synced), prefetch }
+        let (synced, is_kept) = (AtomicU32::new(synced), AtomicBool::new(false));
+        Segment { sequence, path, file, length, synced, prefetch, is_kept }
+    }
+
+    pub fn is_kept(&self) -> bool {
+        self.is_kept.load(Ordering::Relaxed)
     }
 
     pub fn is_prefetched(&self) -> bool {

@@ -21,6 +21,7 @@ use super::metadata::{self, Change, GroupMetadata};
 use super::payload::{ENTRY_HEADER_BYTES, encode_checkpoint, encode_edit};
 use super::segment::{Segment, segment_path};
 use super::segment_pool::SegmentPool;
+use crate::disk::{MAPPED_BLOCK_BYTES, MAPPED_WRITE_BYTES_MAX};
 
 /// The most bytes that an edit takes besides its entries.
 const EDIT_BYTES: usize = 64;
@@ -38,13 +39,15 @@ pub(super) struct Writer<F> {
     pub active: Arc<Segment<F>>,
     /// The offset of its next record.
     pub position: u32,
+    /// See [`SharedLog::expect_unsynced_writes`].
+    pub is_rarely_synced: bool,
     /// The record that is being encoded: room for its frame, then its payload.
     pub record: Vec<u8>,
     /// The offset in `record` of each entry.
     pub entry_offsets: Vec<usize>,
     /// For each edit of the current write its group, its change, and the group's metadata after it.
     planned: Vec<(GroupId, Change, GroupMetadata)>,
-    /// The metadata after the last planned edit of each group.
+    /// The metadata after the last planned edit of each group, for the edits that follow.
     latest: HashMap<GroupId, GroupMetadata>,
 }
 
@@ -53,6 +56,7 @@ impl<F> Writer<F> {
         Writer {
             active,
             position,
+            is_rarely_synced: false,
             record: Vec::new(),
             entry_offsets: Vec::new(),
             planned: Vec::new(),
@@ -83,7 +87,9 @@ impl<F> Writer<F> {
                 term_in(&edits[..at], id, entry).or_else(|| index.groups.get(&id)?.term(entry))
             };
             let after = metadata::apply(id, before, change, term_of).map_err(LogError::Refused)?;
-            self.latest.insert(id, after);
+            if at + 1 < edits.len() {
+                self.latest.insert(id, after);
+            }
             self.planned.push((id, change, after));
         }
         if bytes > RECORD_BYTES_MAX {
@@ -95,7 +101,8 @@ impl<F> Writer<F> {
 
     /// Applies the planned edits, whose record is at `offset`, to the index.
     fn publish(&self, index: &mut Index<F>, edits: &[LogEdit], offset: u32) {
-        let mut entry_offsets = self.entry_offsets.iter();
+        let (mut entry_offsets, has_cache) =
+            (self.entry_offsets.iter(), index.eviction.bytes_max > 0);
         for (edit, (id, change, metadata)) in edits.iter().zip(&self.planned) {
             index.update(*id, *change, *metadata);
             let LogEdit::Append { entries, .. } = edit else { continue };
@@ -106,9 +113,11 @@ impl<F> Writer<F> {
                     offset: offset + *in_record as u32,
                     length: entry.data.len() as u32,
                 };
-                index.push(*id, location, Some((entry.kind, entry.data.clone())));
+                index.push(*id, location, has_cache.then(|| (entry.kind, entry.data.clone())));
             }
-            index.evict(*id, metadata.last);
+            if has_cache {
+                index.evict(*id, metadata.last);
+            }
         }
     }
 }
@@ -157,8 +166,10 @@ impl<D: Disk> SharedLog<D> {
         let offset = writer.position;
         seal(&mut writer.record, active.sequence, offset, active.synced());
         // To write a part of a page that it has not cached, the kernel first reads that page from the disk. So the first
-        // write to a page fills the rest of it with zeros.
-        let page_end = |at: u64| at.next_multiple_of(PAGE_BYTES).min(active.length);
+        // write to a page fills the rest of it with zeros. A mapping needs a whole block.
+        let is_mapped = writer.is_rarely_synced && length <= MAPPED_WRITE_BYTES_MAX;
+        let mask = if is_mapped { MAPPED_BLOCK_BYTES as u64 } else { PAGE_BYTES } - 1;
+        let page_end = |at: u64| ((at + mask) & !mask).min(active.length);
         let (start, end) = (u64::from(offset), u64::from(offset) + length as u64);
         if end > page_end(start) {
             writer.record.resize((page_end(end) - start) as usize, 0);
@@ -172,7 +183,11 @@ impl<D: Disk> SharedLog<D> {
     }
 
     /// Syncs the active segment and replaces it by a new one with room for a record of `length` bytes.
-    fn rotate(&self, writer: &mut Writer<D::File>, length: usize) -> Result<(), LogError> {
+    pub(super) fn rotate(
+        &self,
+        writer: &mut Writer<D::File>,
+        length: usize,
+    ) -> Result<(), LogError> {
         self.sync_segment(&writer.active, writer.position)?;
         let header = Header {
             sequence: writer.active.sequence + 1,
@@ -186,6 +201,9 @@ impl<D: Disk> SharedLog<D> {
             CreateError::Retryable(error) => error,
             CreateError::Uncertain(error) => self.stop(error),
         })?;
+        if writer.is_rarely_synced {
+            segment.file.expect_unsynced_writes();
+        }
         writer.active = Arc::new(segment);
         writer.position = position;
         self.mark_end_of(&writer.active);

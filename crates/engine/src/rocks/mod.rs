@@ -107,6 +107,8 @@ pub struct RocksOptions {
     /// waits for the disk. RocksDB can also adjust the limit by itself, but begins so low that a burst
     /// of writes stops for seconds.
     pub background_bytes_per_second: Option<u64>,
+    /// Whether the last level is compressed with zstd, which is smaller and slower than LZ4.
+    pub uses_zstd: bool,
     /// The free space until [`Engine::set_free_space`] tells it. RocksDB starts compactions while it opens.
     pub free_bytes: u64,
 }
@@ -120,6 +122,7 @@ impl Default for RocksOptions {
             open_files_max: 1_024,
             blob_bytes_min: 16 << 10,
             background_bytes_per_second: None,
+            uses_zstd: true,
             free_bytes: u64::MAX,
         }
     }
@@ -218,8 +221,10 @@ fn db_options(options: &RocksOptions) -> std::result::Result<Options, rocksdb::E
     db.set_paranoid_checks(true);
     db.set_block_based_table_factory(&blocks);
     db.set_compression_type(DBCompressionType::Lz4);
-    db.set_bottommost_compression_type(DBCompressionType::Zstd);
-    db.set_bottommost_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, 0, true);
+    if options.uses_zstd {
+        db.set_bottommost_compression_type(DBCompressionType::Zstd);
+        db.set_bottommost_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, 0, true);
+    }
     db.set_level_compaction_dynamic_level_bytes(true);
     db.set_target_file_size_base(TABLE_FILE_BYTES);
     db.set_write_buffer_size(options.write_buffer_bytes);
@@ -327,6 +332,15 @@ impl Engine for RocksEngine {
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::Persisted);
         self.unless_replaced(key, || get(self.db.get_opt(key, &options)))
+    }
+
+    fn get_many(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
+        // For one key `MultiGet` is the slower call.
+        if keys.len() == 1 || keys.iter().any(|key| self.replacements.hides(key)) {
+            return keys.iter().map(|key| self.get(key)).collect();
+        }
+        let found = keys.iter().zip(self.db.multi_get(keys));
+        found.map(|(key, value)| self.unless_replaced(key, || get(value))).collect()
     }
 
     fn with_snapshot(&self, read: ReadView<'_>) -> Result<()> {

@@ -48,6 +48,7 @@ pub(super) struct Content {
     bytes: usize,
     /// How many deleted rows scans have passed.
     passed_tombstones: AtomicUsize,
+    pub(super) lacks_hash_index: bool,
 }
 
 /// The versions of one key.
@@ -84,7 +85,8 @@ impl DirtyRows {
     /// No rows yet, and room for as many as these. They will be written `after` that edit.
     pub(super) fn successor(&self, after: Sequence) -> DirtyRows {
         let histories = Vec::with_capacity(self.read().histories.len());
-        DirtyRows(RwLock::new(Content { after, histories, ..Content::default() }))
+        let lacks_hash_index = self.read().lacks_hash_index;
+        DirtyRows(RwLock::new(Content { after, histories, lacks_hash_index, ..Content::default() }))
     }
 
     pub(super) fn read(&self) -> RwLockReadGuard<'_, Content> {
@@ -146,7 +148,12 @@ impl Content {
     pub(super) fn slows_down_reads(&self) -> bool {
         let drain = self.histories.len() * TOMBSTONES_PER_DRAINED_ROW;
         self.passed_tombstones.load(Ordering::Relaxed) >= drain.max(PASSED_TOMBSTONES_MIN)
-            || self.range_tombstones.iter().any(|(_, it)| may_hold_user_records(&it.start, &it.end))
+            || self.hides_records()
+    }
+
+    /// Whether a range tombstone may hide records of user keys.
+    pub(super) fn hides_records(&self) -> bool {
+        self.range_tombstones.iter().any(|(_, it)| may_hold_user_records(&it.start, &it.end))
     }
 
     /// Adds `row`, whose key has this `hash`, here and to the index. Returns its position.
@@ -191,9 +198,12 @@ impl Content {
 
         let mut added = 0;
         if !mem::replace(is_hashed, true) {
-            self.order.add_hash(key, position);
+            if !self.lacks_hash_index {
+                self.order.add_hash(key, position);
+                added += 1;
+            }
             // From the next change on, the replaced row is one that was added here.
-            added += 1 + usize::from(self.order.add_expiry(key, &replaced, position));
+            added += usize::from(self.order.add_expiry(key, &replaced, position));
         }
         added += usize::from(self.order.add_expiry(key, &entry, position));
         self.bytes += added * (SORTED_KEY_OVERHEAD_BYTES + key.len());
@@ -246,6 +256,12 @@ impl Content {
     /// What names the newest version of each key in the index.
     pub(super) fn newest(&self) -> impl Iterator<Item = (KeyHash, Sequence)> {
         self.histories.iter().map(|history| (history.hash, history.newest.since))
+    }
+
+    /// The records of user keys that exist after these rows.
+    pub(super) fn records(&self) -> impl Iterator<Item = (KeyHash, &[u8])> {
+        let records = self.histories.iter().filter(|it| is_user_record(it.last().key()));
+        records.filter_map(|it| Some((it.hash, it.last().value()?)))
     }
 
     fn key_at(&self, position: u32) -> &[u8] {

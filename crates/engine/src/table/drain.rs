@@ -1,10 +1,12 @@
 //! Turns sealed rows into one batch for the engine.
 
-use flin_data::keys::{EngineKey, indexes};
+use flin_data::keys::{EngineKey, Space, indexes};
 use flin_mutant::{Bug, is_active};
-use flin_storage::engine::{IndexEntry, RowEdit, Rows};
+use flin_storage::engine::{Engine, IndexEntry, Result, RowEdit, Rows};
+use flin_storage::ids::PartitionId;
 
 use super::dirty::Content;
+use super::overcount::{OVERCOUNT_KEY, overcount_after};
 use super::row::Sequence;
 
 /// The effect of all edits of some dirty rows: the range tombstones, then the last version of each key, then what has changed in
@@ -13,15 +15,15 @@ pub(super) struct DrainedRows<'a> {
     content: &'a Content,
     /// The keys and values of the index rows.
     index_bytes: Vec<u8>,
-    index_rows: Vec<IndexRow>,
+    index_rows: Vec<(u128, IndexRow)>,
     /// The head of each key, and its position.
     rows: Vec<(u128, usize)>,
     bytes: usize,
+    overcount: Option<u64>,
 }
 
 /// A row among the bytes of all.
 struct IndexRow {
-    head: u128,
     start: usize,
     key_length: usize,
     value_length: Option<u8>,
@@ -36,6 +38,7 @@ impl<'a> DrainedRows<'a> {
             index_rows: Vec::new(),
             rows,
             bytes: 0,
+            overcount: None,
         };
         let mut scratch = Vec::new();
         for (position, history) in content.histories().iter().enumerate() {
@@ -59,29 +62,48 @@ impl<'a> DrainedRows<'a> {
         drained
     }
 
+    /// Adds the row of the [overcount](super::overcount), before `engine` gets them.
+    pub(super) fn count_blind_writes(
+        &mut self,
+        engine: &dyn Engine,
+        partition: PartitionId,
+    ) -> Result<()> {
+        let sorted = self.rows.iter().map(|(_, position)| &self.content.histories()[*position]);
+        self.overcount = overcount_after(engine, (partition, self.content), sorted)?;
+        Ok(())
+    }
+
     fn add_index_row(&mut self, edit: RowEdit<'_>) {
         let (key, value) = match edit {
             RowEdit::Put { key, value } => (key, Some(value)),
             RowEdit::Delete { key } => (key, None),
             RowEdit::DeleteRange { .. } => unreachable!("a record changes single rows"),
         };
-        self.index_rows.push(IndexRow {
-            head: head_of(key),
-            start: self.index_bytes.len(),
-            key_length: key.len(),
-            value_length: value.map(|value| value.len() as u8),
-        });
+        if self.content.lacks_hash_index && !Space::Expiry.has(key) {
+            return;
+        }
+        let (start, value_length) = (self.index_bytes.len(), value.map(|value| value.len() as u8));
+        self.index_rows
+            .push((head_of(key), IndexRow { start, key_length: key.len(), value_length }));
         self.index_bytes.extend_from_slice(key);
         self.index_bytes.extend_from_slice(value.unwrap_or_default());
     }
 
-    /// Most comparisons end within the heads, without a look at the memory of the keys.
     fn sort(&mut self) {
-        let key = |position: usize| self.content.histories()[position].last().key();
-        self.rows.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| key(a.1).cmp(key(b.1))));
-        let key = |row: &IndexRow| row.pair(&self.index_bytes).0;
-        self.index_rows
-            .sort_unstable_by(|a, b| a.head.cmp(&b.head).then_with(|| key(a).cmp(key(b))));
+        sort_by_heads(&mut self.rows, |position| self.content.histories()[*position].last().key());
+        sort_by_heads(&mut self.index_rows, |row| row.pair(&self.index_bytes).0);
+    }
+}
+
+/// Sorts items with the heads of their keys. Most comparisons end within those or the next heads, without a look at the memory of
+/// the keys.
+fn sort_by_heads<'k, T>(items: &mut [(u128, T)], key: impl Fn(&T) -> &'k [u8]) {
+    items.sort_unstable_by_key(|(head, _)| *head);
+    for same in items.chunk_by_mut(|a, b| a.0 == b.0).filter(|same| same.len() > 1) {
+        for (head, item) in &mut *same {
+            *head = head_of(key(item).get(size_of::<u128>()..).unwrap_or_default());
+        }
+        same.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| key(&a.1).cmp(key(&b.1))));
     }
 }
 
@@ -94,11 +116,14 @@ impl Rows for DrainedRows<'_> {
         for range in self.content.range_tombstones(Sequence::LATEST) {
             visit(RowEdit::DeleteRange { from: &range.start, to: &range.end });
         }
+        if let Some(count) = self.overcount {
+            visit(RowEdit::Put { key: OVERCOUNT_KEY, value: &count.to_be_bytes() });
+        }
         for (_, position) in &self.rows {
             let row = self.content.histories()[*position].last();
             visit(RowEdit::of(row.key(), row.value()));
         }
-        for (key, value) in self.index_rows.iter().map(|row| row.pair(&self.index_bytes)) {
+        for (key, value) in self.index_rows.iter().map(|(_, row)| row.pair(&self.index_bytes)) {
             visit(RowEdit::of(key, value));
         }
     }

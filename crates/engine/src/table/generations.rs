@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use flin_data::keys::{indexes, is_user_record, may_hold_user_records};
+use flin_data::keys::{PartitionState, indexes, is_user_record, may_hold_user_records};
 use flin_storage::engine::{Edit, WriteBatch};
+use flin_storage::ids::PartitionId;
 use flin_storage::merge::Direction;
 
 use super::dirty::{DirtyRows, Writer};
@@ -26,6 +27,8 @@ pub(super) struct Generations {
     pub(super) sealed: Option<Arc<DirtyRows>>,
     /// When they were sealed; `None` without a flusher.
     pub(super) sealed_at: Option<Instant>,
+    /// The record of a partition after the last batch, if that has no row yet. See [`super::Table::write_with_state`].
+    pub(super) state: Option<(PartitionId, PartitionState)>,
     /// Where rows are put together.
     scratch: Vec<u8>,
 }
@@ -52,13 +55,17 @@ impl Generations {
         let mut writer = Writer { index, last, has_snapshots };
         let mut edits = batch.edits.into_iter();
         while edits.len() > 0 {
-            let next = edits.as_slice().iter().take(PREFETCHED_KEYS);
-            let hashes = Vec::from_iter(next.map(|edit| index.hash(edit.key())));
+            let mut hashes = [KeyHash::default(); PREFETCHED_KEYS];
+            let hashes = &mut hashes[..edits.len().min(PREFETCHED_KEYS)];
+            hashes
+                .iter_mut()
+                .zip(edits.as_slice())
+                .for_each(|(hash, edit)| *hash = index.hash(edit.key()));
             let active = self.active.read();
-            index.prefetch(&hashes, |position| active.touch(position));
+            index.prefetch(hashes, |position| active.touch(position));
             drop(active);
 
-            for (hash, edit) in hashes.into_iter().zip(&mut edits) {
+            for (&hash, edit) in hashes.iter().zip(&mut edits) {
                 self.edit(&mut writer, hash, edit);
             }
         }

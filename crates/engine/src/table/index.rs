@@ -20,10 +20,12 @@ const HAND_STEP: usize = 0x9E37_79B1;
 
 /// How many keys are prefetched together. Their shards are locked meanwhile.
 pub(super) const PREFETCHED_KEYS: usize = 32;
+/// For fewer keys the locks cost more than the waits.
+const PREFETCHED_KEYS_MIN: usize = 4;
 
 /// The hash of an engine key. It is computed once for each edit, and kept with the row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct KeyHash(u64);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct KeyHash(pub(super) u64);
 
 impl KeyHash {
     /// Buckets are chosen by the lowest bits of a hash, and told apart by the highest.
@@ -114,6 +116,10 @@ impl Index {
         self.epoch.fetch_add(1, Ordering::SeqCst);
     }
 
+    pub(super) fn has(&self, hash: KeyHash, key: &[u8]) -> bool {
+        self.shard(hash).slots.find(hash.0, |slot| slot.is_of(hash, key)).is_some()
+    }
+
     /// The slot of `key`, which counts as read.
     pub(super) fn read(&self, hash: KeyHash, key: &[u8]) -> Option<Slot> {
         let mut shard = self.shard(hash);
@@ -128,7 +134,7 @@ impl Index {
     /// A lookup waits for memory three times in a row. Here no load depends on those of another key,
     /// and no lock comes between them, so the processor waits for many at once.
     pub(super) fn prefetch(&self, hashes: &[KeyHash], touch_dirty: impl Fn(u32) -> u8) {
-        if hashes.len() < 2 {
+        if hashes.len() < PREFETCHED_KEYS_MIN {
             return;
         }
         let needed = hashes.iter().fold(0_u64, |needed, hash| needed | 1 << hash.shard());

@@ -39,7 +39,9 @@ mod dirty;
 mod drain;
 mod generations;
 mod index;
+mod key_filter;
 mod order;
+mod overcount;
 mod row;
 mod shared;
 mod snapshot;
@@ -53,20 +55,25 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use flin_data::keys::is_user_record;
+use flin_data::keys::{PartitionState, is_user_record};
 use flin_mutant::{Bug, is_active};
 use flin_storage::blocking::Blocking;
 use flin_storage::engine::{
     DiskBytes, Edit, Engine, KeyRange, ReadView, Reader, Result, Stage, Visit, WriteBatch, contains,
 };
+use flin_storage::ids::PartitionId;
 
 use self::index::PREFETCHED_KEYS;
+use self::key_filter::KeyFilter;
+pub use self::overcount::overcount;
 use self::row::Row;
-use self::shared::Shared;
+use self::shared::{BeforeDrain, Shared};
 use self::snapshot::Snapshot;
 
 /// A first scan sorts the dirty rows of its key space, and a flush deletes them one by one, while other threads wait.
 const DIRTY_BYTES_MAX: usize = 64 << 20;
+
+type StateOf<'a> = (PartitionId, &'a PartitionState);
 
 /// The memory of a [`Table`].
 #[derive(Clone, Copy, Debug)]
@@ -116,14 +123,72 @@ impl<E: Engine> Table<E> {
         Ok(table)
     }
 
+    /// Keeps no hash index. It is for a new table whose readers never `SCAN`.
+    #[must_use]
+    pub fn without_hash_index(self) -> Self {
+        self.shared.dirty().active.write().lacks_hash_index = true;
+        self
+    }
+
+    /// Keeps a [filter](key_filter) of so many `bytes`. It is for a new table that installs nothing, and has one `partition`.
+    #[must_use]
+    pub fn with_key_filter(self, partition: PartitionId, bytes: usize) -> Self {
+        self.shared.key_filter.get_or_init(|| KeyFilter::new(partition, bytes));
+        match &self.flusher {
+            Some(flusher) => flusher.thread().unpark(),
+            None => _ = self.shared.build_filter(),
+        }
+        self
+    }
+
+    /// Calls `prepare` before the engine gets any rows. It makes durable what they point to.
+    #[must_use]
+    pub fn before_each_drain(
+        self,
+        prepare: impl Fn() -> Result<()> + Send + Sync + 'static,
+    ) -> Self {
+        self.shared.before_drain.get_or_init(|| BeforeDrain(Box::new(prepare)));
+        self
+    }
+
+    /// As [`Engine::write`] of a batch that also saves the `state` of the only partition, which is then always saved in this way.
+    /// Its row would double the work of a single write, so it is made only for a drain, and for a lookup in a snapshot.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub fn write_with_state(&self, batch: WriteBatch, state: StateOf<'_>) -> Result<()> {
+        self.write_and_pause(batch, Some(state), Blocking::DIRECT)
+    }
+
+    fn write_and_pause(
+        &self,
+        batch: WriteBatch,
+        state: Option<StateOf<'_>>,
+        blocking: Blocking,
+    ) -> Result<()> {
+        let bytes = batch.edits.iter().map(Edit::size_bytes).sum();
+        let pause = match self.publish(batch, state)? {
+            Some(pause) => pause,
+            None => blocking.run(|| self.wait_for_room()).map(|()| Duration::ZERO)?,
+        };
+
+        let pause = pause.max(self.shared.engine.write_pause(bytes));
+        if !pause.is_zero() {
+            blocking.run(|| thread::sleep(pause));
+        }
+        Ok(())
+    }
+
     /// Adds and publishes a batch. Returns how long its writer should pause; `None` if the active rows are full.
-    fn publish(&self, batch: WriteBatch) -> Result<Option<Duration>> {
+    fn publish(&self, batch: WriteBatch, state: Option<StateOf<'_>>) -> Result<Option<Duration>> {
         let shared = &*self.shared;
         shared.check()?;
         let mut dirty = shared.dirty_mut();
         let bytes_before = dirty.active.read().size_bytes();
-        let last = dirty.write(&shared.index, batch, shared.published());
-        shared.published.store(last.0, Ordering::Release);
+        shared.write(&mut dirty, batch);
+        if let Some((partition, state)) = state {
+            dirty.state = Some((partition, state.clone()));
+        }
         let is_full = dirty.active.read().is_full(self.dirty_bytes_max);
         Ok((!is_full).then(|| dirty.pause(bytes_before, self.dirty_bytes_max)))
     }
@@ -132,7 +197,7 @@ impl<E: Engine> Table<E> {
     fn seal_if_full(&self) -> bool {
         let mut dirty = self.shared.dirty_mut();
         let is_full = dirty.active.read().is_full(self.dirty_bytes_max);
-        let has_sealed = is_full && dirty.seal(self.shared.published());
+        let has_sealed = is_full && self.shared.seal(&mut dirty);
         if let Some(flusher) = self.flusher.as_ref().filter(|_| has_sealed) {
             flusher.thread().unpark();
         }
@@ -162,6 +227,7 @@ impl<E: Engine> Table<E> {
         let Shared { engine, index, .. } = &*self.shared;
         let locked = self.shared.dirty();
         let (active, sealed) = (locked.active.clone(), locked.sealed.clone());
+        let state = locked.state.clone().map(|(_, state)| state);
         let (mut as_of, epoch) = (self.shared.published(), index.epoch());
         if is_active(Bug::PublishPartOfBatch) {
             as_of.0 = as_of.0.saturating_sub(2);
@@ -172,7 +238,7 @@ impl<E: Engine> Table<E> {
         with_view(engine, &mut |engine| {
             drop(locked.take());
             let (active, sealed) = (&*active, sealed.as_deref());
-            read(&Snapshot { index, active, sealed, engine, as_of, epoch })
+            read(&Snapshot { index, active, sealed, state: state.as_ref(), engine, as_of, epoch })
         })
     }
 }
@@ -216,21 +282,11 @@ impl<E: Engine> Engine for Table<E> {
     }
 
     fn write_on_loop(&self, batch: WriteBatch, blocking: Blocking) -> Result<()> {
-        let bytes = batch.edits.iter().map(Edit::size_bytes).sum();
-        let pause = match self.publish(batch)? {
-            Some(pause) => pause,
-            None => blocking.run(|| self.wait_for_room()).map(|()| Duration::ZERO)?,
-        };
-
-        let pause = pause.max(self.shared.engine.write_pause(bytes));
-        if !pause.is_zero() {
-            blocking.run(|| thread::sleep(pause));
-        }
-        Ok(())
+        self.write_and_pause(batch, None, blocking)
     }
 
     fn write_at_once(&self, batch: WriteBatch) -> Result<()> {
-        if self.publish(batch)?.is_none() {
+        if self.publish(batch, None)?.is_none() {
             self.seal_if_full();
         }
         Ok(())
@@ -249,6 +305,24 @@ impl<E: Engine> Engine for Table<E> {
         let index = &self.shared.index;
         let hashes = Vec::from_iter(keys.map(|key| index.hash(key)));
         hashes.chunks(PREFETCHED_KEYS).for_each(|hashes| index.prefetch(hashes, |_| 0));
+    }
+
+    fn preload(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> Result<()> {
+        let Shared { index, .. } = &*self.shared;
+        let hashed = keys.map(|key| (index.hash(key), key));
+        let is_stored =
+            |(hash, key): &(_, &[u8])| !self.shared.lacks(*hash) && !index.has(*hash, key);
+        let missing = Vec::from_iter(hashed.filter(is_stored));
+        missing.chunks(PREFETCHED_KEYS).try_for_each(|keys| self.shared.preload(keys))
+    }
+
+    fn allows_blind_write(&self, key: &[u8]) -> bool {
+        let (shared, hash) = (&*self.shared, self.shared.index.hash(key));
+        // In this order, because a row is in the filter before it leaves the index.
+        !shared.lacks(hash) && !shared.index.has(hash, key) && {
+            let _no_reset = shared.dirty();
+            shared.key_filter.get().is_some_and(|filter| filter.has_no_other_rows(hash))
+        }
     }
 
     fn was_read(&self, key: &[u8]) -> bool {

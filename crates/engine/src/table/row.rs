@@ -33,11 +33,15 @@ impl Row {
             let value = if is_shared { value.clone() } else { Bytes::copy_from_slice(value) };
             return Row::Large(Arc::new((Bytes::copy_from_slice(key), value)));
         }
-        scratch.clear();
-        scratch.extend_from_slice(key);
-        scratch.extend_from_slice(value.map_or(&[], |value| value));
         let key_len = u32::try_from(key.len()).expect("no request is as long as 4 GiB");
-        Row::Small { bytes: Arc::from(&scratch[..]), key_len, exists: value.is_some() }
+        let Some(value) = value else {
+            return Row::Small { bytes: key.into(), key_len, exists: false };
+        };
+        scratch.clear();
+        scratch.reserve(key.len() + value.len());
+        scratch.extend_from_slice(key);
+        scratch.extend_from_slice(value);
+        Row::Small { bytes: Arc::from(&scratch[..]), key_len, exists: true }
     }
 
     pub(super) fn key(&self) -> &[u8] {

@@ -2,20 +2,24 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::thread;
 use std::time::Duration;
+use std::{fmt, thread};
 
 use bytes::Bytes;
-use flin_data::keys::indexes;
-use flin_storage::engine::{Engine, EngineError, Result};
+use flin_data::keys::{indexes, is_user_record};
+use flin_storage::engine::{Engine, EngineError, Result, WriteBatch};
 
+use super::dirty::Content;
 use super::drain::DrainedRows;
 use super::generations::Generations;
 use super::index::{Index, KeyHash};
+use super::key_filter::KeyFilter;
 use super::row::{POISONED, Row, Sequence, Version};
 
 /// How often the flusher looks for deletions that slow down reads.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause between two steps of building the filter, in which other threads can begin a drain.
+const STEP_INTERVAL: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(super) struct Shared<E> {
@@ -33,6 +37,16 @@ pub(super) struct Shared<E> {
     /// Why the engine did not take a batch. It gets no more then, and the table keeps what it has.
     failure: OnceLock<String>,
     pub(super) closed: AtomicBool,
+    pub(super) before_drain: OnceLock<BeforeDrain>,
+    pub(super) key_filter: OnceLock<KeyFilter>,
+}
+
+pub(super) struct BeforeDrain(pub(super) Box<dyn Fn() -> Result<()> + Send + Sync>);
+
+impl fmt::Debug for BeforeDrain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("BeforeDrain")
+    }
 }
 
 impl<E: Engine> Shared<E> {
@@ -47,6 +61,8 @@ impl<E: Engine> Shared<E> {
             drained: Condvar::new(),
             failure: OnceLock::new(),
             closed: AtomicBool::new(false),
+            before_drain: OnceLock::new(),
+            key_filter: OnceLock::new(),
         }
     }
 
@@ -60,6 +76,22 @@ impl<E: Engine> Shared<E> {
 
     pub(super) fn published(&self) -> Sequence {
         Sequence(self.published.load(Ordering::Acquire))
+    }
+
+    /// Adds and publishes a batch.
+    pub(super) fn write(&self, dirty: &mut Generations, batch: WriteBatch) {
+        self.published
+            .store(dirty.write(&self.index, batch, self.published()).0, Ordering::Release);
+    }
+
+    /// See [`Generations::seal`].
+    pub(super) fn seal(&self, dirty: &mut Generations) -> bool {
+        if let Some((partition, state)) = dirty.state.take() {
+            let mut batch = WriteBatch::default();
+            state.save(partition, &mut batch);
+            self.write(dirty, batch);
+        }
+        dirty.seal(self.published())
     }
 
     pub(super) fn begin_drain(&self) -> MutexGuard<'_, ()> {
@@ -86,6 +118,9 @@ impl<E: Engine> Shared<E> {
         if let Some(row) = self.find(hash, key) {
             return Ok(row.into_value());
         }
+        if is_user_record(key) && self.lacks(hash) {
+            return Ok(None);
+        }
         let record = indexes::record_key_of(key);
         if let Some(record) = record.and_then(|it| self.find(self.index.hash(&it), &it)) {
             return Ok(indexes::value_at(key, record.value()));
@@ -103,11 +138,41 @@ impl<E: Engine> Shared<E> {
         Ok(value)
     }
 
+    /// Whether the engine has no record with this `hash`. That is sure only under the lock of `dirty`.
+    pub(super) fn lacks(&self, hash: KeyHash) -> bool {
+        self.key_filter.get().is_some_and(|filter| filter.lacks(hash))
+    }
+
+    /// Does a step of building the filter, if that is due. Returns whether there is another.
+    pub(super) fn build_filter(&self) -> bool {
+        self.key_filter.get().is_some_and(|filter| {
+            let _no_drain = self.begin_drain();
+            filter.reset_if_full(|| drop(self.dirty_mut()));
+            filter.scan(&self.engine, &self.index)
+        })
+    }
+
+    /// Caches the records at `keys`. A dirty row stays in the index until the epoch ends, and so keeps an older one out.
+    pub(super) fn preload(&self, keys: &[(KeyHash, &[u8])]) -> Result<()> {
+        let dirty = self.dirty();
+        let (as_of, epoch) = (self.published(), self.index.epoch());
+        if dirty.newest_first().any(|rows| rows.read().hides_records()) {
+            return Ok(());
+        }
+        drop(dirty);
+
+        let values = self.engine.get_many(&Vec::from_iter(keys.iter().map(|(_, key)| *key)))?;
+        for ((hash, key), value) in keys.iter().zip(values) {
+            self.index.fill(*hash, key, value.as_ref(), as_of, epoch);
+        }
+        Ok(())
+    }
+
     /// Drains sealed rows, and active ones whose deletions slow down reads, until the table is closed.
     pub(super) fn run(&self) {
         while !self.closed.load(Ordering::Acquire) {
             // A writer that seals rows ends the wait, also one that has not begun yet.
-            thread::park_timeout(CHECK_INTERVAL);
+            thread::park_timeout(if self.build_filter() { STEP_INTERVAL } else { CHECK_INTERVAL });
             let slows_down_reads = self.dirty().active.read().slows_down_reads();
             // A failure is returned to the next writer.
             let _ = match slows_down_reads {
@@ -125,7 +190,7 @@ impl<E: Engine> Shared<E> {
         // This reference frees the rows, after the lock is released.
         let Some(sealed) = self.dirty().sealed.clone() else { return Ok(()) };
         self.index.make_room(sealed.read().size_bytes());
-        let written = self.engine.write_rows(&DrainedRows::of(&sealed.read()));
+        let written = self.write_rows(&sealed.read());
         match &written {
             Ok(()) => {
                 // They stay sealed meanwhile, so that a range tombstone still finds them.
@@ -139,13 +204,21 @@ impl<E: Engine> Shared<E> {
         written
     }
 
+    fn write_rows(&self, sealed: &Content) -> Result<()> {
+        let mut rows = DrainedRows::of(sealed);
+        if let Some(filter) = self.key_filter.get() {
+            rows.count_blind_writes(&self.engine, filter.partition)?;
+            sealed.records().for_each(|(hash, record)| filter.add(hash, record));
+        }
+        self.before_drain.get().map_or(Ok(()), |prepare| prepare.0())?;
+        self.engine.write_rows(&rows)
+    }
+
     /// Returns once the engine has everything that was written before the call.
     pub(super) fn drain(&self, draining: &MutexGuard<'_, ()>) -> Result<()> {
         self.drain_sealed(draining)?;
         // If a writer has sealed them meanwhile, those are the same rows.
-        let mut dirty = self.dirty_mut();
-        dirty.seal(self.published());
-        drop(dirty);
+        self.seal(&mut self.dirty_mut());
         self.drain_sealed(draining)
     }
 

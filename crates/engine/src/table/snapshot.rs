@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use flin_data::keys::indexes::is_index_row;
+use flin_data::keys::{PartitionState, Space};
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::merge::Direction;
 use flin_storage::overlay::{Changes, Overlay};
@@ -17,6 +18,8 @@ pub(super) struct Snapshot<'a> {
     pub(super) index: &'a Index,
     pub(super) active: &'a DirtyRows,
     pub(super) sealed: Option<&'a DirtyRows>,
+    /// See [`super::Table::write_with_state`].
+    pub(super) state: Option<&'a PartitionState>,
     pub(super) engine: &'a dyn Reader,
     pub(super) as_of: Sequence,
     /// From before the snapshot of the engine was taken.
@@ -43,6 +46,9 @@ impl Snapshot<'_> {
 
 impl Reader for Snapshot<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        if let Some(state) = self.state.filter(|_| Space::Meta.has(key)) {
+            return Ok(Some(state.encode()));
+        }
         if is_index_row(key) {
             return self.merged(|rows| rows.get(key));
         }

@@ -41,7 +41,7 @@ fn main() -> Result<()> {
         "relaxed" => |round| round.ascending(50_000),
         "fsync" => |round| round.ascending(2_000),
         "random" => |round| round.random(50_000, 300_000),
-        "large" => |round| round.random(500_000, 50_000),
+        "large" => |round| round.random(500_000, 1_000_000),
         _ => bail!("`{name}` is none of relaxed, fsync, random and large"),
     };
     let rounds: usize = arguments.next().map_or(Ok(5), |text| text.parse()).context("rounds")?;

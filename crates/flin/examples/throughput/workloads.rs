@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -16,6 +17,8 @@ const VALUE_BYTES: usize = 1 << 10;
 const BATCH: u64 = 100;
 /// Keys of each thread that are read again and again.
 const HOT_KEYS: u64 = 1_000;
+/// The reads of each thread among random keys.
+const RANDOM_GETS: u64 = 50_000;
 /// Longer than any run.
 const TTL: Duration = Duration::from_secs(3_600);
 
@@ -71,14 +74,18 @@ impl Round<'_> {
         self.time("R1 set", count, 1, |thread, number, random| {
             store.set(&random_key(thread, number), &random_value(random))
         })?;
-        self.time("R2 overwrite", overwrites, 1, |thread, _, random| {
+        let (directory, peak_bytes) = (self.directory, AtomicU64::new(0));
+        self.time("R2 overwrite", overwrites, 1, |thread, number, random| {
+            if number % 5_000 == 0 {
+                peak_bytes.fetch_max(file_bytes(directory), Ordering::Relaxed);
+            }
             store.set(&any(thread, random), &random_value(random))
         })?;
         let live_bytes = THREADS * count * (size_of::<Key>() + VALUE_BYTES) as u64;
-        let files = file_bytes(self.directory) as f64 / live_bytes as f64;
+        let files = peak_bytes.into_inner() as f64 / live_bytes as f64;
         self.figures.entry("R4 files, in % of the live data").or_default().push(100.0 * files);
 
-        self.time("R3 get", count.min(overwrites), 1, |thread, _, random| {
+        self.time("R3 get", RANDOM_GETS, 1, |thread, _, random| {
             require(store.get(&any(thread, random))?)
         })
     }

@@ -9,7 +9,7 @@ fn backup_restores_keys_and_leases_and_new_messages_get_greater_ids() {
     let folder = tempfile::tempdir().unwrap();
     let open = |name| Flin::open(folder.path().join(name)).unwrap();
     let (source, backups) = (open("source"), Backups::folder(folder.path().join("backups")));
-    source.set("key", "before").unwrap();
+    source.set("key", "before".repeat(1_000)).unwrap();
     let last_id = (0..20).map(|_| source.queue("jobs").push("job").unwrap()).max().unwrap();
     let leased = source.queue("jobs").take(Duration::from_secs(3_600)).unwrap().unwrap();
     let name = source.backup(&backups).unwrap();
@@ -18,7 +18,7 @@ fn backup_restores_keys_and_leases_and_new_messages_get_greater_ids() {
 
     open("target").restore(&backups, Some(&name)).unwrap();
     let target = open("target");
-    assert_eq!(target.get("key").unwrap().unwrap(), "before");
+    assert_eq!(target.get("key").unwrap().unwrap(), "before".repeat(1_000));
     assert!(target.queue("jobs").ack(&leased).unwrap());
     assert!(target.queue("jobs").push("new").unwrap() > last_id);
 }
@@ -32,7 +32,7 @@ fn backup_of_a_cluster_is_restored() {
         .unwrap();
     assert_eq!(db.get("text").unwrap().unwrap(), "hello");
     assert_eq!(db.queue("jobs").lengths().unwrap().ready, 2);
-    // Later formats add nothing to an embedded database, so 0.3.0 can still open it.
+    // It has no rows of a later format, so a cluster at level 3 can still restore its backups.
     let identity = std::fs::read_to_string(folder.path().join("identity")).unwrap();
-    assert!(identity.contains("format = 3\n"), "{identity}");
+    assert!(identity.contains("rows = 3\n"), "{identity}");
 }

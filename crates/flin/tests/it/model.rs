@@ -24,7 +24,9 @@ enum Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let key = || select(vec!["", "a", "a\0", "b", "b/1", "b/2", "c"]);
-    let value = || select(vec!["", "1", "41", "x"]);
+    // These stay in the log.
+    let long = [("y", 4_096), ("z", 9_000)].map(|(text, count)| &*text.repeat(count).leak());
+    let value = move || select(vec!["", "1", "41", "x", long[0], long[1]]);
     let maybe = move || prop::option::of(value());
     let step = prop_oneof![
         6 => (key(), value()).prop_map(|(key, value)| Step::Set(key, value)),

@@ -7,7 +7,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use flin::{Durability, Flin, Options};
+use flin::{Batch, Durability, Flin, Options};
 
 /// Environment variables with the directory of the writing process, and whether its durability is relaxed.
 const CHILD_DIR: &str = "FLIN_TEST_CHILD_DIR";
@@ -70,8 +70,13 @@ fn survive(relaxed: bool) {
         written.extend(receiver.try_iter());
 
         let db = Flin::open(directory.path()).unwrap();
-        let lost: Vec<_> = written.iter().filter(|key| !db.contains(key).unwrap()).collect();
+        let lost: Vec<_> = written
+            .iter()
+            .filter(|key| db.get(key).unwrap() != Some(key.repeat(900).into()))
+            .collect();
         assert!(lost.is_empty(), "{} of {} writes are lost: {lost:?}", lost.len(), written.len());
+        let twins = db.scan_prefix("twin/").count() as u64;
+        assert_eq!(db.count().unwrap(), 2 * twins + 1, "no batch is torn");
     }
 }
 
@@ -88,7 +93,9 @@ fn child_process_writes_until_it_is_killed() {
             scope.spawn(move || {
                 for number in 0.. {
                     let key = format!("{run}/{thread}/{number}");
-                    db.set(&key, [7; 100]).unwrap();
+                    let mut batch = Batch::new();
+                    batch.set(&key, key.repeat(900)).set(format!("twin/{key}"), "");
+                    db.write(batch).unwrap();
                     println!("{DONE}{key}");
                 }
             });

@@ -1,3 +1,4 @@
-//! Tests that kill a process.
+//! Tests that kill a process, or mount a disk.
 
 mod killed;
+mod small_disk;

@@ -1,8 +1,8 @@
 //! Databases that released versions have stored, opened by this version.
 //!
 //! `crates/flin/tests/stored-data` has an archive for each format: a database that was closed, one whose process was killed
-//! after it had written more, and from format 2 on one that was restored from a backup, which alone raises the format of a
-//! directory. From format 3 on one more was restored from the backup of a cluster, which alone brings rows of that format.
+//! after it had written more, and from format 2 on one that was restored from a backup.
+//! From format 3 on one more was restored from the backup of a cluster, which alone brings rows of that format.
 //! `cargo xtask record-release` adds an archive: it compiles this module against the crates of the release, so the
 //! module uses no other one of these tests.
 
@@ -95,6 +95,27 @@ fn databases_of_every_format_are_all_there() {
             check_from_cluster(directory.path());
         }
     }
+}
+
+#[test]
+fn first_write_raises_the_format_and_old_keys_are_still_counted() {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored-data/format-3.tar.zst");
+    let directory = tempfile::tempdir().unwrap();
+    tar(&["--extract"], &archive, directory.path());
+    let path = directory.path().join("closed");
+    let identity = || std::fs::read_to_string(path.join("identity")).unwrap();
+    let count = Flin::open(&path).unwrap().count().unwrap();
+    assert!(identity().contains("format = 1\n"));
+
+    let db = Flin::open(&path).unwrap();
+    let keys = Vec::from_iter(db.scan_prefix("").take(20).map(|pair| pair.unwrap().0));
+    keys.iter().for_each(|key| db.set(key, [7; 5_000]).unwrap());
+    assert!(identity().contains("format = 4\n"));
+    drop(db);
+
+    let db = Flin::open(&path).unwrap();
+    assert_eq!(db.count().unwrap(), count);
+    assert_eq!(db.get_many(&keys).unwrap(), vec![Some(vec![7; 5_000].into()); 20]);
 }
 
 /// With `NEW_SAMPLE` this keeps the databases as a sample.

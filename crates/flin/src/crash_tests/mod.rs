@@ -1,81 +1,50 @@
 //! Tests of power failures, full disks and failed syncs, with a disk and an engine in memory that
 //! lose what was not flushed.
 
-use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+mod machine;
+mod processes;
+mod replay;
+mod steps;
+mod values;
+
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use flin_data::operation::{Condition, Read, Reply, Write};
-use flin_engine::log::{LogOptions, SharedLog};
-use flin_engine::table::{Table, TableOptions};
-use flin_fakes::{Crash, MemoryDisk, MemoryEngine};
+use flin_data::operation::Reply;
+use flin_fakes::MemoryEngine;
 use flin_storage::engine::Reader as _;
-use flin_storage::ids::Timestamp;
 use proptest::prelude::*;
 
-use crate::batch::{bytes, set};
-use crate::clock::Clock;
-use crate::database::{self, Database, Dependencies};
+use self::machine::{Database, Machine};
+use crate::batch::{Batch, record_key};
+use crate::database::Condition;
 use crate::error::{Error, Result};
 use crate::options::Durability::{self, Fsync, Relaxed};
-
-/// A machine with one database on it.
-#[derive(Default)]
-struct Machine {
-    disk: MemoryDisk,
-    engine: MemoryEngine,
-    /// The size at which the engine gets the dirty rows; with 0 it gets each write at once.
-    dirty_bytes_max: usize,
-    clock_ms: Arc<AtomicU64>,
-}
-
-impl Machine {
-    fn open(&self, durability: Durability) -> Result<Database> {
-        // Short segments, so that a test fills several.
-        let options = LogOptions {
-            segment_bytes: 4 << 10,
-            budget_bytes: 16 << 10,
-            cache_bytes: 0,
-            prefill: false,
-        };
-        let log = SharedLog::open(self.disk.clone(), Path::new("/log"), options);
-        let log = log.map_err(Error::of_opened_log)?;
-        if !database::exists(&log) {
-            database::create(&log).map_err(Error::of_opened_log)?;
-        }
-        let clock_ms = self.clock_ms.clone();
-        let dependencies = Dependencies {
-            engine: Box::new(Table::new(
-                self.engine.clone(),
-                TableOptions { dirty_bytes: self.dirty_bytes_max, cache_bytes: 1 << 16 },
-            )),
-            log: Box::new(log),
-            clock: Clock::from(move || Timestamp(clock_ms.load(Ordering::Relaxed))),
-            directory: None,
-        };
-        Database::open(dependencies, durability)
-    }
-
-    /// The engine flushes independently of the log, so any number of its last batches is lost.
-    fn lose_power(&self, seed: u64) {
-        self.engine.crash(self.engine.unflushed_batches() * (seed % 4) as usize / 4);
-        self.disk.crash(Crash::Torn { seed });
-    }
-}
+use crate::value_log::ValueDisk;
 
 fn get(database: &Database, key: impl AsRef<[u8]>) -> Reply {
-    database.read(&Read::Get { key: bytes(key) }).unwrap()
+    database.get(&record_key(key.as_ref())).unwrap().map_or(Reply::Nil, Reply::Bytes)
 }
 
-fn number(index: u64) -> Write {
-    set(format!("{index}"), [7; 100], None, Condition::Always)
+impl<D: ValueDisk> crate::database::Database<D> {
+    fn put(&self, batch: Batch) -> Result<Reply> {
+        self.write_batch(batch, Condition::Always)
+    }
+}
+
+fn set(key: &str, value: impl AsRef<[u8]>) -> Batch {
+    Batch::of(key.as_bytes(), Some(value.as_ref()), None)
+}
+
+/// Every other value stays in the log.
+fn number(index: u64) -> Batch {
+    set(&index.to_string(), vec![7; [100, 300][index as usize % 2]])
 }
 
 /// The number of writes that are there, all without a gap from the first one.
 fn numbers(database: &Database) -> u64 {
     let there = (0..).take_while(|index| get(database, index.to_string()) != Reply::Nil).count();
-    let Reply::Int(keys) = database.read_snapshot(&Read::Count).unwrap() else { panic!("a count") };
+    let Reply::Int(keys) = database.count().unwrap() else { panic!("a count") };
     assert_eq!(there as i64, keys, "nothing is there without what was written before it");
     there as u64
 }
@@ -114,12 +83,12 @@ fn crash_repeatedly(durability: Durability, runs: Vec<Run>) {
         // The power may fail before the database is open.
         if let Ok(database) = machine.open(durability) {
             assert_eq!(numbers(&database), there);
-            while database.write(number(next)).is_ok() {
+            while database.put(number(next)).is_ok() {
                 next += 1;
                 if durability == Fsync {
                     durable = next;
                 }
-                if next % run.truncate_every == 0 && database.truncate_log(0).is_err() {
+                if next % run.truncate_every == 0 && database.checkpoint().is_err() {
                     break;
                 }
                 if next % run.sync_every == 0 && database.sync().is_ok() {
@@ -152,12 +121,12 @@ fn full_disk_refuses_writes_until_there_is_room() {
     let machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
     machine.disk.set_full(true);
-    let written = (0..1_000).take_while(|index| database.write(number(*index)).is_ok()).count();
-    let refused = database.write(number(written as u64));
+    let written = (0..1_000).take_while(|index| database.put(number(*index)).is_ok()).count();
+    let refused = database.put(number(written as u64));
     assert!(matches!(refused, Err(Error::TryLater(_))), "{refused:?}");
     assert_eq!(numbers(&database), written as u64);
     machine.disk.set_full(false);
-    database.write(number(written as u64)).unwrap();
+    database.put(number(written as u64)).unwrap();
     assert_eq!(numbers(&machine.open(Fsync).unwrap()), written as u64 + 1);
 }
 
@@ -165,10 +134,10 @@ fn full_disk_refuses_writes_until_there_is_room() {
 fn failed_sync_stops_all_writes_and_loses_nothing() {
     let machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
-    database.write(number(0)).unwrap();
+    database.put(number(0)).unwrap();
     machine.disk.fail_next_sync();
     for _ in 0..2 {
-        let stopped = database.write(number(1));
+        let stopped = database.put(number(1));
         assert!(matches!(stopped, Err(Error::Stopped(_))), "{stopped:?}");
     }
     assert_eq!(numbers(&database), 1, "reads go on");
@@ -182,9 +151,9 @@ fn failed_engine_stops_all_writes_until_the_database_is_opened_again() {
     let machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
     machine.engine.set_failing(true);
-    assert!(matches!(database.write(number(0)), Err(Error::Stopped(_))));
+    assert!(matches!(database.put(number(0)), Err(Error::Stopped(_))));
     machine.engine.set_failing(false);
-    assert!(matches!(database.write(number(1)), Err(Error::Stopped(_))));
+    assert!(matches!(database.put(number(1)), Err(Error::Stopped(_))));
     drop(database);
     assert_eq!(numbers(&machine.open(Fsync).unwrap()), 1, "the log had the first one");
 }
@@ -193,12 +162,12 @@ fn failed_engine_stops_all_writes_until_the_database_is_opened_again() {
 fn lost_state_is_rebuilt_from_a_complete_log_and_refused_without_one() {
     let mut machine = Machine::default();
     let database = machine.open(Fsync).unwrap();
-    (0..50).for_each(|index| drop(database.write(number(index)).unwrap()));
+    (0..50).for_each(|index| drop(database.put(number(index)).unwrap()));
     drop(database);
     machine.engine = MemoryEngine::new();
     let database = machine.open(Fsync).unwrap();
     assert_eq!(numbers(&database), 50);
-    database.truncate_log(0).unwrap();
+    database.checkpoint().unwrap();
     drop(database);
     machine.engine = MemoryEngine::new();
     assert!(matches!(machine.open(Fsync), Err(Error::Unusable(_))));
@@ -211,12 +180,12 @@ fn expired_key_is_absent_at_once_and_leaves_nothing_behind() {
     let now = |ms| machine.clock_ms.store(ms, Ordering::Relaxed);
     now(1_000);
     let ttl = Some(Duration::from_millis(50));
-    database.write(set("session", "ada", ttl, Condition::Always)).unwrap();
+    database.put(Batch::of(b"session", Some(b"ada"), ttl)).unwrap();
     now(1_049);
     assert_eq!(get(&database, "session"), Reply::Bytes("ada".into()));
     now(1_050);
     assert_eq!(get(&database, "session"), Reply::Nil);
-    assert_eq!(database.read_snapshot(&Read::Count).unwrap(), Reply::Int(0));
+    assert_eq!(database.count().unwrap(), Reply::Int(0));
     now(1_000);
     assert_eq!(get(&database, "session"), Reply::Nil, "a clock that is set back revives nothing");
 
@@ -229,7 +198,7 @@ fn expired_key_is_absent_at_once_and_leaves_nothing_behind() {
         machine.engine.scan(&[], &[0xFF], count).unwrap();
         pairs
     };
-    assert!(pairs() > 1);
+    assert_eq!(pairs(), 3, "the key has a record and an expiry, and no hash");
     database.remove_expired().unwrap();
     assert_eq!(pairs(), 1, "only the record of the group is left");
 }

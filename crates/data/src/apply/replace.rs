@@ -1,0 +1,64 @@
+//! Replaces the record of a key with one that the caller has made, as an embedded database sets and deletes keys (ADR 66).
+
+use bytes::Bytes;
+
+use crate::apply::element_changes::ElementChanges;
+use crate::database::Database;
+use crate::keys::{
+    EngineKey, PartitionState, Record, RecordHeader, indexes, unreadable_record, user_key_of_data,
+};
+use crate::queue::state::has_several_shards;
+use crate::refusal::Refusal;
+use crate::reply::Reply;
+use flin_storage::engine::{Edit, Engine, IndexEntry, Result, WriteBatch};
+use flin_storage::ids::PartitionId;
+
+/// Stores the `record` of a string at the engine key `key`, or none. Effect and reply are those of a `Set` or a `Delete` at the first
+/// feature level, but for the count after a blind write. `out` must have no edit of that key yet.
+///
+/// # Errors
+/// Those of the engine.
+pub fn replace_record(
+    engine: &dyn Engine,
+    (partition, state): (PartitionId, &mut PartitionState),
+    key: Bytes,
+    record: Option<Bytes>,
+    out: &mut WriteBatch,
+) -> Result<Reply> {
+    let name = user_key_of_data(&key);
+    if record.is_some()
+        && Database::of(name) == Database::DEFAULT
+        && engine.allows_blind_write(&key)
+    {
+        state.keys += 1;
+        out.edits.push(Edit::Record { key, value: record, replaced: IndexEntry::UNKNOWN });
+        return Ok(Reply::Ok);
+    }
+
+    let (old, mut was_alive) = (engine.get(&key)?, false);
+    if let Some(old) = &old {
+        let (header, _) = RecordHeader::parse(old).ok_or_else(|| unreadable_record(partition))?;
+        was_alive = header.expires.is_none_or(|expires| expires > state.last_time);
+        if let Some(old) = header.has_elements().then(|| Record::parse(old)).flatten() {
+            if was_alive && has_several_shards(&old)? {
+                return Ok(Refusal::SpreadQueue.into());
+            }
+            let timer = old.first_timer().map(|at| EngineKey::Timer(at, name).to_bytes(partition));
+            out.edits.extend(timer.map(|key| Edit::Delete { key }));
+            let mut elements = ElementChanges::new(Some(&old));
+            elements.clear();
+            elements.write(name, engine, partition, out)?;
+        }
+    }
+
+    state.add_keys(Database::of(name), i64::from(record.is_some()) - i64::from(old.is_some()));
+    let reply = if record.is_some() { Reply::Ok } else { Reply::Int(was_alive.into()) };
+    if old.is_some() || record.is_some() {
+        out.edits.push(Edit::Record {
+            key,
+            value: record,
+            replaced: indexes::entry_of(old.as_deref()),
+        });
+    }
+    Ok(reply)
+}

@@ -1,0 +1,57 @@
+//! Pointers to values in the log. Only embedded databases of format 4 have them (ADR 66).
+
+use bytes::{Buf, BufMut};
+
+use super::record::{Layout, RecordHeader};
+
+const SEGMENT_BYTES: usize = 5;
+const POINTER_BYTES: usize = SEGMENT_BYTES + 3 * size_of::<u32>();
+
+/// Where a value is in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ValuePointer {
+    /// The sequence number of the segment.
+    pub segment: u64,
+    /// Where the value begins in it.
+    pub offset: u32,
+    /// The bytes of the value.
+    pub length: u32,
+    /// Their CRC-32.
+    pub checksum: u32,
+}
+
+impl ValuePointer {
+    /// The pointer in a stored `record`, if it has one.
+    pub fn of(record: &[u8]) -> Option<ValuePointer> {
+        let (_, start) = RecordHeader::parse(record).filter(|it| it.0.layout == Layout::Pointer)?;
+        let mut rest = record.get(start..start + POINTER_BYTES)?;
+        let (segment, offset) = (rest.get_uint(SEGMENT_BYTES), rest.get_u32());
+        Some(ValuePointer { segment, offset, length: rest.get_u32(), checksum: rest.get_u32() })
+    }
+
+    /// The persisted form: its fields in big endian, the first in 5 bytes.
+    pub fn encode(self) -> [u8; POINTER_BYTES] {
+        let mut bytes = [0; POINTER_BYTES];
+        let mut rest = &mut bytes[..];
+        rest.put_uint(self.segment, SEGMENT_BYTES);
+        [self.offset, self.length, self.checksum].into_iter().for_each(|it| rest.put_u32(it));
+        bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys::Record;
+
+    #[test]
+    fn pointer_has_its_persisted_form_and_no_value_passes_for_one() {
+        let pointer = ValuePointer { segment: 7, offset: 8, length: 3, checksum: 9 };
+        let plain = Record::string(None, pointer.encode().to_vec());
+        assert_eq!(ValuePointer::of(&plain.encode()), None);
+
+        let stored = Record { layout: Layout::Pointer, ..plain }.encode();
+        assert_eq!(stored, b"\x11\0\0\0\0\x07\0\0\0\x08\0\0\0\x03\0\0\0\x09"[..]);
+        assert_eq!(ValuePointer::of(&stored), Some(pointer));
+    }
+}

@@ -1,0 +1,91 @@
+//! Segments that outlive their entries, because an embedded database reads values from them (ADR 66).
+//!
+//! When the log drops a *kept* segment, it renames `<sequence>.log` to `<sequence>.values`, and forgets it. After a crash the file
+//! has one of both names. Which segments were kept is not stored, so all that are found at opening count as kept.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+use flin_storage::disk::Disk;
+use flin_storage::ids::{GroupId, LogIndex};
+use flin_storage::log::LogError;
+
+use super::payload::ENTRY_HEADER_BYTES;
+use super::segment::{KEPT_EXTENSION, segment_path};
+use super::{LogOptions, SharedLog, recovery};
+use crate::disk::if_exists;
+
+impl<D: Disk> SharedLog<D> {
+    /// As [`SharedLog::open`], for a log that may have kept segments. Also returns their sequence numbers and files.
+    ///
+    /// # Errors
+    /// As [`SharedLog::open`].
+    pub fn open_with_kept(
+        disk: D,
+        dir: &Path,
+        options: LogOptions,
+    ) -> Result<(Self, Vec<(u64, PathBuf)>), LogError> {
+        options.validate()?;
+        let log = recovery::open(disk, dir, &options, set_aside)?;
+        let act = format!("list {}", dir.display());
+        let names = log.disk.list(dir).map_err(|source| LogError::Disk { act, source })?;
+
+        let dropped = names.iter().filter_map(|name| {
+            let sequence = name.strip_suffix(KEPT_EXTENSION)?.strip_suffix('.')?.parse().ok()?;
+            Some((sequence, dir.join(name)))
+        });
+        let sealed = Vec::from_iter(log.index().segments.keys().copied().rev().skip(1));
+        sealed.iter().for_each(|sequence| log.keep(*sequence));
+        let sealed = sealed.into_iter().map(|sequence| (sequence, log.path_of(sequence)));
+        let kept = dropped.chain(sealed).collect();
+        Ok((log, kept))
+    }
+
+    /// The segment that has an entry, and the offset of the entry's data in it.
+    pub fn position_of(&self, group: GroupId, index: LogIndex) -> Option<(u64, u32)> {
+        let location = *self.index().groups.get(&group)?.locations.get(index)?;
+        Some((location.segment, location.offset + ENTRY_HEADER_BYTES as u32))
+    }
+
+    /// The path that a segment has until it is dropped.
+    pub fn path_of(&self, sequence: u64) -> PathBuf {
+        segment_path(&self.dir, sequence)
+    }
+
+    /// Keeps a segment.
+    ///
+    /// # Panics
+    /// If it was dropped.
+    pub fn keep(&self, sequence: u64) {
+        self.index().segments[&sequence].segment.is_kept.store(true, Ordering::Relaxed);
+    }
+
+    /// The sequence number of the segment that is being written.
+    pub fn active_segment(&self) -> u64 {
+        self.writer().active.sequence
+    }
+
+    /// Begins a new segment, so that the last one can be dropped.
+    ///
+    /// # Errors
+    /// As a write.
+    pub fn begin_segment(&self) -> Result<(), LogError> {
+        self.rotate(&mut self.writer(), 0)
+    }
+
+    /// Removes a kept segment that the log has dropped. After a power failure it may be there again.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn remove_kept(&self, sequence: u64) -> Result<(), LogError> {
+        let path = self.path_of(sequence).with_extension(KEPT_EXTENSION);
+        let failed = |source| LogError::Disk { act: format!("remove {}", path.display()), source };
+        if_exists(self.disk.remove(&path)).map(drop).map_err(failed)
+    }
+}
+
+/// Takes the segment at `path` out of the log, and keeps its content.
+pub(super) fn set_aside<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
+    disk.rename(path, &path.with_extension(KEPT_EXTENSION))
+}

@@ -1,0 +1,112 @@
+//! A machine whose disk and engine are in memory.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use flin_engine::log::LogOptions;
+use flin_engine::table::{Table, TableOptions};
+use flin_fakes::{Crash, MemoryDisk, MemoryEngine};
+use flin_storage::disk::{Disk, DiskFile};
+use flin_storage::ids::Timestamp;
+
+use crate::batch::PARTITION;
+use crate::clock::Clock;
+use crate::database::{self, Dependencies};
+use crate::error::{Error, Result};
+use crate::options::Durability;
+use crate::value_log::{ValueDisk, ValueFile, ValueLog};
+
+pub const SEGMENT_BYTES: u64 = 4 << 10;
+const LOG_DIR: &str = "/log";
+
+pub type Database = database::Database<MemoryDisk>;
+
+/// A machine with one database on it.
+#[derive(Default)]
+pub struct Machine {
+    pub disk: MemoryDisk,
+    pub engine: MemoryEngine,
+    /// The size at which the engine gets the dirty rows; with 0 it gets each write at once.
+    pub dirty_bytes_max: usize,
+    pub cache_bytes: usize,
+    pub clock_ms: Arc<AtomicU64>,
+}
+
+impl Machine {
+    pub fn open(&self, durability: Durability) -> Result<Database> {
+        let clock_ms = self.clock_ms.clone();
+        // Without a cache, writes of keys that were drained are blind.
+        let options =
+            TableOptions { dirty_bytes: self.dirty_bytes_max, cache_bytes: self.cache_bytes };
+        let dependencies = Dependencies {
+            values: open_log(self.disk.clone(), Path::new(LOG_DIR))?,
+            table: Table::new(self.engine.clone(), options).with_key_filter(PARTITION, 4 << 10),
+            clock: Clock::from(move || Timestamp(clock_ms.load(Ordering::Relaxed))),
+            directory: None,
+        };
+        Database::open(dependencies, durability)
+    }
+
+    /// The engine flushes independently of the log, so any number of its last batches is lost.
+    pub fn lose_power(&self, seed: u64) {
+        self.engine.crash(self.engine.unflushed_batches() * (seed % 4) as usize / 3);
+        self.disk.crash(Crash::Torn { seed });
+    }
+
+    /// The files of the log that have `bytes`, each with their offset.
+    pub fn find(&self, bytes: &[u8]) -> Vec<(PathBuf, usize)> {
+        let dir = Path::new(LOG_DIR);
+        let search = |name| {
+            let path = dir.join(name);
+            let offset =
+                self.disk.contents(&path)?.windows(bytes.len()).position(|it| it == bytes)?;
+            Some((path, offset))
+        };
+        self.disk.list(dir).unwrap().into_iter().filter_map(search).collect()
+    }
+}
+
+/// A log with short segments, so that a test fills several.
+pub fn open_log<D: ValueDisk>(disk: D, dir: &Path) -> Result<ValueLog<D>> {
+    let options = LogOptions {
+        segment_bytes: SEGMENT_BYTES,
+        budget_bytes: 4 * SEGMENT_BYTES,
+        cache_bytes: 0,
+        prefill: false,
+    };
+    let values = ValueLog::open(disk, dir, options).map_err(Error::of_opened_log)?;
+    if !database::exists(&*values.log) {
+        database::create(&*values.log).map_err(Error::of_opened_log)?;
+    }
+    Ok(values)
+}
+
+struct OpenFile(<MemoryDisk as Disk>::File, u64);
+
+impl ValueDisk for MemoryDisk {
+    type Engine = MemoryEngine;
+
+    fn map(&self, path: &Path) -> io::Result<Arc<dyn ValueFile>> {
+        let file = self.open(path)?;
+        let length = file.len()?;
+        Ok(Arc::new(OpenFile(file, length)))
+    }
+
+    fn free_bytes(&self, _: &Path) -> io::Result<u64> {
+        Ok(u64::MAX)
+    }
+}
+
+impl ValueFile for OpenFile {
+    fn size_bytes(&self) -> u64 {
+        self.1
+    }
+
+    fn read(&self, offset: u32, length: u32, out: &mut Vec<u8>) -> io::Result<()> {
+        let start = out.len();
+        out.resize(start + length as usize, 0);
+        self.0.read_at(&mut out[start..], offset.into())
+    }
+}

@@ -1,0 +1,65 @@
+//! Power failures with real files and RocksDB. The log is written by system calls, because a recording cannot see a mapping.
+
+use std::path::Path;
+
+use flin_engine::data_dir::EmbeddedDir;
+use flin_engine::disk::RealDisk;
+use flin_engine::rocks::{RocksEngine, RocksOptions};
+use flin_engine::table::{Table, TableOptions};
+use flin_powercut::{CrashPoints, CrashTest, recorded_dir, scratch_dir, step_begun, step_durable};
+
+use super::machine::open_log;
+use super::steps::{batch, collect, last_step};
+use crate::clock::Clock;
+use crate::database::{Database, Dependencies};
+use crate::error::Result;
+use crate::options::Durability;
+
+/// Each drain is large for this engine, which flushes it at once.
+fn open(dir: &Path) -> Result<Database> {
+    let directory = EmbeddedDir::open(dir)?;
+    let values = open_log(RealDisk, &directory.log_dir())?;
+    let options = RocksOptions { write_buffer_bytes: 128, ..RocksOptions::default() };
+    let engine = RocksEngine::open(directory.state_dir(), options)?;
+    let table = Table::new(engine, TableOptions { dirty_bytes: 1_400, cache_bytes: 1 << 16 });
+    let (clock, directory) = (Clock::system(), Some(directory));
+    Database::open(Dependencies { table, values, clock, directory }, Durability::Relaxed)
+}
+
+#[test]
+fn recorded_process_writes_and_collects() {
+    let Some(dir) = recorded_dir() else { return };
+    let database = open(&dir).unwrap();
+    for step in 1..=70 {
+        step_begun(step);
+        database.put(batch(step)).unwrap();
+        if step % 30 == 0 {
+            collect(&database).unwrap();
+            step_durable(step);
+        }
+    }
+    database.empty_log().unwrap();
+    assert!(database.values.files().removals >= 8);
+}
+
+fn check(points: CrashPoints) {
+    let dir = scratch_dir();
+    let test = CrashTest::record(
+        "crash_tests::processes::recorded_process_writes_and_collects",
+        dir.path(),
+    );
+    test.check(points, |dir| {
+        open(dir).map(|it| last_step(&it)).map_err(|error| format!("{error:?}"))
+    });
+}
+
+#[test]
+fn power_failure_leaves_whole_batches_and_everything_durable() {
+    check(CrashPoints::Some(400));
+}
+
+#[test]
+#[ignore = "long: the power fails after every single change, in eight ways"]
+fn power_failure_after_any_change_leaves_whole_batches_and_everything_durable() {
+    check(CrashPoints::All);
+}

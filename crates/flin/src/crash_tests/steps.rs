@@ -1,0 +1,44 @@
+//! Numbered writes of long values, and a check of what they have left.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use flin_data::operation::{Read, Reply};
+
+use crate::batch::Batch;
+use crate::collector::Collector;
+use crate::database::Database;
+use crate::error::Result;
+use crate::value_log::ValueDisk;
+
+pub fn value(step: usize) -> Bytes {
+    format!("{step:05},").repeat(50).into()
+}
+
+/// One key in five is never written again, so that no file empties by itself.
+fn key(step: usize) -> Bytes {
+    format!("key {}", if step.is_multiple_of(5) { step } else { step % 3 }).into()
+}
+
+/// The batch of a step, from 1 on.
+pub fn batch(step: usize) -> Batch {
+    Batch::new().set("step", value(step)).set(key(step), value(step)).clone()
+}
+
+pub fn collect<D: ValueDisk>(database: &Database<D>) -> Result<()> {
+    Collector::new().collect(database, &|| false)
+}
+
+/// Checks that the database is as after some step, and returns that.
+pub fn last_step<D: ValueDisk>(database: &Database<D>) -> usize {
+    let all = Read::ScanRange { from: Bytes::new(), to: None, limit: 1_000 };
+    let Reply::Pairs(page) = database.read(&all).unwrap() else { panic!("a page") };
+    let found = BTreeMap::from_iter(page.pairs);
+    let number = |value: &Bytes| str::from_utf8(&value[..5]).unwrap().parse().unwrap();
+    let last = found.get(&b"step"[..]).map_or(0, number);
+
+    let written =
+        (1..=last).flat_map(|step| [key(step), "step".into()].map(|key| (key, value(step))));
+    assert!(found == written.collect(), "the keys are not those after step {last}");
+    last
+}

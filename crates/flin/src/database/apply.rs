@@ -1,0 +1,168 @@
+//! Applies entries of the log: new ones, and those that the engine has lost in a crash.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use flin_data::apply::{Apply, replace_record, resolve_expiry};
+use flin_data::command::{Command, Committed, Content};
+use flin_data::keys::{
+    Kind, Layout, PartitionState, RecordHeader, Space, ValuePointer, space_range,
+};
+use flin_data::operation::Reply;
+use flin_storage::engine::{self, Edit, Engine, IndexEntry, Reader, WriteBatch};
+use flin_storage::ids::{FeatureLevel, Timestamp};
+use flin_storage::log::{INITIAL_TERM, Log, LogEdit};
+
+use super::{Database, GROUP, Writer};
+use crate::batch::{KeyWrite, NewValue, PARTITION};
+use crate::error::{Error, Result};
+use crate::hash_rows::WithHashRows;
+use crate::options::Durability;
+use crate::value_log::ValueDisk;
+
+/// The bytes of entries that are read at once when the database is opened.
+const PAGE_BYTES: u64 = 1 << 20;
+
+/// A shorter value stays in its record. A pointer would save little, and cost a second read.
+const LOGGED_VALUE_BYTES_MIN: usize = 256;
+/// So do these while writers wait for their syncs anyway, and all fit into the cache. They are read from there without a copy.
+const CACHED_VALUE_BYTES_MAX: usize = 4 << 10;
+const CACHED_KEYS_MAX: u64 = if cfg!(test) { 0 } else { 16_384 };
+
+/// An entry that is in the log.
+pub(super) enum LoggedWrite {
+    Batch(LoggedBatch),
+    Command(Command),
+}
+
+pub(super) struct LoggedBatch {
+    /// At most one for each key.
+    pub writes: Vec<KeyWrite>,
+    /// The entry, whose first byte has the position `start`.
+    pub data: Bytes,
+    pub start: usize,
+    pub stamp: Timestamp,
+}
+
+impl<D: ValueDisk> Database<D> {
+    /// Applies the entries that the engine does not have. Their values go to the engine.
+    pub(super) fn recover(&self, writer: &mut Writer) -> Result<()> {
+        let (log, PartitionState { applied, applied_term: term, .. }) =
+            (&self.values.log, writer.state.clone());
+        let (first, last) = (log.first_index(GROUP), log.last_index(GROUP));
+        if applied.next() < first {
+            return Err(Error::unusable(format!(
+                "the state ends at write {applied}, and the log begins at {first}: some of the data was removed or is \
+                 damaged; restore the directory"
+            )));
+        }
+        if applied > last {
+            // Up to 0.3.0 a power failure could lose the end of a relaxed log after the engine was flushed.
+            let reset = log.write(&[LogEdit::Reset { group: GROUP, index: applied, term }]);
+            reset.and_then(|()| log.sync()).map_err(Error::of_opened_log)?;
+        }
+
+        if applied < last {
+            self.upgrade(writer, FeatureLevel::FIRST)?;
+        }
+        while writer.state.applied < last {
+            let page = log.entries(GROUP, writer.state.applied.next(), last.next(), PAGE_BYTES);
+            for entry in page.map_err(Error::of_opened_log)? {
+                let command = Command::decode(entry.data).map_err(|error| {
+                    Error::unusable(format!(
+                        "write {} in the log cannot be decoded: {error}",
+                        entry.index
+                    ))
+                })?;
+                self.apply_command(&mut writer.state, command).map_err(Error::of_opened_engine)?;
+            }
+        }
+        self.clock.advance_to(writer.state.last_time);
+        Ok(())
+    }
+
+    /// Keeps older versions from opening the directory, and removes their hash index. It precedes the first new record.
+    pub(super) fn upgrade(&self, writer: &mut Writer, rows: FeatureLevel) -> Result<()> {
+        self.directory.iter().try_for_each(|it| it.raise_format(rows)).map_err(Error::try_later)?;
+        for range in [Space::Hash, Space::DatabaseHash].map(|space| space_range(PARTITION, space)) {
+            if self.engine.has_any(&range.0, &range.1)? {
+                self.engine.write(WriteBatch { edits: vec![Edit::delete_range(range)] })?;
+            }
+        }
+        writer.is_upgraded = true;
+        Ok(())
+    }
+
+    /// Applies the next entry, and returns the reply to its last write.
+    pub(super) fn apply(&self, writer: &mut Writer, logged: LoggedWrite) -> Result<Reply> {
+        Ok(match logged {
+            LoggedWrite::Batch(batch) => self.apply_batch(&mut writer.state, batch)?,
+            LoggedWrite::Command(command) => self.apply_command(&mut writer.state, command)?,
+        })
+    }
+
+    fn apply_command(&self, state: &mut PartitionState, command: Command) -> engine::Result<Reply> {
+        let (reader, mut rows) = (WithHashRows(&self.engine), WriteBatch::default());
+        let entry = Committed {
+            index: state.applied.next(),
+            term: INITIAL_TERM,
+            content: Content::Command(command),
+        };
+        let mut run = Apply::begin(&reader, PARTITION, state.clone());
+        let reply = run.entry(PARTITION, FeatureLevel::FIRST, entry)?.pop();
+        run.finish(&mut rows, |_, after| *state = after)?;
+        self.engine.write_with_state(rows, (PARTITION, state)).map(|()| reply.unwrap_or(Reply::Nil))
+    }
+
+    fn apply_batch(&self, state: &mut PartitionState, batch: LoggedBatch) -> engine::Result<Reply> {
+        let LoggedBatch { writes, data, start, stamp } = batch;
+        let (index, now) = (state.applied.next(), state.last_time.max(stamp));
+        (state.applied, state.last_time) = (index, now);
+
+        let is_cached = self.durability == Durability::Fsync && state.keys < CACHED_KEYS_MAX;
+        let logged_bytes_min =
+            if is_cached { CACHED_VALUE_BYTES_MAX } else { LOGGED_VALUE_BYTES_MIN };
+        let mut place = None;
+        let mut record = |NewValue { range, expiry, checksum }| {
+            let expires = resolve_expiry(expiry, None, now).expect("a batch has valid times");
+            let value = &data[range.start - start..range.end - start];
+            let is_long = value.len() >= logged_bytes_min;
+            let place =
+                is_long.then(|| *place.get_or_insert_with(|| self.values.keep(GROUP, index)));
+            let pointer = place.flatten().map(|(segment, offset)| {
+                let (offset, length) = (offset + (range.start - start) as u32, value.len() as u32);
+                ValuePointer { segment, offset, length, checksum }.encode()
+            });
+            expires.is_none_or(|expires| expires > now).then(|| match pointer {
+                Some(pointer) => string_record(Layout::Pointer, expires, &pointer),
+                None => string_record(Layout::Plain, expires, value),
+            })
+        };
+
+        let (mut rows, mut reply) =
+            (WriteBatch { edits: Vec::with_capacity(writes.len()) }, Reply::Nil);
+        for KeyWrite { key, value } in writes {
+            reply = replace_record(
+                &self.engine,
+                (PARTITION, state),
+                key,
+                value.and_then(&mut record),
+                &mut rows,
+            )?;
+        }
+        if rows
+            .edits
+            .iter()
+            .any(|it| matches!(it, Edit::Record { replaced: IndexEntry::UNKNOWN, .. }))
+        {
+            self.may_overcount.store(true, Ordering::SeqCst);
+        }
+        self.engine.write_with_state(rows, (PARTITION, state)).map(|()| reply)
+    }
+}
+
+fn string_record(layout: Layout, expires: Option<Timestamp>, value: &[u8]) -> Bytes {
+    let mut record = RecordHeader { kind: Kind::String, expires, layout }.begin_record(value.len());
+    record.extend_from_slice(value);
+    record.into()
+}

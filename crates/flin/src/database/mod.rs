@@ -1,0 +1,238 @@
+//! A single partition without raft: the log, the state machine and the engine of a node's group.
+//!
+//! A write gets a timestamp, is appended to the log together with all others that are waiting,
+//! synced and applied. The engine has no write-ahead log: what it loses in a crash is applied again
+//! from the log. Reads go to the engine and wait for no write.
+
+mod apply;
+mod read;
+mod write;
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use flin_data::keys::PartitionState;
+use flin_data::operation::Write;
+use flin_data::read::has_due;
+use flin_engine::data_dir::EmbeddedDir;
+use flin_engine::disk::RealDisk;
+use flin_engine::table::{Table, overcount};
+use flin_storage::engine::{Edit, Engine, EngineError, Reader, WriteBatch};
+use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, ReplicaId};
+use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError};
+use flin_storage::mutex::lock;
+
+pub(crate) use self::write::Condition;
+use self::write::Request;
+use crate::backoff::lock_with_backoff;
+use crate::batch::PARTITION;
+use crate::clock::Clock;
+use crate::error::{Error, Result};
+use crate::group_commit::GroupCommit;
+use crate::options::Durability;
+use crate::space::{Space, admit_flush};
+use crate::value_log::{ValueDisk, ValueLog};
+
+/// The log is that of a cluster's first group.
+const GROUP: GroupId = GroupId(1);
+
+/// The only replica of the group.
+const REPLICA: ReplicaId = ReplicaId(1);
+
+/// The row with [`Space::live_bytes`]. Without it a large database would be counted whenever it is opened.
+const LIVE_BYTES_KEY: &[u8] = b"\0\0V";
+
+/// The most expired keys that a single write removes.
+const EXPIRED_PER_WRITE_MAX: u32 = 1_000;
+
+/// The storage and the clock of a database. Tests replace them.
+pub(crate) struct Dependencies<D: ValueDisk> {
+    pub table: Table<D::Engine>,
+    pub values: ValueLog<D>,
+    pub clock: Clock,
+    /// `None` if engine and log are in memory.
+    pub directory: Option<EmbeddedDir>,
+}
+
+/// An open database, shared by threads.
+pub(crate) struct Database<D: ValueDisk = RealDisk> {
+    group_commit: GroupCommit<Request>,
+    /// Or the error after which no write is accepted.
+    writer: Mutex<Result<Writer>>,
+    /// Held during a checkpoint. When one returns, no other may still be renaming segments.
+    checkpointing: Mutex<()>,
+    durability: Durability,
+    /// Whether there has been a [blind write](Engine::allows_blind_write).
+    may_overcount: AtomicBool,
+    pub clock: Clock,
+    pub space: Space,
+    pub engine: Table<D::Engine>,
+    pub values: ValueLog<D>,
+    /// Dropped last, so it is locked until engine and log are closed.
+    directory: Option<EmbeddedDir>,
+}
+
+/// What one thread at a time may change.
+struct Writer {
+    /// The state after the last applied write.
+    state: PartitionState,
+    /// Whether the directory is known to have the format of this version.
+    is_upgraded: bool,
+}
+
+/// Whether there is a database in `log`.
+pub(crate) fn exists(log: &dyn Log) -> bool {
+    log.groups().iter().any(|(group, _)| *group == GROUP)
+}
+
+/// Creates a database in a new log.
+pub(crate) fn create(log: &dyn Log) -> std::result::Result<(), LogError> {
+    let (index, term) = (INITIAL_INDEX, INITIAL_TERM);
+    log.write(&[LogEdit::Create { group: GROUP, replica: REPLICA, index, term }])?;
+    log.sync()
+}
+
+impl<D: ValueDisk> Database<D> {
+    /// Opens a database, and applies what its engine lost in a crash.
+    pub fn open(dependencies: Dependencies<D>, durability: Durability) -> Result<Self> {
+        let Dependencies { table, values, clock, directory } = dependencies;
+        let log = values.log.clone();
+        // With the mark, damage at the end of the log cannot pass for a write that a crash has torn.
+        let table = table.without_hash_index().before_each_drain(move || {
+            log.sync()
+                .map(|()| log.mark_end())
+                .map_err(|error| EngineError::new("sync the log", error))
+        });
+
+        let state =
+            PartitionState::load(&table, PARTITION)?.unwrap_or_else(PartitionState::initial);
+        let live_bytes = table.get(LIVE_BYTES_KEY)?.and_then(|row| row.first_chunk().copied());
+        let database = Database {
+            group_commit: GroupCommit::new(),
+            writer: Mutex::new(Ok(Writer { state, is_upgraded: false })),
+            checkpointing: Mutex::default(),
+            durability,
+            may_overcount: (overcount(&table)? > 0).into(),
+            clock,
+            space: Space::default(),
+            engine: table,
+            values,
+            directory,
+        };
+        database
+            .space
+            .live_bytes
+            .store(live_bytes.map_or(0, u64::from_be_bytes), Ordering::Relaxed);
+        database.with_writer(|writer| database.recover(writer))?;
+        Ok(database)
+    }
+
+    /// Lets `work` be the only writer. After it has returned [`Error::Stopped`], log and engine may
+    /// differ, so no more writes are accepted until the database is opened again.
+    fn with_writer<T>(&self, work: impl FnOnce(&mut Writer) -> Result<T>) -> Result<T> {
+        let mut writer = lock_with_backoff(&self.writer)
+            .map_err(|_| Error::stopped("a thread that wrote panicked"))?;
+        let result = work(writer.as_mut().map_err(|error| error.clone())?);
+        if let Err(error @ Error::Stopped(_)) = &result {
+            *writer = Err(error.clone());
+        }
+        result
+    }
+
+    /// Converts an error of the log. If the log still works, the disk is full: it could not create
+    /// a segment, and has written nothing.
+    fn log_failed(&self, error: LogError) -> Error {
+        match self.values.log.write(&[]) {
+            Ok(()) => Error::try_later(error),
+            Err(_) => Error::stopped(error),
+        }
+    }
+
+    /// Notes that the database is about to get `rows` of this format.
+    pub fn raise_format(&self, rows: FeatureLevel) -> Result<()> {
+        self.with_writer(|writer| self.upgrade(writer, rows))
+    }
+
+    /// The newest format that its rows may have in a backup.
+    pub fn format_of_rows(&self) -> Result<FeatureLevel> {
+        let directory = self.directory.as_ref();
+        Ok(directory.map_or(Ok(FeatureLevel::NEWEST_OF_DATA), EmbeddedDir::format_of_rows)?)
+    }
+
+    /// The index of the last write.
+    pub fn last_index(&self) -> LogIndex {
+        self.values.log.last_index(GROUP)
+    }
+
+    /// The segment of the log that is being written. All entries of the older ones are applied.
+    pub fn active_segment(&self) -> Result<u64> {
+        self.with_writer(|_| Ok(self.values.log.active_segment()))
+    }
+
+    /// Stores the result of a count.
+    pub fn set_live_bytes(&self, bytes: u64) -> Result<()> {
+        self.space.live_bytes.store(bytes, Ordering::Relaxed);
+        let value = Bytes::copy_from_slice(&bytes.to_be_bytes());
+        Ok(self
+            .engine
+            .write(WriteBatch { edits: vec![Edit::Put { key: LIVE_BYTES_KEY.into(), value }] })?)
+    }
+
+    /// Makes everything written so far durable.
+    pub fn sync(&self) -> Result<()> {
+        self.values.log.sync().map_err(|error| self.log_failed(error))
+    }
+
+    /// Returns `error` for every write from now on.
+    pub fn stop(&self, error: Error) {
+        if let Ok(mut writer) = self.writer.lock() {
+            *writer = Err(error);
+        }
+    }
+
+    /// Removes some of the keys that have expired. Returns whether there were any.
+    pub fn remove_expired(&self) -> Result<bool> {
+        let from = self.with_writer(|Writer { state, .. }| {
+            Ok((!state.restore.is_running).then_some(state.due_from))
+        })?;
+        let Some(from) = from else { return Ok(false) };
+        if !has_due(&self.engine, PARTITION, from, self.clock.now())? {
+            return Ok(false);
+        }
+        match self.write(Write::ExpireDue { limit: EXPIRED_PER_WRITE_MAX }) {
+            // Only a restore that has just begun refuses it.
+            Ok(_) | Err(Error::Refused(_)) => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Flushes the engine, and truncates the log to what is not flushed.
+    pub fn checkpoint(&self) -> Result<()> {
+        let (_one_at_a_time, log) = (lock(&self.checkpointing), &self.values.log);
+        admit_flush(&self.values)?;
+        self.engine.flush()?;
+        let flushed =
+            PartitionState::load_persisted(&self.engine, PARTITION)?.map(|state| state.applied);
+        if let Some(index) = flushed.filter(|index| *index >= log.first_index(GROUP)) {
+            log.write(&[LogEdit::Compact { group: GROUP, index }])
+                .map_err(|error| self.log_failed(error))?;
+        }
+        // Writers wait for what a reclaim has left to sync. And without a limit it moves no entry that is being applied.
+        log.sync()
+            .and_then(|()| log.reclaim_within(u64::MAX))
+            .map_err(|error| self.log_failed(error))
+    }
+
+    /// Leaves an empty log, so that opening reads no value, and a damaged one costs no other key.
+    pub fn empty_log(&self) -> Result<()> {
+        let log = &self.values.log;
+        if !self.with_writer(|writer| Ok(writer.is_upgraded))? {
+            return Ok(());
+        }
+        self.checkpoint()?;
+        log.begin_segment()
+            .and_then(|()| log.reclaim_within(0))
+            .map_err(|error| self.log_failed(error))
+    }
+}

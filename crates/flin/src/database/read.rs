@@ -1,0 +1,137 @@
+//! Reads, with and without a snapshot.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use flin_data::keys::{PartitionState, user_key_of_data};
+use flin_data::operation::{KEY_BYTES_MAX, REPLY_BYTES_MAX, Read, Refusal, Reply};
+use flin_data::read::{ReadOutcome, read_partition};
+use flin_engine::table::overcount;
+use flin_storage::engine::{self, Engine, ReadView, Reader};
+use flin_storage::ids::Timestamp;
+
+use super::Database;
+use crate::batch::{PARTITION, bytes};
+use crate::error::{Error, Result};
+use crate::value_log::{Resolver, ValueDisk};
+
+impl<D: ValueDisk> Database<D> {
+    /// The value of the string whose record has the engine key `key`.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        check_key(key)?;
+        let view = Resolver { stored: &self.engine, files: &self.values.files() };
+        match view.plain_string(key, || self.clock.now()) {
+            Ok(Some(value)) => Ok(value),
+            // The key has several rows, or its value may be in a file that has just been added.
+            _ => self
+                .with_view(Engine::with_snapshot, |view| self.get_in(view, key, self.clock.now())),
+        }
+    }
+
+    /// The same for several keys at one moment. A key that holds no string counts as missing.
+    pub fn get_many(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
+        keys.iter().try_for_each(|key| check_key(key))?;
+        self.engine.preload(&mut keys.iter().map(|key| &key[..]))?;
+        self.with_view(Engine::with_snapshot, |view| {
+            let (now, mut values, mut bytes) =
+                (self.clock.now(), Vec::with_capacity(keys.len()), 0);
+            for key in keys {
+                let value = match self.get_in(view, key, now) {
+                    Err(Error::Refused(Refusal::WrongType)) => None,
+                    result => result?,
+                };
+                bytes += value.as_ref().map_or(0, Bytes::len);
+                if bytes > REPLY_BYTES_MAX {
+                    return Err(Refusal::ReplyTooLarge.into());
+                }
+                values.push(value);
+            }
+            Ok(values)
+        })
+    }
+
+    fn get_in(&self, snapshot: &Resolver<'_>, key: &[u8], now: Timestamp) -> Result<Option<Bytes>> {
+        if let Some(value) = snapshot.plain_string(key, || now).map_err(Error::of_read)? {
+            return Ok(value);
+        }
+        let get = Read::Get { key: bytes(user_key_of_data(key)) };
+        read_at(snapshot, PartitionState::initial(), now, &get)?.parse().map_err(Error::stopped)
+    }
+
+    /// Reads whether a key exists, or when it expires. This does not touch its value.
+    pub fn read_header(&self, read: &Read) -> Result<Reply> {
+        read_at(&self.engine, PartitionState::initial(), self.clock.now(), read)
+    }
+
+    /// Reads from a snapshot.
+    pub fn read(&self, read: &Read) -> Result<Reply> {
+        self.with_view(Engine::with_snapshot, |view| {
+            let state = PartitionState::load(view, PARTITION)?;
+            read_at(view, state.unwrap_or_else(PartitionState::initial), self.clock.now(), read)
+        })
+    }
+
+    /// The number of keys. After blind writes only a drain makes it exact.
+    pub fn count(&self) -> Result<Reply> {
+        let counted = self.read(&Read::Count)?;
+        if !self.may_overcount.load(Ordering::SeqCst) {
+            return Ok(counted);
+        }
+        self.with_lasting_snapshot(|view| {
+            let mut state =
+                PartitionState::load(view, PARTITION)?.unwrap_or_else(PartitionState::initial);
+            state.keys -= overcount(view)?;
+            read_at(view, state, self.clock.now(), &Read::Count)
+        })
+    }
+
+    /// Calls `read` with a view that later writes do not change. It may take long.
+    pub fn with_lasting_snapshot<T>(
+        &self,
+        read: impl FnMut(&Resolver<'_>) -> Result<T>,
+    ) -> Result<T> {
+        self.with_view(Engine::with_lasting_snapshot, read)
+    }
+
+    fn with_view<T>(
+        &self,
+        open: impl Fn(&dyn Engine, ReadView<'_>) -> engine::Result<()>,
+        mut read: impl FnMut(&Resolver<'_>) -> Result<T>,
+    ) -> Result<T> {
+        loop {
+            let (removals, mut output) = (self.values.files().removals, None);
+            open(&self.engine, &mut |stored| {
+                // These are all files that the view points to, unless one was removed while it was opened.
+                let files = self.values.files();
+                output =
+                    (files.removals == removals).then(|| read(&Resolver { stored, files: &files }));
+                Ok(())
+            })?;
+            if let Some(output) = output {
+                return output;
+            }
+        }
+    }
+}
+
+/// Reads at the time `now`. Keys that have expired by then are missing, even if they were not removed yet.
+fn read_at(
+    reader: &dyn Reader,
+    mut state: PartitionState,
+    now: Timestamp,
+    read: &Read,
+) -> Result<Reply> {
+    state.last_time = state.last_time.max(now);
+    match read_partition(reader, PARTITION, &state, now, read).map_err(Error::of_read)? {
+        ReadOutcome::Reply(reply) => Ok(reply.accepted()?),
+        ReadOutcome::ExpireFirst => unreachable!("the state has the time of the read"),
+    }
+}
+
+fn check_key(key: &[u8]) -> Result<()> {
+    if user_key_of_data(key).len() > KEY_BYTES_MAX {
+        Err(Refusal::KeyTooLong.into())
+    } else {
+        Ok(())
+    }
+}

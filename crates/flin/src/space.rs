@@ -1,0 +1,80 @@
+//! How much of the disk the files with values may take, and when writers give way.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::thread;
+use std::time::Duration;
+
+use crate::error::{Error, Result};
+use crate::value_log::{ValueDisk, ValueLog};
+
+/// Where a collection ends, in percent of the live data.
+pub(crate) const COLLECTED_PERCENT: u64 = 160;
+/// Where one is due. Those of a small database would follow each other too closely without the minimum.
+pub(crate) const DUE: Threshold = Threshold { percent: 200, bytes_min: 448 << 20 };
+/// Where writers slow down.
+pub(crate) const SLOWED: Threshold = Threshold { percent: 250, bytes_min: 512 << 20 };
+
+/// The most free space that is reserved for deletions, flushes and the collector.
+const RESERVED_BYTES_MAX: u64 = 128 << 20;
+
+/// A writer that is slowed down pauses so long for so many bytes, and at most so many times.
+const PAUSE: Duration = Duration::from_millis(1);
+const BYTES_PER_PAUSE: usize = 2 << 10;
+const PAUSES_MAX: usize = 1_000;
+
+/// A size of the files with values.
+#[derive(Clone, Copy)]
+pub(crate) struct Threshold {
+    /// Of the live data.
+    pub percent: u64,
+    bytes_min: u64,
+}
+
+/// What writers and the collector know of the disk.
+#[derive(Default)]
+pub(crate) struct Space {
+    /// As the collector has last counted them.
+    pub live_bytes: AtomicU64,
+    /// The size of the files when the disk was last seen to have room, or zero. Writers look again when it changes.
+    roomy_at_bytes: AtomicU64,
+}
+
+impl Space {
+    pub fn exceeds(&self, file_bytes: u64, threshold: Threshold) -> bool {
+        file_bytes
+            > threshold.bytes_min.max(self.live_bytes.load(Relaxed) / 100 * threshold.percent)
+    }
+
+    /// Looks whether the disk has less room than is reserved.
+    pub fn is_short<D: ValueDisk>(&self, values: &ValueLog<D>) -> bool {
+        let is_short = values.free_bytes() < reserved_bytes(values);
+        self.roomy_at_bytes.store(if is_short { 0 } else { values.files().bytes }, Relaxed);
+        is_short
+    }
+
+    /// Refuses or delays a write that adds so many `bytes`, if the collector needs room or time.
+    pub fn admit<D: ValueDisk>(&self, bytes: usize, values: &ValueLog<D>) -> Result<()> {
+        let file_bytes = values.files().bytes;
+        if self.roomy_at_bytes.load(Relaxed) != file_bytes && self.is_short(values) {
+            return Err(disk_full());
+        }
+        let pauses = 0..bytes.div_ceil(BYTES_PER_PAUSE).min(PAUSES_MAX);
+        for _ in pauses.take_while(|_| self.exceeds(values.files().bytes, SLOWED)) {
+            thread::sleep(PAUSE);
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a flush that is likely to fail. That would stop the database.
+pub(crate) fn admit_flush<D: ValueDisk>(values: &ValueLog<D>) -> Result<()> {
+    if values.free_bytes() < reserved_bytes(values) / 8 { Err(disk_full()) } else { Ok(()) }
+}
+
+fn reserved_bytes<D: ValueDisk>(values: &ValueLog<D>) -> u64 {
+    RESERVED_BYTES_MAX.min(values.files().bytes)
+}
+
+fn disk_full() -> Error {
+    Error::try_later("the disk is nearly full: delete keys, or free some space")
+}

@@ -1,0 +1,58 @@
+//! What the value log needs of a disk. Tests replace it.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use flin_engine::disk::RealDisk;
+use flin_engine::mapping::Mapping;
+use flin_engine::rocks::RocksEngine;
+use flin_storage::disk::Disk;
+use flin_storage::engine::Engine;
+
+pub(crate) trait ValueDisk: Disk {
+    /// What stores the rows on it.
+    type Engine: Engine;
+
+    /// Opens a file for reads, which also see later writes, and go on after its removal.
+    fn map(&self, path: &Path) -> io::Result<Arc<dyn ValueFile>>;
+
+    /// What can still be written in `dir`.
+    fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
+}
+
+/// A file with values. The methods are those of a [`Mapping`].
+pub(crate) trait ValueFile: Send + Sync {
+    fn size_bytes(&self) -> u64;
+    fn read(&self, offset: u32, length: u32, out: &mut Vec<u8>) -> io::Result<()>;
+    fn prefetch(&self, _offset: u32, _length: u32) {}
+}
+
+impl ValueDisk for RealDisk {
+    type Engine = RocksEngine;
+
+    fn map(&self, path: &Path) -> io::Result<Arc<dyn ValueFile>> {
+        Ok(Arc::new(Mapping::new(&File::open(path)?, false)?))
+    }
+
+    fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
+        let disk = rustix::fs::statvfs(dir)?;
+        // Some file systems have no size.
+        Ok(if disk.f_blocks == 0 { u64::MAX } else { disk.f_bavail.saturating_mul(disk.f_frsize) })
+    }
+}
+
+impl ValueFile for Mapping {
+    fn size_bytes(&self) -> u64 {
+        Mapping::size_bytes(self) as u64
+    }
+
+    fn read(&self, offset: u32, length: u32, out: &mut Vec<u8>) -> io::Result<()> {
+        Mapping::read(self, offset as usize, length as usize, out)
+    }
+
+    fn prefetch(&self, offset: u32, length: u32) {
+        Mapping::prefetch(self, offset as usize, length as usize);
+    }
+}

@@ -1,0 +1,137 @@
+//! Reads that follow pointers.
+
+use std::io::{self, ErrorKind};
+use std::ops::ControlFlow;
+
+use bytes::{Buf, Bytes};
+use flin_data::keys::{Layout, RecordHeader, ValuePointer, is_user_record, user_key_of_data};
+use flin_storage::engine::{EngineError, Reader, Result, Visit};
+use flin_storage::ids::Timestamp;
+
+use super::Files;
+
+/// A longer value is requested from the disk at once, and not page by page.
+const PAGED_BYTES_MAX: u32 = 8 << 10;
+/// A scan that meets two values in a block of this size requests the whole block.
+const READ_AHEAD_BYTES: u32 = 128 << 10;
+
+/// Shows stored rows as a node has them: all records have their values.
+pub(crate) struct Resolver<'a> {
+    pub stored: &'a dyn Reader,
+    pub files: &'a Files,
+}
+
+impl Files {
+    /// Appends the value of the record at `key` to `out`, and returns both.
+    pub fn read(&self, key: &[u8], pointer: ValuePointer, mut out: Vec<u8>) -> Result<Bytes> {
+        let ValuePointer { segment, offset, length, checksum } = pointer;
+        let failed = |why: io::Error| {
+            let key = user_key_of_data(key).escape_ascii();
+            EngineError::new(
+                format!("read the value of `{key}` at byte {offset} of log segment {segment}"),
+                why,
+            )
+        };
+        let damaged = |what| failed(io::Error::new(ErrorKind::InvalidData, what));
+
+        let file = self.by_segment.get(&segment).ok_or_else(|| damaged("its file is missing"))?;
+        if u64::from(offset) + u64::from(length) > file.size_bytes() {
+            return Err(damaged("its file is too short"));
+        }
+        if length > PAGED_BYTES_MAX {
+            file.prefetch(offset, length);
+        }
+        let start = out.len();
+        file.read(offset, length, &mut out).map_err(failed)?;
+        if crc32fast::hash(&out[start..]) != checksum {
+            return Err(damaged("its checksum does not match"));
+        }
+        Ok(out.into())
+    }
+
+    /// Begins to read a block from the disk.
+    pub fn read_ahead(&self, (segment, block): (u64, u32)) {
+        if let Some(file) = self.by_segment.get(&segment) {
+            file.prefetch(block * READ_AHEAD_BYTES, READ_AHEAD_BYTES);
+        }
+    }
+}
+
+/// The segment and the block in which a value begins.
+pub(crate) fn block_of(pointer: ValuePointer) -> (u64, u32) {
+    (pointer.segment, pointer.offset / READ_AHEAD_BYTES)
+}
+
+fn pointer_in(key: &[u8], row: &[u8]) -> Option<ValuePointer> {
+    is_user_record(key).then(|| ValuePointer::of(row))?
+}
+
+impl Resolver<'_> {
+    /// The value that the record at `key` has `now`. The outer `None`: the key has other rows too, which takes a snapshot to read.
+    pub fn plain_string(
+        &self,
+        key: &[u8],
+        now: impl FnOnce() -> Timestamp,
+    ) -> Result<Option<Option<Bytes>>> {
+        let Some(mut row) = self.stored.get(key)? else { return Ok(Some(None)) };
+        let Some((header, start)) = RecordHeader::parse(&row).filter(|it| !it.0.has_elements())
+        else {
+            return Ok(None);
+        };
+        if header.expires.is_some_and(|expires| expires <= now()) {
+            return Ok(Some(None));
+        }
+        match ValuePointer::of(&row) {
+            Some(pointer) => row = self.files.read(key, pointer, Vec::new())?,
+            None => row.advance(start),
+        }
+        Ok(Some(Some(row)))
+    }
+
+    /// The `record` that has this `pointer`, with its value instead.
+    fn resolve(&self, key: &[u8], record: &[u8], pointer: ValuePointer) -> Result<Bytes> {
+        let (header, _) = RecordHeader::parse(record).expect("it has a pointer");
+        let head =
+            RecordHeader { layout: Layout::Plain, ..header }.begin_record(pointer.length as usize);
+        self.files.read(key, pointer, head)
+    }
+
+    fn resolve_each(
+        &self,
+        scan: impl FnOnce(Visit<'_>) -> Result<()>,
+        visit: Visit<'_>,
+    ) -> Result<()> {
+        let (mut result, mut last, mut requested) = (Ok(()), None, None);
+        scan(&mut |key, row| {
+            let Some(pointer) = pointer_in(key, row) else { return visit(key, row) };
+            let block = block_of(pointer);
+            if last.replace(block) == Some(block) && requested.replace(block) != Some(block) {
+                self.files.read_ahead(block);
+            }
+            match self.resolve(key, row, pointer) {
+                Ok(record) => visit(key, &record),
+                Err(error) => {
+                    result = Err(error);
+                    ControlFlow::Break(())
+                }
+            }
+        })?;
+        result
+    }
+}
+
+impl Reader for Resolver<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        let Some(row) = self.stored.get(key)? else { return Ok(None) };
+        let Some(pointer) = pointer_in(key, &row) else { return Ok(Some(row)) };
+        self.resolve(key, &row, pointer).map(Some)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.resolve_each(|visit| self.stored.scan(from, to, visit), visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.resolve_each(|visit| self.stored.scan_back(from, to, visit), visit)
+    }
+}
