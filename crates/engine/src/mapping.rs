@@ -36,8 +36,8 @@ pub struct Mapping {
     has_failed: AtomicBool,
 }
 
-// SAFETY: the memory belongs to no thread, and no reference to it is ever made. As with the file, a reader of bytes that are being
-// written gets any of them.
+// SAFETY: the memory belongs to no thread, and no reference to it is ever made. Only the log writes, under its lock, and never to
+// bytes that a pointer leads to.
 unsafe impl Send for Mapping {}
 // SAFETY: as above.
 unsafe impl Sync for Mapping {}
@@ -55,7 +55,7 @@ impl Mapping {
         unsafe {
             let start = libc::mmap(
                 ptr::null_mut(),
-                length,
+                length.max(1),
                 protection,
                 libc::MAP_SHARED,
                 file.as_raw_fd(),
@@ -92,7 +92,7 @@ impl Mapping {
     ///
     /// # Errors
     /// As [`Mapping::read`].
-    pub fn write(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn write(&self, offset: usize, bytes: &[u8]) -> io::Result<()> {
         assert!(self.protection & libc::PROT_WRITE != 0, "the mapping is for reads");
         // SAFETY: `access` has checked the target, to which `bytes` cannot refer.
         self.access(offset, bytes.len(), |to| unsafe {
@@ -159,7 +159,7 @@ impl Mapping {
 impl Drop for Mapping {
     fn drop(&mut self) {
         // SAFETY: nothing refers to the memory.
-        unsafe { libc::munmap(self.start.cast(), self.length) };
+        unsafe { libc::munmap(self.start.cast(), self.length.max(1)) };
     }
 }
 
@@ -229,6 +229,7 @@ mod tests {
     fn failed_access_is_an_error_and_so_is_the_next_one() {
         let (file, writable, readable) = mapped();
         file.set_len(0).unwrap();
+        assert!(Mapping::new(&file, false).unwrap().read(0, 1, &mut Vec::new()).is_err());
         for _ in 0..2 {
             assert!(writable.write(1, &vec![7; LENGTH / 2]).is_err());
             assert!(readable.read(1, LENGTH / 2, &mut Vec::new()).is_err());

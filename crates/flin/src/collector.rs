@@ -18,7 +18,7 @@ use tracing::{debug, warn};
 use crate::batch::PARTITION;
 use crate::database::Database;
 use crate::error::{Error, Result};
-use crate::space::{COLLECTED_PERCENT, DUE, SLOWED};
+use crate::space::{CLOSING, COLLECTED_PERCENT, DUE};
 use crate::value_log::{Files, ValueDisk, block_of};
 
 /// Deletions make no file grow, so a database that is written is also counted at this interval, and on a full disk at a tenth of it.
@@ -35,8 +35,8 @@ const SORTED_BYTES_MAX: usize = 4 << 20;
 pub(crate) struct Collector {
     ended: Instant,
     interval: Duration,
-    /// The last write that the last collection has seen, unless it has failed.
-    seen: Option<LogIndex>,
+    /// The last write before the last collection, and whether the disk was short of room; `None` if it has failed.
+    seen: Option<(LogIndex, bool)>,
     has_failed: bool,
 }
 
@@ -46,6 +46,7 @@ struct FileUsage {
     segment: u64,
     bytes: u64,
     live_bytes: u64,
+    longest_value_bytes: u64,
 }
 
 /// A collection on its snapshot.
@@ -61,27 +62,26 @@ impl Collector {
         Collector { ended: Instant::now(), interval: INTERVAL, seen: None, has_failed: false }
     }
 
-    /// Collects if that is due. While the database `is_closing`, it goes on only if writers would be slowed down.
+    /// Collects if that is due. While the database `is_closing`, it goes on only with too much garbage or too little room.
     pub fn run<D: ValueDisk>(
         &mut self,
         database: &Database<D>,
         is_closing: &dyn Fn() -> bool,
     ) -> Result<()> {
         let exceeds = |limit| database.space.exceeds(database.values.files().bytes, limit);
-        let is_cancelled = || is_closing() && !exceeds(SLOWED);
-        let is_urgent = exceeds(DUE) || database.space.is_short(&database.values);
-        let interval = if is_urgent { self.interval / 10 } else { self.interval };
-        let applied = Some(database.last_index());
-        let is_time = self.ended.elapsed() >= interval
-            && self.seen != applied
-            && database.values.files().bytes > 0;
-        if is_cancelled() || !(is_time || exceeds(DUE) && !self.has_failed) {
+        let is_short = database.space.is_short(&database.values);
+        let is_cancelled = || is_closing() && !is_short && !exceeds(CLOSING);
+        let interval = if is_short || exceeds(DUE) { self.interval / 10 } else { self.interval };
+        let now = Some((database.last_index(), is_short));
+        let has_changed = self.seen != now && database.values.files().bytes > 0;
+        let is_time = is_closing() || self.ended.elapsed() >= interval;
+        if is_cancelled() || !(is_time && has_changed || exceeds(DUE) && !self.has_failed) {
             return Ok(());
         }
 
         let result = self.collect(database, &is_cancelled);
         (self.ended, self.has_failed) = (Instant::now(), result.is_err());
-        self.seen = applied.filter(|_| result.is_ok());
+        self.seen = now.filter(|_| result.is_ok());
         if is_cancelled() { Ok(()) } else { result }
     }
 
@@ -114,7 +114,9 @@ impl Collector {
         if emptied.is_empty() {
             // What cannot be freed, as in damaged files, must neither keep the collector busy nor slow down writers.
             live_bytes = live_bytes.max(values.files().bytes * 105 / DUE.percent);
-        } else {
+        }
+        // Deletions must not fill the last room with their entries.
+        if !emptied.is_empty() || space.is_short(values) {
             database.checkpoint()?;
         }
         for segment in &emptied {
@@ -135,11 +137,13 @@ impl Collector {
 
 /// The files without values, and the emptiest of the others until `excess_bytes` are freed or `movable_bytes` moved.
 fn choose(mut usages: Vec<FileUsage>, excess_bytes: u64, movable_bytes: u64) -> Vec<FileUsage> {
-    usages.sort_by_key(|usage| (usage.live_bytes << 20).div_ceil(usage.bytes));
+    usages.sort_by_key(|usage| (usage.live_bytes << 20).div_ceil(usage.bytes.max(1)));
     let (mut freed, mut moved) = (0, 0);
     let is_chosen = |usage: &FileUsage| {
-        // A file that the collector has filled with the shortest values is still fuller than this.
-        let is_worth_it = freed < excess_bytes && usage.live_bytes < usage.bytes / 4 * 3;
+        // A new file would be no fuller: it has headers, and no value reaches into the next one.
+        let is_full =
+            usage.live_bytes + usage.longest_value_bytes.max(usage.bytes / 4) >= usage.bytes;
+        let is_worth_it = freed < excess_bytes && !is_full;
         freed += usage.bytes.saturating_sub(usage.live_bytes);
         moved += usage.live_bytes;
         usage.live_bytes == 0 || is_worth_it && moved <= movable_bytes
@@ -150,24 +154,35 @@ fn choose(mut usages: Vec<FileUsage>, excess_bytes: u64, movable_bytes: u64) -> 
 impl<D: ValueDisk> Collection<'_, D> {
     /// The live bytes of the database, and of each file.
     fn count(&self) -> Result<(u64, Vec<FileUsage>)> {
-        let (mut inline_bytes, mut by_segment) = (0, BTreeMap::<u64, u64>::new());
+        let unused = self.files.by_segment.iter().map(|(&segment, file)| {
+            (
+                segment,
+                FileUsage {
+                    segment,
+                    bytes: file.size_bytes(),
+                    live_bytes: 0,
+                    longest_value_bytes: 0,
+                },
+            )
+        });
+        let (mut inline_bytes, mut usages) = (0, BTreeMap::from_iter(unused));
         self.scan(|key, record| {
-            match ValuePointer::of(record) {
-                Some(it) => {
-                    *by_segment.entry(it.segment).or_default() +=
-                        key.len() as u64 + u64::from(it.length)
+            match ValuePointer::of(record)
+                .and_then(|it| Some((usages.get_mut(&it.segment)?, it.length)))
+            {
+                Some((usage, length)) => {
+                    usage.live_bytes += key.len() as u64 + u64::from(length);
+                    usage.longest_value_bytes = usage.longest_value_bytes.max(length.into());
                 }
                 None => inline_bytes += (key.len() + record.len()) as u64,
             }
             Ok(())
         })?;
 
-        let usages = self.files.by_segment.iter().map(|(&segment, file)| {
-            let live_bytes = by_segment.get(&segment).copied().unwrap_or(0);
-            FileUsage { segment, bytes: file.size_bytes(), live_bytes }
-        });
         // Other records make a count slower, and so have to make it rarer. Half, because the engine has them on the disk too.
-        Ok((by_segment.values().sum::<u64>() + inline_bytes / 2, usages.collect()))
+        let live_bytes =
+            usages.values().map(|usage| usage.live_bytes).sum::<u64>() + inline_bytes / 2;
+        Ok((live_bytes, usages.into_values().collect()))
     }
 
     /// Moves the values out of the `chosen` files, and returns the segments that have none left.
@@ -244,10 +259,14 @@ impl<D: ValueDisk> Collection<'_, D> {
 mod tests {
     use super::*;
 
-    /// The live bytes of the chosen ones among files of 100 bytes.
+    /// The live bytes of the chosen ones among files of 100 bytes, each with one value.
     fn chosen(excess_bytes: u64, movable_bytes: u64) -> Vec<u64> {
-        let usages =
-            [90, 40, 0, 10, 0].map(|live_bytes| FileUsage { segment: 1, bytes: 100, live_bytes });
+        let usages = [90, 55, 40, 0, 10, 0].map(|live_bytes| FileUsage {
+            segment: 1,
+            bytes: 100,
+            live_bytes,
+            longest_value_bytes: live_bytes,
+        });
         choose(usages.into(), excess_bytes, movable_bytes).iter().map(|it| it.live_bytes).collect()
     }
 

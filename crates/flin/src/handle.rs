@@ -16,7 +16,7 @@ use crate::maintenance::Maintenance;
 /// An open database. Clones are handles to the same one, for any number of threads. Dropping the
 /// last one closes it.
 ///
-/// Every call blocks until it is done. Reads never wait for writes.
+/// Every call blocks until it is done. No read but [`Flin::count`] waits for writes.
 #[derive(Clone)]
 pub struct Flin {
     // Dropped first, because its threads use the database.
@@ -84,7 +84,7 @@ impl Flin {
         })
     }
 
-    /// Returns the number of keys. The database keeps count, so this looks at most at the latest writes.
+    /// Returns the number of keys. The database keeps count, but may have to sync and check the latest writes first.
     pub fn count(&self) -> Result<u64> {
         Ok(number(&self.database.count()?).unsigned_abs())
     }

@@ -25,7 +25,8 @@
 //! `fdatasync`. All calls block, and none needs an asynchronous runtime; in asynchronous code use
 //! the runtime's function for blocking calls.
 //!
-//! One process at a time can open a directory.
+//! One process at a time can open a directory. The library maps files into memory, and handles
+//! `SIGBUS` so that an error of the disk is an [`Error`]. It passes all other such signals on.
 
 mod backoff;
 mod backup;

@@ -19,7 +19,7 @@ use crate::options::{Durability, Options};
 use crate::value_log::ValueLog;
 
 /// The size of the rows that the table hands to RocksDB at once. They are in memory up to four times.
-const DIRTY_BYTES: usize = 32 << 20;
+const DIRTY_BYTES: usize = 24 << 20;
 const WRITE_BUFFER_BYTES: usize = 8 << 20;
 /// Unlike the caches, the filter takes its memory at once.
 const FILTER_BYTES_MAX: usize = 64 << 20;
@@ -54,7 +54,7 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies<RealDisk>> 
     let directory = EmbeddedDir::open(path)?;
     let log_options = LogOptions {
         // With relaxed durability the end of a segment is the only time at which writers wait for the disk.
-        segment_bytes: if options.durability == Durability::Fsync { 16 << 20 } else { 32 << 20 },
+        segment_bytes: if options.durability == Durability::Fsync { 16 << 20 } else { 24 << 20 },
         budget_bytes: LOG_BYTES_MAX,
         // Entries are read only when the database is opened.
         cache_bytes: 0,

@@ -10,12 +10,16 @@ use crate::value_log::{ValueDisk, ValueLog};
 /// Where a collection ends, in percent of the live data.
 pub(crate) const COLLECTED_PERCENT: u64 = 160;
 /// Where one is due. Those of a small database would follow each other too closely without the minimum.
-pub(crate) const DUE: Threshold = Threshold { percent: 200, bytes_min: 448 << 20 };
+pub(crate) const DUE: Threshold = Threshold { percent: 200, bytes_min: 460 << 20 };
 /// Where writers slow down.
-pub(crate) const SLOWED: Threshold = Threshold { percent: 250, bytes_min: 512 << 20 };
+pub(crate) const SLOWED: Threshold = Threshold { percent: 250, bytes_min: 510 << 20 };
+/// Where closing waits for a collection. Each process that writes leaves a file, however short its life is.
+pub(crate) const CLOSING: Threshold = Threshold { percent: 250, bytes_min: 128 << 20 };
 
 /// The most free space that is reserved for deletions, flushes and the collector.
 const RESERVED_BYTES_MAX: u64 = 128 << 20;
+/// Such a write could take much of it at once.
+const LONG_WRITE_BYTES: usize = 1 << 20;
 
 /// A writer that is slowed down pauses so long for so many bytes, and at most so many times.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -55,7 +59,9 @@ impl Space {
     /// Refuses or delays a write that adds so many `bytes`, if the collector needs room or time.
     pub fn admit<D: ValueDisk>(&self, bytes: usize, values: &ValueLog<D>) -> Result<()> {
         let file_bytes = values.files().bytes;
-        if self.roomy_at_bytes.load(Relaxed) != file_bytes && self.is_short(values) {
+        let is_too_long = bytes >= LONG_WRITE_BYTES
+            && values.free_bytes() < reserved_bytes(values) + bytes as u64;
+        if is_too_long || self.roomy_at_bytes.load(Relaxed) != file_bytes && self.is_short(values) {
             return Err(disk_full());
         }
         let pauses = 0..bytes.div_ceil(BYTES_PER_PAUSE).min(PAUSES_MAX);

@@ -31,7 +31,8 @@ pub(crate) enum StringValue<'a> {
 /// The length of the string that has this record.
 pub(crate) fn length_of(record: &Record) -> Result<usize> {
     match record.layout {
-        Layout::Plain | Layout::Pointer => Ok(record.value.len()),
+        Layout::Plain => Ok(record.value.len()),
+        Layout::Pointer => Err(EngineError::new("read a string", "its record has only a pointer")),
         Layout::Blocks => record
             .value
             .last_chunk()

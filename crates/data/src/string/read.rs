@@ -76,8 +76,8 @@ pub(crate) fn bitmap(view: &PartitionView<'_>, key: &[u8], read: &BitmapRead) ->
 /// The value of the string that has `record`, unless it is too long for a reply.
 pub(crate) fn whole(view: &PartitionView<'_>, key: &[u8], record: Record) -> ReadResult<Bytes> {
     match record.layout {
-        Layout::Plain | Layout::Pointer => Ok(record.value),
-        Layout::Blocks => {
+        Layout::Plain => Ok(record.value),
+        Layout::Blocks | Layout::Pointer => {
             with_value(view, key, Some(record), |value| slice(value, 0..value.length()))
         }
     }
@@ -99,7 +99,7 @@ fn with_value<T>(
     read: impl FnOnce(&StringValue<'_>) -> ReadResult<T>,
 ) -> ReadResult<T> {
     match record {
-        Some(record) if record.layout == Layout::Blocks => read(&StringValue::Chunked {
+        Some(record) if record.layout != Layout::Plain => read(&StringValue::Chunked {
             length: length_of(&record)?,
             chunks: &view.collection_of(key, Some(record))?,
         }),

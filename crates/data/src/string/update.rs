@@ -98,8 +98,8 @@ pub(crate) fn reply_if_unchanged(
         return Ok(None);
     }
     let chunks = match record.layout {
-        Layout::Plain | Layout::Pointer => None,
-        Layout::Blocks => context.collection(key, Kind::String)?,
+        Layout::Plain => None,
+        Layout::Blocks | Layout::Pointer => context.collection(key, Kind::String)?,
     };
     let bitmap = match &chunks {
         None => StringValue::Whole(record.value),

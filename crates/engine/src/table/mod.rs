@@ -222,6 +222,20 @@ impl<E: Engine> Table<E> {
         }
     }
 
+    /// Returns once the engine has everything that was written before the call.
+    fn drain(&self) -> Result<()> {
+        let shared = &*self.shared;
+        shared.drain_sealed(&shared.begin_drain())?;
+        // If a writer has sealed them meanwhile, those are the same rows.
+        shared.seal(&mut shared.dirty_mut());
+        // An allocator keeps the buffers of a drain for each thread that has done one.
+        if let Some(flusher) = &self.flusher {
+            flusher.thread().unpark();
+            shared.wait_for_drain()?;
+        }
+        shared.drain_sealed(&shared.begin_drain())
+    }
+
     /// Calls `read` with the table on top of the view that `with_view` takes of the engine.
     fn snapshot<T>(&self, with_view: impl FnOnce(&E, ReadView<'_>) -> T, read: ReadView<'_>) -> T {
         let Shared { engine, index, .. } = &*self.shared;
@@ -293,7 +307,7 @@ impl<E: Engine> Engine for Table<E> {
     }
 
     fn flush(&self) -> Result<()> {
-        self.shared.drain(&self.shared.begin_drain())?;
+        self.drain()?;
         self.shared.engine.flush()
     }
 
@@ -334,7 +348,7 @@ impl<E: Engine> Engine for Table<E> {
     }
 
     fn with_lasting_snapshot(&self, read: ReadView<'_>) -> Result<()> {
-        self.shared.drain(&self.shared.begin_drain())?;
+        self.drain()?;
         self.shared.engine.with_lasting_snapshot(read)
     }
 
@@ -344,7 +358,7 @@ impl<E: Engine> Engine for Table<E> {
 
     fn reclaim(&self, from: &[u8], to: &[u8]) {
         // A failure is returned to the next writer.
-        let _ = self.shared.drain(&self.shared.begin_drain());
+        let _ = self.drain();
         self.shared.engine.reclaim(from, to);
     }
 
@@ -371,7 +385,7 @@ impl<E: Engine> Engine for Table<E> {
     fn install(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
         let shared = &*self.shared;
         // The ranges get no new dirty rows, so later drains go on beside the install.
-        shared.drain(&shared.begin_drain())?;
+        self.drain()?;
         let result = shared.engine.install(name, ranges);
 
         // It counts as an edit, so that earlier snapshots ignore what is cached from now on.

@@ -18,7 +18,7 @@ use flin_storage::log::{Entry, EntryKind, INITIAL_TERM, Log, LogEdit};
 use super::apply::{LoggedBatch, LoggedWrite};
 use super::{Database, GROUP, Writer};
 use crate::batch::{Batch, KeyWrite, bytes};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::options::Durability;
 use crate::value_log::ValueDisk;
 
@@ -153,6 +153,9 @@ impl<D: ValueDisk> Database<D> {
                 unsynced.extend(logged.map(|logged| (replies.len(), logged)));
                 reply
             });
+            if let Err(error @ Error::Stopped(_)) = reply {
+                return Err(error);
+            }
             replies.push(reply);
 
             if unsynced

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use flin::{Error, Flin};
+use flin::{Durability, Error, Flin, Options};
 use flin_engine::data_dir::{DataDir, DataDirError};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
@@ -68,4 +68,18 @@ fn database_without_its_log_is_refused() {
         let refused = Flin::open(directory.path()).unwrap_err();
         assert!(refused.to_string().contains("was removed"), "{refused}");
     }
+}
+
+#[test]
+fn short_lived_handles_leave_few_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let open = || Options::new().durability(Durability::Relaxed).open(directory.path()).unwrap();
+    for number in 0..15 {
+        open().set([number], [number; 300]).unwrap();
+        let files = fs::read_dir(directory.path().join("log")).unwrap();
+        let bytes: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
+        assert!(bytes < 200 << 20, "{bytes} bytes for {number} keys");
+    }
+    let db = open();
+    (0..15).for_each(|number| assert_eq!(db.get([number]).unwrap().unwrap(), [number; 300][..]));
 }
