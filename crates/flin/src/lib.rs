@@ -28,7 +28,6 @@
 //! One process at a time can open a directory. The library maps files into memory, and handles
 //! `SIGBUS` so that an error of the disk is an [`Error`]. It passes all other such signals on.
 
-mod backoff;
 mod backup;
 mod batch;
 mod clock;
@@ -48,6 +47,7 @@ mod scan;
 mod space;
 mod stream;
 mod value_log;
+mod write_lock;
 
 pub use backup::Backups;
 pub use batch::Batch;

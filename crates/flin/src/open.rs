@@ -83,6 +83,8 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies<RealDisk>> 
         block_cache_bytes: cache_bytes / 2 - filter_bytes,
         write_buffer_bytes: WRITE_BUFFER_BYTES,
         uses_zstd: false,
+        // Files of pointers are small, and each compaction rewrites all that they overlap.
+        level_0_files: 8,
         ..RocksOptions::default()
     };
     let engine =

@@ -109,6 +109,8 @@ pub struct RocksOptions {
     pub background_bytes_per_second: Option<u64>,
     /// Whether the last level is compressed with zstd, which is smaller and slower than LZ4.
     pub uses_zstd: bool,
+    /// The number of flushed files at which they are compacted.
+    pub level_0_files: i32,
     /// The free space until [`Engine::set_free_space`] tells it. RocksDB starts compactions while it opens.
     pub free_bytes: u64,
 }
@@ -123,6 +125,7 @@ impl Default for RocksOptions {
             blob_bytes_min: 16 << 10,
             background_bytes_per_second: None,
             uses_zstd: true,
+            level_0_files: 4,
             free_bytes: u64::MAX,
         }
     }
@@ -231,6 +234,7 @@ fn db_options(options: &RocksOptions) -> std::result::Result<Options, rocksdb::E
     db.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
     db.set_memtable_whole_key_filtering(true);
     db.set_max_write_buffer_number(WRITE_BUFFERS_MAX);
+    db.set_level_zero_file_num_compaction_trigger(options.level_0_files);
     throttle::raise_limits(&mut db);
     db.set_max_background_jobs(options.background_jobs);
     db.set_max_open_files(options.open_files_max);

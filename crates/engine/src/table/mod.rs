@@ -325,7 +325,7 @@ impl<E: Engine> Engine for Table<E> {
         let Shared { index, .. } = &*self.shared;
         let hashed = keys.map(|key| (index.hash(key), key));
         let is_stored =
-            |(hash, key): &(_, &[u8])| !self.shared.lacks(*hash) && !index.has(*hash, key);
+            |(hash, key): &(_, &[u8])| !index.has(*hash, key) && !self.shared.lacks(*hash);
         let missing = Vec::from_iter(hashed.filter(is_stored));
         missing.chunks(PREFETCHED_KEYS).try_for_each(|keys| self.shared.preload(keys))
     }
@@ -333,7 +333,7 @@ impl<E: Engine> Engine for Table<E> {
     fn allows_blind_write(&self, key: &[u8]) -> bool {
         let (shared, hash) = (&*self.shared, self.shared.index.hash(key));
         // In this order, because a row is in the filter before it leaves the index.
-        !shared.lacks(hash) && !shared.index.has(hash, key) && {
+        !shared.index.has(hash, key) && !shared.lacks(hash) && {
             let _no_reset = shared.dirty();
             shared.key_filter.get().is_some_and(|filter| filter.has_no_other_rows(hash))
         }

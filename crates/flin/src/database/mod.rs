@@ -25,7 +25,6 @@ use flin_storage::mutex::lock;
 
 pub(crate) use self::write::Condition;
 use self::write::Request;
-use crate::backoff::lock_with_backoff;
 use crate::batch::PARTITION;
 use crate::clock::Clock;
 use crate::error::{Error, Result};
@@ -33,6 +32,7 @@ use crate::group_commit::GroupCommit;
 use crate::options::Durability;
 use crate::space::{Space, admit_flush};
 use crate::value_log::{ValueDisk, ValueLog};
+use crate::write_lock::WriteLock;
 
 /// The log is that of a cluster's first group.
 const GROUP: GroupId = GroupId(1);
@@ -59,7 +59,7 @@ pub(crate) struct Dependencies<D: ValueDisk> {
 pub(crate) struct Database<D: ValueDisk = RealDisk> {
     group_commit: GroupCommit<Request>,
     /// Or the error after which no write is accepted.
-    writer: Mutex<Result<Writer>>,
+    writer: WriteLock<Result<Writer>>,
     /// Held during a checkpoint. When one returns, no other may still be renaming segments.
     checkpointing: Mutex<()>,
     durability: Durability,
@@ -110,7 +110,7 @@ impl<D: ValueDisk> Database<D> {
         let live_bytes = table.get(LIVE_BYTES_KEY)?.and_then(|row| row.first_chunk().copied());
         let database = Database {
             group_commit: GroupCommit::new(),
-            writer: Mutex::new(Ok(Writer { state, is_upgraded: false })),
+            writer: WriteLock::new(Ok(Writer { state, is_upgraded: false })),
             checkpointing: Mutex::default(),
             durability,
             may_overcount: (overcount(&table)? > 0).into(),
@@ -131,8 +131,17 @@ impl<D: ValueDisk> Database<D> {
     /// Lets `work` be the only writer. After it has returned [`Error::Stopped`], log and engine may
     /// differ, so no more writes are accepted until the database is opened again.
     fn with_writer<T>(&self, work: impl FnOnce(&mut Writer) -> Result<T>) -> Result<T> {
-        let mut writer = lock_with_backoff(&self.writer)
-            .map_err(|_| Error::stopped("a thread that wrote panicked"))?;
+        self.with_writer_of(0, work)
+    }
+
+    /// The same for a write of so many `bytes`.
+    fn with_writer_of<T>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce(&mut Writer) -> Result<T>,
+    ) -> Result<T> {
+        let mut writer =
+            self.writer.lock(bytes).map_err(|_| Error::stopped("a thread that wrote panicked"))?;
         let result = work(writer.as_mut().map_err(|error| error.clone())?);
         if let Err(error @ Error::Stopped(_)) = &result {
             *writer = Err(error.clone());
@@ -186,7 +195,7 @@ impl<D: ValueDisk> Database<D> {
 
     /// Returns `error` for every write from now on.
     pub fn stop(&self, error: Error) {
-        if let Ok(mut writer) = self.writer.lock() {
+        if let Ok(mut writer) = self.writer.lock(0) {
             *writer = Err(error);
         }
     }

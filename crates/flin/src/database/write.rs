@@ -130,7 +130,9 @@ impl<D: ValueDisk> Database<D> {
                 self.with_writer(|writer| self.commit_durably(writer, group))
             }),
             // There is no sync to share, and a thread that waits for another one costs more than its write.
-            Durability::Relaxed => self.with_writer(|writer| self.commit(writer, request)),
+            Durability::Relaxed => {
+                self.with_writer_of(request.size_bytes(), |writer| self.commit(writer, request))
+            }
         }
     }
 
