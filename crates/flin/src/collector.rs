@@ -18,7 +18,7 @@ use tracing::{debug, warn};
 use crate::batch::PARTITION;
 use crate::database::Database;
 use crate::error::{Error, Result};
-use crate::space::{CLOSING, COLLECTED_PERCENT, DUE};
+use crate::space::{CLOSING, COLLECTED_PERCENT, DUE, TOLERATED_PERCENT};
 use crate::value_log::{Files, ValueDisk, block_of};
 
 /// Deletions make no file grow, so a database that is written is also counted at this interval, and on a full disk at a tenth of it.
@@ -29,7 +29,9 @@ const INTERVAL_PER_COUNT: u32 = 50;
 /// One collection moves so many bytes, or a sixteenth of the live data if that is more. Until it ends they are on the disk twice.
 const MOVED_BYTES: u64 = 256 << 20;
 /// The memory for keys that are sorted by the places of their values.
-const SORTED_BYTES_MAX: usize = 4 << 20;
+const SORTED_BYTES_MAX: usize = 2 << 20;
+/// So many bytes of values are set again in one entry.
+const REWRITTEN_BYTES: u32 = 256 << 10;
 
 /// Decides when to collect.
 pub(crate) struct Collector {
@@ -104,7 +106,7 @@ impl Collector {
             usages.retain(|usage| usage.segment < active);
             let excess_bytes = match view.files.bytes {
                 bytes if space.is_short(values) => bytes,
-                bytes if bytes * 100 <= live_bytes * DUE.percent => 0,
+                bytes if bytes * 100 <= live_bytes * TOLERATED_PERCENT => 0,
                 bytes => bytes - live_bytes * COLLECTED_PERCENT / 100,
             };
             let movable_bytes = MOVED_BYTES.max(live_bytes / 16).min(values.free_bytes() / 3);
@@ -113,7 +115,7 @@ impl Collector {
 
         if emptied.is_empty() {
             // What cannot be freed, as in damaged files, must neither keep the collector busy nor slow down writers.
-            live_bytes = live_bytes.max(values.files().bytes * 105 / DUE.percent);
+            live_bytes = live_bytes.max(values.files().bytes * 100 / TOLERATED_PERCENT);
         }
         // Deletions must not fill the last room with their entries.
         if !emptied.is_empty() || space.is_short(values) {
@@ -216,12 +218,13 @@ impl<D: ValueDisk> Collection<'_, D> {
         // Their records are found faster in the order of the keys.
         self.database.engine.preload(&mut found.iter().map(|(_, key)| &key[..]))?;
         found.sort_unstable();
+
+        let mut values = Vec::new();
         for block in found.chunk_by(|a, b| block_of(a.0) == block_of(b.0)) {
             self.check_cancelled()?;
             if let [(pointer, _), _, ..] = block {
                 self.files.read_ahead(block_of(*pointer));
             }
-            let mut values = Vec::new();
             for (pointer, key) in block {
                 match self.files.read(key, *pointer, Vec::new()) {
                     Ok(value) => values.push((key.clone(), *pointer, value)),
@@ -231,9 +234,11 @@ impl<D: ValueDisk> Collection<'_, D> {
                     Err(_) => {}
                 }
             }
-            self.database.rewrite(&values)?;
+            if values.iter().map(|(_, pointer, _)| pointer.length).sum::<u32>() >= REWRITTEN_BYTES {
+                self.database.rewrite(&mem::take(&mut values))?;
+            }
         }
-        Ok(())
+        self.database.rewrite(&values)
     }
 
     /// Visits all records as they are stored.

@@ -75,12 +75,12 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies<RealDisk>> 
         }
         database::create(&*values.log).map_err(Error::of_opened_log)?;
     }
-    // A half is for records, and a quarter for blocks of RocksDB and the filter of their keys. The allocator takes the rest, because
-    // each thread that has filled a cache keeps some of its memory.
-    let (cache_bytes, filter_bytes) =
-        (options.cache_bytes / 2, (options.cache_bytes / 16).min(FILTER_BYTES_MAX));
+    // Records, blocks of RocksDB and the filter get a little more than half. The allocator takes the rest, because each thread that
+    // has filled a cache keeps some of its memory.
+    let eighth = options.cache_bytes / 8;
+    let (cache_bytes, filter_bytes) = (3 * eighth, FILTER_BYTES_MAX.min(eighth / 2));
     let rocks_options = RocksOptions {
-        block_cache_bytes: cache_bytes / 2 - filter_bytes,
+        block_cache_bytes: eighth,
         write_buffer_bytes: WRITE_BUFFER_BYTES,
         uses_zstd: false,
         // Files of pointers are small, and each compaction rewrites all that they overlap.

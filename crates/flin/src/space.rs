@@ -9,12 +9,16 @@ use crate::value_log::{ValueDisk, ValueLog};
 
 /// Where a collection ends, in percent of the live data.
 pub(crate) const COLLECTED_PERCENT: u64 = 160;
-/// Where one is due. Those of a small database would follow each other too closely without the minimum.
-pub(crate) const DUE: Threshold = Threshold { percent: 200, bytes_min: 460 << 20 };
+/// Below this no value is moved.
+pub(crate) const TOLERATED_PERCENT: u64 = 200;
+/// Where one begins at once. Those of a small database would follow each other too closely without the minimum.
+pub(crate) const DUE: Threshold = Threshold { percent: 235, bytes_min: 460 << 20 };
 /// Where writers slow down.
-pub(crate) const SLOWED: Threshold = Threshold { percent: 250, bytes_min: 510 << 20 };
+pub(crate) const SLOWED: Threshold = Threshold { percent: 270, bytes_min: 510 << 20 };
 /// Where closing waits for a collection. Each process that writes leaves a file, however short its life is.
-pub(crate) const CLOSING: Threshold = Threshold { percent: 250, bytes_min: 128 << 20 };
+pub(crate) const CLOSING: Threshold = Threshold { percent: 270, bytes_min: 128 << 20 };
+/// So much live data is left out of these, as room for the segment that passes them and for the files of the engine.
+const MARGIN_BYTES: u64 = 16 << 20;
 
 /// The most free space that is reserved for deletions, flushes and the collector.
 const RESERVED_BYTES_MAX: u64 = 128 << 20;
@@ -45,8 +49,8 @@ pub(crate) struct Space {
 
 impl Space {
     pub fn exceeds(&self, file_bytes: u64, threshold: Threshold) -> bool {
-        file_bytes
-            > threshold.bytes_min.max(self.live_bytes.load(Relaxed) / 100 * threshold.percent)
+        let live_bytes = self.live_bytes.load(Relaxed).saturating_sub(MARGIN_BYTES);
+        file_bytes > threshold.bytes_min.max(live_bytes / 100 * threshold.percent)
     }
 
     /// Looks whether the disk has less room than is reserved.

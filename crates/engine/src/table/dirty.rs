@@ -83,8 +83,8 @@ impl Writer<'_> {
 
 impl DirtyRows {
     /// No rows yet, and room for as many as these. They will be written `after` that edit.
-    pub(super) fn successor(&self, after: Sequence) -> DirtyRows {
-        let histories = Vec::with_capacity(self.read().histories.len());
+    pub(super) fn successor(&self, after: Sequence, mut histories: Vec<History>) -> DirtyRows {
+        histories.reserve_exact(self.read().histories.len());
         let lacks_hash_index = self.read().lacks_hash_index;
         DirtyRows(RwLock::new(Content { after, histories, lacks_hash_index, ..Content::default() }))
     }

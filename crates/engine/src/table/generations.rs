@@ -11,7 +11,7 @@ use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::PartitionId;
 use flin_storage::merge::Direction;
 
-use super::dirty::{DirtyRows, Writer};
+use super::dirty::{DirtyRows, History, Writer};
 use super::index::{Index, KeyHash, PREFETCHED_KEYS};
 use super::row::{Row, Sequence};
 
@@ -29,6 +29,8 @@ pub(super) struct Generations {
     pub(super) sealed_at: Option<Instant>,
     /// The record of a partition after the last batch, if that has no row yet. See [`super::Table::write_with_state`].
     pub(super) state: Option<(PartitionId, PartitionState)>,
+    /// Room for the next rows. The flusher allocates it, or the allocator would keep as much for each thread that has sealed some.
+    pub(super) spare: Vec<History>,
     /// Where rows are put together.
     scratch: Vec<u8>,
 }
@@ -43,7 +45,7 @@ impl Generations {
         if self.sealed.is_some() || self.active.read().is_empty() {
             return false;
         }
-        let next = Arc::new(self.active.successor(last));
+        let next = Arc::new(self.active.successor(last, mem::take(&mut self.spare)));
         self.sealed = Some(mem::replace(&mut self.active, next));
         self.sealed_at = self.sealed_at.map(|_| Instant::now());
         true

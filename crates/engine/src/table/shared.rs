@@ -195,7 +195,9 @@ impl<E: Engine> Shared<E> {
             Ok(()) => {
                 // They stay sealed meanwhile, so that a range tombstone still finds them.
                 self.index.mark_clean(sealed.read().newest());
-                self.dirty_mut().sealed = None;
+                let spare = Vec::with_capacity(sealed.read().histories().len());
+                let mut dirty = self.dirty_mut();
+                (dirty.sealed, dirty.spare) = (None, spare);
             }
             Err(error) => _ = self.failure.set(format!("{error}: {}", error.source)),
         }

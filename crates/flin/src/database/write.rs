@@ -94,7 +94,8 @@ impl<D: ValueDisk> Database<D> {
 
     /// Sets each value again whose record, at that engine key, still has that pointer. None of the records has it afterwards.
     pub fn rewrite(&self, values: &[(Bytes, ValuePointer, Bytes)]) -> Result<()> {
-        self.with_writer(|writer| {
+        self.engine.preload(&mut values.iter().map(|(key, ..)| &key[..]))?;
+        self.with_writer_of(values.iter().map(|(.., value)| value.len()).sum(), |writer| {
             let mut batch = Batch::new();
             for (key, pointer, value) in values {
                 let record =
