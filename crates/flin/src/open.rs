@@ -60,7 +60,6 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies<RealDisk>> 
         cache_bytes: 0,
         // Preallocated segments make syncs cheaper, but with relaxed durability no write waits for a sync.
         prefill: options.durability == Durability::Fsync,
-        ..LogOptions::default()
     };
     let values = ValueLog::open(RealDisk, &directory.log_dir(), log_options);
     let values = values.map_err(Error::of_opened_log)?;

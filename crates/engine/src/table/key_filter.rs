@@ -141,7 +141,7 @@ mod tests {
 
     /// How many of a thousand absent keys the filter keeps from the engine.
     fn spared(table: &Table<MemoryEngine>) -> usize {
-        (0..1_000).filter(|it| table.shared.lacks(table.shared.index.hash(&key(!it)))).count()
+        (0..1_000_u32).filter(|it| table.shared.lacks(table.shared.index.hash(&key(!it)))).count()
     }
 
     #[test]

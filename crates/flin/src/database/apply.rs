@@ -27,7 +27,7 @@ const PAGE_BYTES: u64 = 1 << 20;
 const LOGGED_VALUE_BYTES_MIN: usize = 256;
 /// So do these while writers wait for their syncs anyway, and all fit into the cache. They are read from there without a copy.
 const CACHED_VALUE_BYTES_MAX: usize = 4 << 10;
-const CACHED_KEYS_MAX: u64 = if cfg!(test) { 0 } else { 16_384 };
+const CACHED_KEYS_MAX: u64 = if cfg!(test) { 2 } else { 16_384 };
 
 /// An entry that is in the log.
 pub(super) enum LoggedWrite {
