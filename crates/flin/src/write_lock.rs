@@ -21,10 +21,17 @@ impl<T> WriteLock<T> {
 
     /// Locks it for a write of so many `bytes`.
     pub fn lock(&self, bytes: usize) -> LockResult<MutexGuard<'_, T>> {
-        let next = (bytes >= LONG_WRITE_BYTES).then(|| self.next.lock());
-        let poll = |_| self.guarded.try_lock().map_err(|_| thread::yield_now()).ok();
-        next.as_ref()
-            .and_then(|_| (0..POLLS_MAX).find_map(poll))
-            .map_or_else(|| self.guarded.lock(), Ok)
+        if bytes < LONG_WRITE_BYTES {
+            return self.guarded.lock();
+        }
+
+        let _next = self.next.lock();
+        for _ in 0..POLLS_MAX {
+            match self.guarded.try_lock() {
+                Ok(guard) => return Ok(guard),
+                Err(_) => thread::yield_now(),
+            }
+        }
+        self.guarded.lock()
     }
 }

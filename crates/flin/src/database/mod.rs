@@ -93,6 +93,11 @@ pub(crate) fn create(log: &dyn Log) -> std::result::Result<(), LogError> {
     log.sync()
 }
 
+/// The record of the partition, which a new database does not have yet.
+fn load_state(reader: &dyn Reader) -> Result<PartitionState> {
+    Ok(PartitionState::load(reader, PARTITION)?.unwrap_or_else(PartitionState::initial))
+}
+
 impl<D: ValueDisk> Database<D> {
     /// Opens a database, and applies what its engine lost in a crash.
     pub fn open(dependencies: Dependencies<D>, durability: Durability) -> Result<Self> {
@@ -105,8 +110,7 @@ impl<D: ValueDisk> Database<D> {
                 .map_err(|error| EngineError::new("sync the log", error))
         });
 
-        let state =
-            PartitionState::load(&table, PARTITION)?.unwrap_or_else(PartitionState::initial);
+        let state = load_state(&table)?;
         let live_bytes = table.get(LIVE_BYTES_KEY)?.and_then(|row| row.first_chunk().copied());
         let database = Database {
             group_commit: GroupCommit::new(),

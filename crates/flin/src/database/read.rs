@@ -10,7 +10,7 @@ use flin_engine::table::overcount;
 use flin_storage::engine::{self, Engine, ReadView, Reader};
 use flin_storage::ids::Timestamp;
 
-use super::Database;
+use super::{Database, load_state};
 use crate::batch::{PARTITION, bytes};
 use crate::error::{Error, Result};
 use crate::value_log::{Resolver, ValueDisk};
@@ -66,20 +66,19 @@ impl<D: ValueDisk> Database<D> {
     /// Reads from a snapshot.
     pub fn read(&self, read: &Read) -> Result<Reply> {
         self.with_view(Engine::with_snapshot, |view| {
-            let state = PartitionState::load(view, PARTITION)?;
-            read_at(view, state.unwrap_or_else(PartitionState::initial), self.clock.now(), read)
+            read_at(view, load_state(view)?, self.clock.now(), read)
         })
     }
 
     /// The number of keys. After blind writes only a drain makes it exact.
     pub fn count(&self) -> Result<Reply> {
+        // In this order, because a writer sets the flag before its write is visible.
         let counted = self.read(&Read::Count)?;
         if !self.may_overcount.load(Ordering::SeqCst) {
             return Ok(counted);
         }
         self.with_lasting_snapshot(|view| {
-            let mut state =
-                PartitionState::load(view, PARTITION)?.unwrap_or_else(PartitionState::initial);
+            let mut state = load_state(view)?;
             state.keys -= overcount(view)?;
             read_at(view, state, self.clock.now(), &Read::Count)
         })
