@@ -36,6 +36,16 @@ pub const REQUESTS: &[Difference] = &[
         replies: |_, flin| says(flin, "ERR value is not an integer or out of range"),
     },
     Difference {
+        what: "LSET with an index beyond 32 bits",
+        reason: "Redis 8 cuts the index to 32 bits, and sets another element. Flin finds it out of range, as Redis 7.0 does.",
+        parts: true,
+        request: |request| {
+            let index = || str::from_utf8(request.get(2)?).ok()?.parse::<i64>().ok();
+            is(request, &["lset"]) && index().is_some_and(|index| i32::try_from(index).is_err())
+        },
+        replies: |redis, flin| !redis.is_error() && says(flin, "ERR index out of range"),
+    },
+    Difference {
         what: "XREADGROUP after the greatest id",
         reason: "Redis takes it for `>`, which it keeps as that id. Flin returns the pending entries after it: none.",
         parts: true,

@@ -1,7 +1,7 @@
 //! Flin and a real Redis are sent the same requests and give the same replies: same types, same words.
 //!
-//! What differs is listed in [`differences`], with its reason; anything else fails. The seed is printed, and
-//! `DIFFERENTIAL_SEED` sends the same requests again.
+//! What differs is listed in [`differences`], with its reason; anything else fails. The seed is the same in every run,
+//! unless `DIFFERENTIAL_SEED` has another one. A long test tries new seeds, and prints them.
 
 mod acl;
 mod collections;
@@ -37,15 +37,15 @@ type Request = Vec<Bytes>;
 
 fn seed() -> u64 {
     let given = std::env::var("DIFFERENTIAL_SEED").ok();
-    let seed = given.map_or_else(rand::random, |seed| seed.parse().expect("a number"));
+    let seed = given.map_or(43, |seed| seed.parse().expect("a number"));
     println!("the seed is {seed}");
     seed
 }
 
 /// Sends about so many requests to a node of a cluster, and to Redis.
-async fn compare(redis: RedisServer, nodes: usize, node: usize, requests: usize) {
+async fn compare(redis: RedisServer, nodes: usize, node: usize, requests: usize, seed: u64) {
     let cluster = Cluster::start(nodes, 8, &[]).await;
-    let mut comparison = Comparison::begin(&redis, &cluster.resp_address(node), seed()).await;
+    let mut comparison = Comparison::begin(&redis, &cluster.resp_address(node), seed).await;
     comparison.run(requests).await;
     println!("{}", comparison.summary());
     let found = comparison.undeclared();
@@ -54,17 +54,26 @@ async fn compare(redis: RedisServer, nodes: usize, node: usize, requests: usize)
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node_answers_as_redis_does() {
-    compare(RedisServer::start().await, 1, 0, 5_000).await;
+    compare(RedisServer::start().await, 1, 0, 5_000, seed()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node_answers_as_redis_7_does() {
-    compare(RedisServer::start_with("").await, 1, 0, 5_000).await;
+    compare(RedisServer::start_with("").await, 1, 0, 5_000, seed()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_answer_as_redis_does() {
-    compare(RedisServer::start().await, 3, 1, 1_500).await;
+    compare(RedisServer::start().await, 3, 1, 1_500, seed()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: many seeds"]
+async fn new_seeds_are_answered_as_redis_does() {
+    for seed in rand::random::<[u64; 20]>() {
+        println!("the seed is {seed}");
+        compare(RedisServer::start().await, 1, 0, 5_000, seed).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
