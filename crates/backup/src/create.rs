@@ -10,7 +10,7 @@ use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::keys::PartitionState;
 use flin_data::restore::read_pages;
-use flin_engine::table::overcount;
+use flin_engine::table::exact_state;
 use flin_storage::engine::Reader;
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
@@ -72,9 +72,7 @@ impl Repository {
         time_ms: u64,
     ) -> Result<Manifest> {
         let partition = PartitionId(0);
-        let mut state =
-            PartitionState::load(view, partition)?.unwrap_or_else(PartitionState::blank);
-        state.keys -= overcount(view)?;
+        let state = exact_state(view, partition)?.unwrap_or_else(PartitionState::blank);
         let ends = vec![Position { index: state.applied.0, term: state.applied_term.0 }];
         let at = Positions {
             cluster_id: EMBEDDED.into(),

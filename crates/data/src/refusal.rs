@@ -231,8 +231,9 @@ impl Refusal {
     }
 }
 
-pub(crate) fn check_key(key: &Bytes) -> Result<(), Refusal> {
-    if key.len() > KEY_BYTES_MAX { Err(Refusal::KeyTooLong) } else { Ok(()) }
+/// Refuses a key that is too long.
+pub fn check_key(key: &(impl AsRef<[u8]> + ?Sized)) -> Result<(), Refusal> {
+    if key.as_ref().len() > KEY_BYTES_MAX { Err(Refusal::KeyTooLong) } else { Ok(()) }
 }
 
 pub(crate) fn check_name(name: &Bytes) -> Result<(), Refusal> {
@@ -243,10 +244,11 @@ pub(crate) fn check_pattern(pattern: &Bytes) -> Result<(), Refusal> {
     if pattern.len() > PATTERN_BYTES_MAX { Err(Refusal::PatternTooLong) } else { Ok(()) }
 }
 
-pub(crate) fn check_value(value: &Bytes) -> Result<(), Refusal> {
-    if value.len() > VALUE_BYTES_MAX { Err(Refusal::ValueTooLong) } else { Ok(()) }
+pub(crate) fn check_value(value: &(impl AsRef<[u8]> + ?Sized)) -> Result<(), Refusal> {
+    if value.as_ref().len() > VALUE_BYTES_MAX { Err(Refusal::ValueTooLong) } else { Ok(()) }
 }
 
-pub(crate) fn check_pair(key: &Bytes, value: &Bytes) -> Result<(), Refusal> {
+/// Refuses a key or a value that is too long.
+pub fn check_pair(key: &[u8], value: &[u8]) -> Result<(), Refusal> {
     check_key(key).and_then(|()| check_value(value))
 }

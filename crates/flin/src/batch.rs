@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_data::command::CommandBuilder;
 use flin_data::keys::EngineKey;
-use flin_data::operation::{COMMAND_BYTES_MAX, Expiry, KEY_BYTES_MAX, Refusal, VALUE_BYTES_MAX};
+use flin_data::operation::{COMMAND_BYTES_MAX, Expiry, Refusal, check_pair};
 use flin_storage::ids::PartitionId;
 
 /// All keys are in a cluster's first partition.
@@ -102,11 +102,7 @@ impl Batch {
     }
 
     pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>, expiry: Expiry) -> &mut Self {
-        if key.len() > KEY_BYTES_MAX {
-            self.refusal.get_or_insert(Refusal::KeyTooLong);
-        } else if value.is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
-            self.refusal.get_or_insert(Refusal::ValueTooLong);
-        }
+        self.refusal = self.refusal.or(check_pair(key, value.unwrap_or_default()).err());
 
         let value = value.map(|value| {
             let start = self.command.set(key, value, expiry);

@@ -110,7 +110,12 @@ impl Collector {
                 bytes => bytes - live_bytes * COLLECTED_PERCENT / 100,
             };
             let movable_bytes = MOVED_BYTES.max(live_bytes / 16).min(values.free_bytes() / 3);
-            Ok((live_bytes, collection.empty(&choose(usages, excess_bytes, movable_bytes))?))
+            let chosen = choose(usages, excess_bytes, movable_bytes);
+
+            space.moving_bytes.store(chosen.iter().map(|usage| usage.live_bytes).sum(), Relaxed);
+            let emptied = collection.empty(&chosen);
+            space.moving_bytes.store(0, Relaxed);
+            Ok((live_bytes, emptied?))
         })?;
 
         if emptied.is_empty() {
@@ -124,12 +129,13 @@ impl Collector {
         for segment in &emptied {
             let begun = Instant::now();
             values.remove(*segment).map_err(Error::try_later)?;
-            // A file system that discards freed blocks holds up the syncs of the log meanwhile.
+            space.wake_writers();
+            // A file system that discards freed blocks holds up the syncs of the log meanwhile. Closing ends the pause.
             if !(space.exceeds(values.files().bytes, DUE)
                 || space.is_short(values)
                 || is_cancelled())
             {
-                thread::sleep(begun.elapsed() * 4);
+                thread::park_timeout(begun.elapsed() * 4);
             }
         }
         debug!(live_bytes, removed = emptied.len(), "collected the value log");
@@ -235,10 +241,16 @@ impl<D: ValueDisk> Collection<'_, D> {
                 }
             }
             if values.iter().map(|(_, pointer, _)| pointer.length).sum::<u32>() >= REWRITTEN_BYTES {
-                self.database.rewrite(&mem::take(&mut values))?;
+                self.rewrite(&mem::take(&mut values))?;
             }
         }
-        self.database.rewrite(&values)
+        self.rewrite(&values)
+    }
+
+    fn rewrite(&self, values: &[(Bytes, ValuePointer, Bytes)]) -> Result<()> {
+        let bytes = values.iter().map(|(key, _, value)| (key.len() + value.len()) as u64).sum();
+        self.database.space.moving_bytes.fetch_sub(bytes, Relaxed);
+        self.database.rewrite(values)
     }
 
     /// Visits all records as they are stored.

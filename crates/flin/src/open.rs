@@ -23,6 +23,8 @@ const DIRTY_BYTES: usize = 24 << 20;
 const WRITE_BUFFER_BYTES: usize = 8 << 20;
 /// Unlike the caches, the filter takes its memory at once.
 const FILTER_BYTES_MAX: usize = 64 << 20;
+/// What a key with a short value is taken to need of the cache.
+const CACHED_KEY_BYTES: usize = 3 << 10;
 
 impl Flin {
     /// Opens the database in the directory `path`, or creates it. All acknowledged writes are
@@ -91,5 +93,6 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies<RealDisk>> 
     let table = Table::with_flusher(engine, TableOptions { dirty_bytes: DIRTY_BYTES, cache_bytes })
         .map_err(Error::unusable)?;
     let table = table.with_key_filter(PARTITION, filter_bytes);
-    Ok(Dependencies { table, values, clock: Clock::system(), directory: Some(directory) })
+    let (clock, cached_keys_max) = (Clock::system(), (cache_bytes / CACHED_KEY_BYTES) as u64);
+    Ok(Dependencies { table, values, clock, cached_keys_max, directory: Some(directory) })
 }

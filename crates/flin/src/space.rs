@@ -1,8 +1,10 @@
 //! How much of the disk the files with values may take, and when writers give way.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::thread;
+use std::sync::{Condvar, Mutex};
 use std::time::Duration;
+
+use flin_storage::mutex::lock;
 
 use crate::error::{Error, Result};
 use crate::value_log::{ValueDisk, ValueLog};
@@ -12,9 +14,9 @@ pub(crate) const COLLECTED_PERCENT: u64 = 160;
 /// Below this no value is moved.
 pub(crate) const TOLERATED_PERCENT: u64 = 200;
 /// Where one begins at once. Those of a small database would follow each other too closely without the minimum.
-pub(crate) const DUE: Threshold = Threshold { percent: 235, bytes_min: 460 << 20 };
-/// Where writers slow down.
-pub(crate) const SLOWED: Threshold = Threshold { percent: 270, bytes_min: 510 << 20 };
+pub(crate) const DUE: Threshold = Threshold { percent: 235, bytes_min: 400 << 20 };
+/// Where writers slow down. The values that the collector has yet to move count too, because they will be on the disk twice.
+const SLOWED: Threshold = Threshold { percent: 275, bytes_min: 490 << 20 };
 /// Where closing waits for a collection. Each process that writes leaves a file, however short its life is.
 pub(crate) const CLOSING: Threshold = Threshold { percent: 270, bytes_min: 128 << 20 };
 /// So much live data is left out of these, as room for the segment that passes them and for the files of the engine.
@@ -25,10 +27,9 @@ const RESERVED_BYTES_MAX: u64 = 128 << 20;
 /// Such a write could take much of it at once.
 const LONG_WRITE_BYTES: usize = 1 << 20;
 
-/// A writer that is slowed down pauses so long for so many bytes, and at most so many times.
-const PAUSE: Duration = Duration::from_millis(1);
-const BYTES_PER_PAUSE: usize = 2 << 10;
-const PAUSES_MAX: usize = 1_000;
+/// A writer that is slowed down pauses for a millisecond for so many bytes, unless the collector makes room sooner.
+const BYTES_PER_MS: usize = 2 << 10;
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A size of the files with values.
 #[derive(Clone, Copy)]
@@ -43,6 +44,11 @@ pub(crate) struct Threshold {
 pub(crate) struct Space {
     /// As the collector has last counted them.
     pub live_bytes: AtomicU64,
+    /// The values that the running collection has yet to move.
+    pub moving_bytes: AtomicU64,
+    /// Writers that are slowed down wait for `freed`.
+    slowed: Mutex<()>,
+    freed: Condvar,
     /// The size of the files when the disk was last seen to have room, or zero. Writers look again when it changes.
     roomy_at_bytes: AtomicU64,
 }
@@ -68,11 +74,19 @@ impl Space {
         if is_too_long || self.roomy_at_bytes.load(Relaxed) != file_bytes && self.is_short(values) {
             return Err(disk_full());
         }
-        let pauses = 0..bytes.div_ceil(BYTES_PER_PAUSE).min(PAUSES_MAX);
-        for _ in pauses.take_while(|_| self.exceeds(values.files().bytes, SLOWED)) {
-            thread::sleep(PAUSE);
+        let is_slowed =
+            || self.exceeds(values.files().bytes + self.moving_bytes.load(Relaxed), SLOWED);
+        if is_slowed() {
+            let pause = Duration::from_millis(bytes.div_ceil(BYTES_PER_MS) as u64).min(PAUSE_MAX);
+            drop(self.freed.wait_timeout_while(lock(&self.slowed), pause, |()| is_slowed()));
         }
         Ok(())
+    }
+
+    /// Lets the writers that are slowed down look again.
+    pub fn wake_writers(&self) {
+        drop(lock(&self.slowed));
+        self.freed.notify_all();
     }
 }
 

@@ -241,7 +241,7 @@ impl Write {
             Write::Set { key, value, .. } | Write::Append { key, value } => check_pair(key, value),
             Write::SetRange { key, value, .. } => check_pair(key, value),
             Write::CompareAndSet { key, value, .. } => {
-                check_pair(key, value.as_ref().unwrap_or(&Bytes::new()))
+                check_pair(key, value.as_deref().unwrap_or_default())
             }
             Write::SetMany { pairs } => pairs.iter().try_for_each(|(k, v)| check_pair(k, v)),
             Write::Members { kind, .. } if !kind.has_members() => Err(Refusal::WrongType),

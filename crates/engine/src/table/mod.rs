@@ -51,7 +51,7 @@ mod tests;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::{self, JoinHandle};
+use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -65,7 +65,7 @@ use flin_storage::ids::PartitionId;
 
 use self::index::PREFETCHED_KEYS;
 use self::key_filter::KeyFilter;
-pub use self::overcount::overcount;
+pub use self::overcount::{exact_state, overcount};
 use self::row::Row;
 use self::shared::{BeforeDrain, Shared};
 use self::snapshot::Snapshot;
@@ -134,8 +134,8 @@ impl<E: Engine> Table<E> {
     #[must_use]
     pub fn with_key_filter(self, partition: PartitionId, bytes: usize) -> Self {
         self.shared.key_filter.get_or_init(|| KeyFilter::new(partition, bytes));
-        match &self.flusher {
-            Some(flusher) => flusher.thread().unpark(),
+        match self.flusher() {
+            Some(flusher) => flusher.unpark(),
             None => _ = self.shared.build_filter(),
         }
         self
@@ -198,8 +198,8 @@ impl<E: Engine> Table<E> {
         let mut dirty = self.shared.dirty_mut();
         let is_full = dirty.active.read().is_full(self.dirty_bytes_max);
         let has_sealed = is_full && self.shared.seal(&mut dirty);
-        if let Some(flusher) = self.flusher.as_ref().filter(|_| has_sealed) {
-            flusher.thread().unpark();
+        if let Some(flusher) = self.flusher().filter(|_| has_sealed) {
+            flusher.unpark();
         }
         has_sealed || !is_full
     }
@@ -214,26 +214,16 @@ impl<E: Engine> Table<E> {
         if bytes >= self.dirty_bytes_max.saturating_mul(2) { self.finish_drain() } else { Ok(()) }
     }
 
-    /// Returns once the rows that are sealed now are drained.
-    fn finish_drain(&self) -> Result<()> {
-        match self.flusher {
-            Some(_) => self.shared.wait_for_drain(),
-            None => self.shared.drain_sealed(&self.shared.begin_drain()),
-        }
+    fn flusher(&self) -> Option<&Thread> {
+        self.flusher.as_ref().map(JoinHandle::thread)
     }
 
-    /// Returns once the engine has everything that was written before the call.
+    fn finish_drain(&self) -> Result<()> {
+        self.shared.finish_drain(self.flusher())
+    }
+
     fn drain(&self) -> Result<()> {
-        let shared = &*self.shared;
-        shared.drain_sealed(&shared.begin_drain())?;
-        // If a writer has sealed them meanwhile, those are the same rows.
-        shared.seal(&mut shared.dirty_mut());
-        // An allocator keeps the buffers of a drain for each thread that has done one.
-        if let Some(flusher) = &self.flusher {
-            flusher.thread().unpark();
-            shared.wait_for_drain()?;
-        }
-        shared.drain_sealed(&shared.begin_drain())
+        self.shared.drain(self.flusher())
     }
 
     /// Calls `read` with the table on top of the view that `with_view` takes of the engine.

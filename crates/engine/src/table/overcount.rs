@@ -3,7 +3,7 @@
 //! A drain looks them up in the order of their keys, which costs a fraction of single lookups. It stores their number with its rows.
 //! So in every state of the engine, the keys of the partition less this number are exact.
 
-use flin_data::keys::{Space, space_range};
+use flin_data::keys::{PartitionState, Space, space_range};
 use flin_storage::engine::{Engine, IndexEntry, Reader, Result};
 use flin_storage::ids::PartitionId;
 
@@ -22,6 +22,15 @@ pub fn overcount(view: &dyn Reader) -> Result<u64> {
         .get(OVERCOUNT_KEY)?
         .and_then(|row| row.first_chunk().copied())
         .map_or(0, u64::from_be_bytes))
+}
+
+/// The record of `partition` in such a snapshot, with the exact number of its keys.
+///
+/// # Errors
+/// Those of the engine.
+pub fn exact_state(view: &dyn Reader, partition: PartitionId) -> Result<Option<PartitionState>> {
+    let (state, overcount) = (PartitionState::load(view, partition)?, overcount(view)?);
+    Ok(state.map(|state| PartitionState { keys: state.keys - overcount, ..state }))
 }
 
 /// Their number once the engine has these `rows`, whose histories are `sorted`; `None` if it stays the same.

@@ -1,9 +1,10 @@
 //! What readers, writers and the flusher of a table share: lookups, and the drains.
 
+use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::thread::{self, Thread};
 use std::time::Duration;
-use std::{fmt, thread};
 
 use bytes::Bytes;
 use flin_data::keys::{indexes, is_user_record};
@@ -176,32 +177,38 @@ impl<E: Engine> Shared<E> {
             let slows_down_reads = self.dirty().active.read().slows_down_reads();
             // A failure is returned to the next writer.
             let _ = match slows_down_reads {
-                true => self.drain(&self.begin_drain()),
-                false => self.drain_sealed(&self.begin_drain()),
+                true => self.drain(None),
+                false => self.drain_sealed(),
             };
         }
         // What the engine does not take is still in the log.
-        let _ = self.drain(&self.begin_drain());
+        let _ = self.drain(None);
     }
 
     /// Writes the sealed rows to the engine, if there are any.
-    pub(super) fn drain_sealed(&self, _draining: &MutexGuard<'_, ()>) -> Result<()> {
+    fn drain_sealed(&self) -> Result<()> {
+        let _in_order = self.begin_drain();
         self.check()?;
         // This reference frees the rows, after the lock is released.
         let Some(sealed) = self.dirty().sealed.clone() else { return Ok(()) };
         self.index.make_room(sealed.read().size_bytes());
         let written = self.write_rows(&sealed.read());
+        let spare = Vec::with_capacity(sealed.read().histories().len());
+        if written.is_ok() {
+            // They stay sealed meanwhile, so that a range tombstone still finds them.
+            self.index.mark_clean(sealed.read().newest());
+        }
+
+        // Under this lock, or a thread that waits for the next sealed rows could take this drain for theirs.
+        let mut drains = self.drains.lock().expect(POISONED);
         match &written {
             Ok(()) => {
-                // They stay sealed meanwhile, so that a range tombstone still finds them.
-                self.index.mark_clean(sealed.read().newest());
-                let spare = Vec::with_capacity(sealed.read().histories().len());
                 let mut dirty = self.dirty_mut();
                 (dirty.sealed, dirty.spare) = (None, spare);
             }
             Err(error) => _ = self.failure.set(format!("{error}: {}", error.source)),
         }
-        *self.drains.lock().expect(POISONED) += 1;
+        *drains += 1;
         self.drained.notify_all();
         written
     }
@@ -216,16 +223,19 @@ impl<E: Engine> Shared<E> {
         self.engine.write_rows(&rows)
     }
 
-    /// Returns once the engine has everything that was written before the call.
-    pub(super) fn drain(&self, draining: &MutexGuard<'_, ()>) -> Result<()> {
-        self.drain_sealed(draining)?;
+    /// Returns once the engine has everything that was written before the call. The `flusher` does the work if there is one, because
+    /// an allocator keeps the buffers of a drain for each thread that has done one.
+    pub(super) fn drain(&self, flusher: Option<&Thread>) -> Result<()> {
+        self.finish_drain(flusher)?;
         // If a writer has sealed them meanwhile, those are the same rows.
         self.seal(&mut self.dirty_mut());
-        self.drain_sealed(draining)
+        self.finish_drain(flusher)
     }
 
-    /// Returns once another thread has drained the rows that are sealed now.
-    pub(super) fn wait_for_drain(&self) -> Result<()> {
+    /// Returns once the rows that are sealed now are drained, by the `flusher` or else by this thread.
+    pub(super) fn finish_drain(&self, flusher: Option<&Thread>) -> Result<()> {
+        let Some(flusher) = flusher else { return self.drain_sealed() };
+        flusher.unpark();
         let drains = self.drains.lock().expect(POISONED);
         let before = *drains;
         if self.failure.get().is_none() && self.dirty().sealed.is_some() {

@@ -44,6 +44,7 @@ impl Machine {
             values: open_log(self.disk.clone(), Path::new(LOG_DIR))?,
             table: Table::new(self.engine.clone(), options).with_key_filter(PARTITION, 4 << 10),
             clock: Clock::from(move || Timestamp(clock_ms.load(Ordering::Relaxed))),
+            cached_keys_max: 2,
             directory: None,
         };
         Database::open(dependencies, durability)

@@ -25,9 +25,9 @@ const PAGE_BYTES: u64 = 1 << 20;
 
 /// A shorter value stays in its record. A pointer would save little, and cost a second read.
 const LOGGED_VALUE_BYTES_MIN: usize = 256;
-/// So do these while writers wait for their syncs anyway, and all fit into the cache. They are read from there without a copy.
+/// So do these while writers wait for their syncs anyway, and [all fit](super::Dependencies::cached_keys_max) into the cache. They are
+/// read from there without a copy.
 const CACHED_VALUE_BYTES_MAX: usize = 4 << 10;
-const CACHED_KEYS_MAX: u64 = if cfg!(test) { 2 } else { 16_384 };
 
 /// An entry that is in the log.
 pub(super) enum LoggedWrite {
@@ -119,7 +119,7 @@ impl<D: ValueDisk> Database<D> {
         let (index, now) = (state.applied.next(), state.last_time.max(stamp));
         (state.applied, state.last_time) = (index, now);
 
-        let is_cached = self.durability == Durability::Fsync && state.keys < CACHED_KEYS_MAX;
+        let is_cached = self.durability == Durability::Fsync && state.keys < self.cached_keys_max;
         let logged_bytes_min =
             if is_cached { CACHED_VALUE_BYTES_MAX } else { LOGGED_VALUE_BYTES_MIN };
         let mut place = None;

@@ -51,6 +51,8 @@ pub(crate) struct Dependencies<D: ValueDisk> {
     pub table: Table<D::Engine>,
     pub values: ValueLog<D>,
     pub clock: Clock,
+    /// About how many keys with short values the cache holds.
+    pub cached_keys_max: u64,
     /// `None` if engine and log are in memory.
     pub directory: Option<EmbeddedDir>,
 }
@@ -63,6 +65,7 @@ pub(crate) struct Database<D: ValueDisk = RealDisk> {
     /// Held during a checkpoint. When one returns, no other may still be renaming segments.
     checkpointing: Mutex<()>,
     durability: Durability,
+    cached_keys_max: u64,
     /// Whether there has been a [blind write](Engine::allows_blind_write).
     may_overcount: AtomicBool,
     pub clock: Clock,
@@ -101,7 +104,7 @@ fn load_state(reader: &dyn Reader) -> Result<PartitionState> {
 impl<D: ValueDisk> Database<D> {
     /// Opens a database, and applies what its engine lost in a crash.
     pub fn open(dependencies: Dependencies<D>, durability: Durability) -> Result<Self> {
-        let Dependencies { table, values, clock, directory } = dependencies;
+        let Dependencies { table, values, clock, cached_keys_max, directory } = dependencies;
         let log = values.log.clone();
         // With the mark, damage at the end of the log cannot pass for a write that a crash has torn.
         let table = table.without_hash_index().before_each_drain(move || {
@@ -117,6 +120,7 @@ impl<D: ValueDisk> Database<D> {
             writer: WriteLock::new(Ok(Writer { state, is_upgraded: false })),
             checkpointing: Mutex::default(),
             durability,
+            cached_keys_max,
             may_overcount: (overcount(&table)? > 0).into(),
             clock,
             space: Space::default(),

@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use flin_data::keys::{PartitionState, user_key_of_data};
-use flin_data::operation::{KEY_BYTES_MAX, REPLY_BYTES_MAX, Read, Refusal, Reply};
+use flin_data::operation::{REPLY_BYTES_MAX, Read, Refusal, Reply, check_key};
 use flin_data::read::{ReadOutcome, read_partition};
-use flin_engine::table::overcount;
+use flin_engine::table::exact_state;
 use flin_storage::engine::{self, Engine, ReadView, Reader};
 use flin_storage::ids::Timestamp;
 
@@ -18,7 +18,7 @@ use crate::value_log::{Resolver, ValueDisk};
 impl<D: ValueDisk> Database<D> {
     /// The value of the string whose record has the engine key `key`.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        check_key(key)?;
+        check_key(user_key_of_data(key))?;
         let view = Resolver { stored: &self.engine, files: &self.values.files() };
         match view.plain_string(key, || self.clock.now()) {
             Ok(Some(value)) => Ok(value),
@@ -30,7 +30,7 @@ impl<D: ValueDisk> Database<D> {
 
     /// The same for several keys at one moment. A key that holds no string counts as missing.
     pub fn get_many(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
-        keys.iter().try_for_each(|key| check_key(key))?;
+        keys.iter().try_for_each(|key| check_key(user_key_of_data(key)))?;
         self.engine.preload(&mut keys.iter().map(|key| &key[..]))?;
         self.with_view(Engine::with_snapshot, |view| {
             let (now, mut values, mut bytes) =
@@ -78,8 +78,7 @@ impl<D: ValueDisk> Database<D> {
             return Ok(counted);
         }
         self.with_lasting_snapshot(|view| {
-            let mut state = load_state(view)?;
-            state.keys -= overcount(view)?;
+            let state = exact_state(view, PARTITION)?.unwrap_or_else(PartitionState::initial);
             read_at(view, state, self.clock.now(), &Read::Count)
         })
     }
@@ -124,13 +123,5 @@ fn read_at(
     match read_partition(reader, PARTITION, &state, now, read).map_err(Error::of_read)? {
         ReadOutcome::Reply(reply) => Ok(reply.accepted()?),
         ReadOutcome::ExpireFirst => unreachable!("the state has the time of the read"),
-    }
-}
-
-fn check_key(key: &[u8]) -> Result<()> {
-    if user_key_of_data(key).len() > KEY_BYTES_MAX {
-        Err(Refusal::KeyTooLong.into())
-    } else {
-        Ok(())
     }
 }

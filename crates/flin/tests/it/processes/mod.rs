@@ -1,4 +1,5 @@
-//! Tests that kill a process, or mount a disk.
+//! Tests that start or kill a process, or mount a disk.
 
 mod killed;
+mod last_release;
 mod small_disk;
