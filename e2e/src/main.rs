@@ -64,6 +64,10 @@ enum Command {
     BenchRedis(bench::local::redis::Options),
     /// Measures the commands that name one element on small and large keys, beside Redis.
     BenchElements(bench::local::elements::Options),
+    /// Measures how long commands on a whole large key hold up another client, beside Redis.
+    BenchWholeKeys(bench::local::whole_keys::Options),
+    /// Measures the hit rate of a cache, beside Redis.
+    BenchCache(bench::local::Options),
     /// Measures a node whose data are larger than its memory, beside Kvrocks.
     BenchLargerThanMemory(bench::local::larger_than_memory::Options),
     /// Measures the replacement of a node, and 3 -> 5 -> 3 nodes, with gigabytes on loopback.
@@ -110,6 +114,8 @@ async fn run(place: Place, command: Command) -> Result<()> {
         Command::BenchLocal(options) => bench::local::run(&options),
         Command::BenchRedis(options) => bench::local::redis::run(&options),
         Command::BenchElements(options) => bench::local::elements::run(&options),
+        Command::BenchWholeKeys(options) => bench::local::whole_keys::run(&options),
+        Command::BenchCache(options) => bench::local::cache::run(&options),
         Command::BenchLargerThanMemory(options) => bench::local::larger_than_memory::run(&options),
         Command::BenchScaling(options) => bench::local::scaling::run(options).await,
         Command::BenchEmbedded(options) => bench::local::embedded::run(&options),

@@ -27,6 +27,17 @@ pub(crate) const VARIABLE: &str = "RELEASES_DIR";
 const LIGHTLY_OPTIMIZED: [&str; 6] =
     ["flin-crds", "flin-operator", "k8s-openapi", "kube-client", "kube-core", "kube-runtime"];
 
+/// The largest packages of a node and of `flin`. Tests do not depend on the speed of a release, and it is built in every first run.
+const LIGHTLY_OPTIMIZED_FOR_TESTS: [&str; 7] = [
+    "flin-backup",
+    "flin-cli",
+    "flin-commands",
+    "flin-data",
+    "flin-groups",
+    "flin-migrate",
+    "flin-node",
+];
+
 /// A released version.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -163,7 +174,7 @@ impl Checkout {
         extract_source(workspace, step, release, &source)?;
 
         // What the user's environment says about RocksDB is meant for this version.
-        let mut cargo = cargo_without_rocksdb(workspace)
+        let cargo = cargo_without_rocksdb(workspace)
             .without_env("ROCKSDB_LIB_DIR")
             .without_env("ROCKSDB_STATIC")
             .dir(&source)
@@ -172,10 +183,7 @@ impl Checkout {
             .env("CARGO_BUILD_BUILD_DIR", workspace.target())
             .args(["--config", r#"profile.release.package."*".debug=false"#])
             .low_priority();
-        for package in LIGHTLY_OPTIMIZED {
-            let setting = format!("profile.release.package.{package}.opt-level=1");
-            cargo = cargo.arg("--config").arg(setting);
-        }
+        let mut cargo = optimize_lightly(cargo, &LIGHTLY_OPTIMIZED);
 
         let lock = std::fs::read_to_string(source.join("Cargo.lock")).context("read Cargo.lock")?;
         if rocksdb::is_locked_in(workspace, &lock)? {
@@ -188,7 +196,7 @@ impl Checkout {
     /// Builds programs, and keeps them for tests.
     pub(crate) fn build(&self, step: &Step, programs: &[&str]) -> Result<()> {
         let bins = programs.iter().flat_map(|program| ["--bin", program]);
-        self.cargo.clone().args(SELECTION).args(bins).logged(step.log())?;
+        self.cargo_for_tests().args(SELECTION).args(bins).logged(step.log())?;
         self.keep("release", programs, &self.programs)
     }
 
@@ -208,13 +216,22 @@ impl Checkout {
     /// `cargo test` of the integration tests with this name. It uses the crates that [`Checkout::build`] has compiled.
     pub(crate) fn cargo_test(&self, name: &str) -> Run {
         let selection = ["test", "--release", "--workspace", "--exclude", "xtask"];
-        self.cargo.clone().args(selection).args(["--test", name])
+        self.cargo_for_tests().args(selection).args(["--test", name])
+    }
+
+    fn cargo_for_tests(&self) -> Run {
+        optimize_lightly(self.cargo.clone(), &LIGHTLY_OPTIMIZED_FOR_TESTS)
     }
 
     pub(crate) fn remove(self) -> Result<()> {
         std::fs::remove_dir_all(&self.work)
             .with_context(|| format!("remove {}", self.work.display()))
     }
+}
+
+fn optimize_lightly(cargo: Run, packages: &[&str]) -> Run {
+    let setting = |package| format!("profile.release.package.{package}.opt-level=1");
+    packages.iter().fold(cargo, |cargo, package| cargo.arg("--config").arg(setting(package)))
 }
 
 /// Git in the repository.

@@ -249,7 +249,7 @@ spec:
                   restarts one node at a time.
                 properties:
                   blockCacheBytes:
-                    description: 'The memory for blocks of data that were read from disk. If it is not set: a sixteenth of `memory_bytes`. In bytes.'
+                    description: 'The memory for blocks of data that were read from disk. If it is not set: a sixteenth of `memory_bytes`. Indexes and filters that need more take it from the cache of records. In bytes.'
                     format: int64
                     maximum: 1099511627776.0
                     minimum: 1048576.0
@@ -274,7 +274,7 @@ spec:
                     nullable: true
                     type: integer
                   evictionPolicy:
-                    description: Which keys are evicted above `evict_above_bytes`, as `maxmemory-policy` in Redis. `volatile` policies take only keys with a time to live; `allkeys` policies also others, except queues, streams and topics. `ttl` takes those that expire soonest. `lru` samples four keys for each that it evicts, and takes those written longest ago; `lfu` does the same. All but `random` spare a key that was read since they last looked at it, if its record is cached (up to 4 KiB). It must be the same on all nodes.
+                    description: Which keys are evicted above `evict_above_bytes`, as `maxmemory-policy` in Redis. `volatile` policies take only keys with a time to live; `allkeys` policies also others, except queues, streams and topics. `ttl` takes those that expire soonest, and `lru` those that were used longest ago; `lfu` does the same. If no key may be evicted, writes that add data get `OOM`. It must be the same on all nodes.
                     enum:
                     - noeviction
                     - volatile-ttl
@@ -319,7 +319,7 @@ spec:
                     nullable: true
                     type: integer
                   maxRequestBytes:
-                    description: The size of the largest request, with all its arguments. In bytes.
+                    description: The size of the largest request, with all its arguments. A payload of `RESTORE` above 16MiB does not count, and may have 64MiB. In bytes.
                     format: int64
                     maximum: 50331648.0
                     minimum: 65536.0

@@ -8,8 +8,11 @@ pub const KEY_BYTES_MAX: usize = flin_batch::KEY_BYTES_MAX;
 /// The longest name of a producer, of a topic's group and of its members, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
 
-/// The longest value, member or field, in bytes. From feature level 3 on, setting bits makes a string of up to 512 MiB.
+/// The longest value, member or field that is written at once, in bytes.
 pub const VALUE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The longest string that is written in parts: by setting bits from feature level 3 on, and in any way from level 4 on.
+pub const STRING_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// The longest pattern of a scan, in bytes; it bounds the work of matching it with a key.
 pub const PATTERN_BYTES_MAX: usize = 1024;

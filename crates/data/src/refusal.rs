@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::codec::wire;
 use crate::limits::{
     COMMAND_BYTES_MAX, GROUPS_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, PATTERN_BYTES_MAX,
-    REPLY_BYTES_MAX, SESSION_MS, SHARDS_MAX, VALUE_BYTES_MAX,
+    REPLY_BYTES_MAX, SESSION_MS, SHARDS_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX,
 };
 
 /// Why an operation is refused: every replica decides alike, and nothing is changed.
@@ -208,6 +208,9 @@ pub enum Refusal {
     /// More messages are named than one operation removes.
     #[error("at most 1000 messages can be removed at a time")]
     TooManyIds = 87,
+    /// A string would become longer than [`STRING_BYTES_MAX`].
+    #[error("string exceeds maximum allowed size ({STRING_BYTES_MAX} bytes)")]
+    StringTooLong = 88,
 }
 
 impl Refusal {

@@ -5,6 +5,7 @@
 
 use flin_commands::Mode;
 use flin_commands::errors::constant;
+use flin_groups::eviction_policy::CACHE_IS_FULL;
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::Value;
 
@@ -37,6 +38,9 @@ pub fn failed(
             constant("CLUSTERDOWN Hash slot not served: it has no leader")
         }
         RequestError::TryLater(words) => Value::error(format!("TRYAGAIN {words}")),
+        RequestError::NoSpace(words) if words == CACHE_IS_FULL => {
+            constant("OOM command not allowed when used memory > 'maxmemory'.")
+        }
         // The error code of Redis for a full memory, which clients know.
         RequestError::NoSpace(words) => Value::error(format!("OOM command not allowed: {words}")),
         RequestError::Unknown(words) if write => Value::error(format!(

@@ -1,7 +1,7 @@
 //! Announces the keys of the next requests to the engine before the first one runs.
 //!
 //! Much of a plain request is the wait for the memory of its record, and a processor can wait for
-//! many at once.
+//! many at once. Records that are on the disk are likewise looked up together.
 
 use std::mem;
 
@@ -17,6 +17,8 @@ use crate::job::Job;
 const RECORDS_GOAL: usize = 32;
 /// The most records, which only the requests of a single client or partition reach.
 const RECORDS_MAX: usize = 1_024;
+/// The most records that are loaded from the disk at once.
+const PRELOADED_MAX: usize = 128;
 const USUAL_KEY_BYTES: usize = 32;
 /// Longer keys are not worth a copy. They are cut, and then find nothing.
 const KEY_BYTES_MAX: usize = 256;
@@ -54,15 +56,26 @@ impl Prefetch {
         }
     }
 
-    /// Lets `engine` fetch the records. A single one has no other wait to share.
-    pub(crate) fn run(self, engine: &dyn Engine) {
-        if self.ends.len() < 2 {
-            return;
-        }
+    /// The keys of the first `count` requests of `job`.
+    pub(crate) fn of(job: &dyn Job, count: usize) -> Self {
+        let mut keys = Prefetch::new();
+        keys.add_job(job, count);
+        keys
+    }
 
+    /// Lets `engine` fetch the records from memory. Returns about how many of the [preloaded](Prefetch::preloaded) ones are on the disk.
+    pub(crate) fn run(&self, engine: &dyn Engine) -> usize {
+        engine.prefetch(&mut self.keys()).min(PRELOADED_MAX)
+    }
+
+    /// The keys whose records are worth loading from the disk now.
+    pub(crate) fn preloaded(&self) -> impl Iterator<Item = &[u8]> {
+        self.keys().take(PRELOADED_MAX)
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &[u8]> {
         let mut start = 0;
-        let key = |end: &usize| &self.bytes[mem::replace(&mut start, *end)..*end];
-        engine.prefetch(&mut self.ends.iter().map(key));
+        self.ends.iter().map(move |end| &self.bytes[mem::replace(&mut start, *end)..*end])
     }
 
     fn add(&mut self, partition: PartitionId, key: &[u8]) {

@@ -23,7 +23,8 @@ use crate::mailbox::{Groups, Input, Mailbox};
 use crate::membership::hosting;
 use crate::raft::group::Group;
 use crate::raft::worker::Worker;
-use crate::read::local::{LocalReader, disk_read_permits};
+use crate::read::disk::Disk;
+use crate::read::local::LocalReader;
 use crate::routing::in_flight::InFlightBytes;
 
 /// The most inputs that one turn of the worker takes, so that a flood of them does not delay what must be persisted.
@@ -135,8 +136,12 @@ fn executors(
         engine: deps.engine.clone(),
         clock: deps.clock.clone(),
         unsent_replies: unsent_replies.clone(),
-        blocking: deps.blocking,
-        disk_reads: disk_read_permits(deps.answer_bytes_max),
+        disk: Arc::new(Disk::new(
+            deps.engine.clone(),
+            deps.clock.clone(),
+            deps.blocking,
+            deps.answer_bytes_max,
+        )),
         evicts: deps.eviction.is_some(),
         follower_reads: deps.metrics.follower_reads.clone(),
     });

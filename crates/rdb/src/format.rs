@@ -14,6 +14,8 @@ pub(crate) const VERSION_REDIS_8_6: u16 = 13;
 pub(crate) const VERSION_REDIS_8_8: u16 = 14;
 pub(crate) const VERSION_VALKEY_9: u16 = 80;
 
+/// In place of a length: the string is compressed with LZF.
+pub(crate) const COMPRESSED_STRING: u8 = 0xC3;
 /// The first bytes of lengths of 32 and of 64 bits.
 pub(crate) const LENGTH_32: u8 = 0x80;
 pub(crate) const LENGTH_64: u8 = 0x81;

@@ -8,6 +8,8 @@
 //! | payload | [`read_payload`] | [`ValueEncoder`] |
 //! | commands | [`commands::ValueReader`] | [`commands::ValueWriter`] |
 //!
+//! A string is one element. For a long one there is [`SparseString`], and [`read_string_payload`].
+//!
 //! The crate opens no files or sockets: callers pass readers, writers and functions.
 
 pub mod commands;
@@ -16,8 +18,10 @@ mod element;
 mod encode;
 mod error;
 mod format;
+mod sparse;
 
-pub use decode::{read_file, read_payload};
+pub use decode::{read_file, read_payload, read_string_payload};
 pub use element::{Consumer, Element, EntryId, Event, Group, Key, PendingEntry, StreamState};
 pub use encode::{FileWriter, Flavor, Loss, ValueEncoder};
 pub use error::Error;
+pub use sparse::SparseString;

@@ -12,7 +12,7 @@ mod request;
 mod value;
 
 pub use double::format_double;
-pub use limits::{Limit, Limits};
+pub use limits::{Limit, Limits, PAYLOAD_BYTES_MAX};
 pub use reply::{ReplyDecoder, ReplyError};
 pub use request::{ProtocolError, RequestDecoder};
 pub use value::{Protocol, Value};

@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// The longest payload of `DUMP` and `RESTORE`: 64 MiB of data, and their framing.
+pub const PAYLOAD_BYTES_MAX: usize = (64 << 20) + 64;
+
 /// The limits of one request. If it exceeds one of them, the connection is closed with an error that names
 /// the limit, because the next request cannot be found in the rest of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,6 +13,8 @@ pub struct Limits {
     pub request_bytes_max: usize,
     /// One argument.
     pub bulk_bytes_max: usize,
+    /// The payload of `RESTORE`, if it is longer than other arguments may be. It then does not count for the request.
+    pub payload_bytes_max: usize,
     /// The arguments of one request, its name included.
     pub arguments_max: usize,
     /// One inline request (a line of text without length prefixes).
@@ -26,6 +31,7 @@ impl Limits {
     pub const UNAUTHENTICATED: Limits = Limits {
         request_bytes_max: 64 << 10,
         bulk_bytes_max: 16 << 10,
+        payload_bytes_max: 0,
         arguments_max: 10,
         inline_bytes_max: 16 << 10,
     };
@@ -35,6 +41,7 @@ impl Limits {
         Limits {
             request_bytes_max: self.request_bytes_max.min(other.request_bytes_max),
             bulk_bytes_max: self.bulk_bytes_max.min(other.bulk_bytes_max),
+            payload_bytes_max: self.payload_bytes_max.min(other.payload_bytes_max),
             arguments_max: self.arguments_max.min(other.arguments_max),
             inline_bytes_max: self.inline_bytes_max.min(other.inline_bytes_max),
         }
@@ -46,6 +53,7 @@ impl Default for Limits {
         Limits {
             request_bytes_max: 32 << 20,
             bulk_bytes_max: 16 << 20,
+            payload_bytes_max: PAYLOAD_BYTES_MAX,
             arguments_max: 128 << 10,
             inline_bytes_max: 64 << 10,
         }

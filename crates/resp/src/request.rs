@@ -60,6 +60,8 @@ pub struct RequestDecoder {
     state: State,
     /// The size of the current request so far, limited by `request_bytes_max`.
     charged_bytes: usize,
+    /// What it has beyond that, as a long payload of `RESTORE`.
+    payload_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -85,7 +87,12 @@ struct Arguments {
 impl RequestDecoder {
     /// A decoder at the start of a stream.
     pub fn new(limits: Limits) -> Self {
-        RequestDecoder { limits, state: State::Start { searched: 0 }, charged_bytes: 0 }
+        RequestDecoder {
+            limits,
+            state: State::Start { searched: 0 },
+            charged_bytes: 0,
+            payload_bytes: 0,
+        }
     }
 
     /// Changes the limits, from the next header on.
@@ -94,7 +101,7 @@ impl RequestDecoder {
     }
 
     /// How many bytes the argument being received still lacks, given that `buffered` bytes are there:
-    /// a hint for the size of the next read. Never more than `bulk_bytes_max` and its line end.
+    /// a hint for the size of the next read. Never more than an argument may have, and its line end.
     pub fn lacking_bytes(&self, buffered: usize) -> usize {
         match &self.state {
             State::Bulk(_, len) => (len + 2).saturating_sub(buffered),
@@ -105,7 +112,7 @@ impl RequestDecoder {
     /// The memory that the current request takes once its current argument is complete; 0 between requests.
     pub fn request_bytes(&self) -> usize {
         match &self.state {
-            State::Header(_) | State::Bulk(..) => self.charged_bytes,
+            State::Header(_) | State::Bulk(..) => self.charged_bytes + self.payload_bytes,
             _ => 0,
         }
     }
@@ -153,7 +160,7 @@ impl RequestDecoder {
                         Some(arguments) => return Ok(Some(arguments)),
                     },
                 },
-                State::Header(arguments) => match self.bulk_header(input)? {
+                State::Header(arguments) => match self.bulk_header(input, Some(&arguments.done))? {
                     None => {
                         self.state = State::Header(arguments);
                         return Ok(None);
@@ -169,7 +176,7 @@ impl RequestDecoder {
                     }
                 }
                 State::Skipping { arguments: 0, .. } => {}
-                State::Skipping { arguments, .. } => match self.bulk_header(input)? {
+                State::Skipping { arguments, .. } => match self.bulk_header(input, None)? {
                     None => {
                         self.state = State::Skipping { bytes: 0, arguments };
                         return Ok(None);
@@ -207,30 +214,43 @@ impl RequestDecoder {
         if expected > self.limits.arguments_max {
             return Err(self.too_big(Limit::Arguments));
         }
-        self.charged_bytes = 0;
+        (self.charged_bytes, self.payload_bytes) = (0, 0);
         self.charge(header.bytes)?;
         let done = Vec::with_capacity(expected.min(ARGUMENTS_TRUSTED));
         self.state = State::Header(Arguments { expected, done });
         Ok(())
     }
 
-    /// The length of the next argument, once its header is there.
-    fn bulk_header(&mut self, input: &mut BytesMut) -> Result<Option<usize>, ProtocolError> {
+    /// The length of the next argument, once its header is there. A skipped request has no `earlier` arguments.
+    fn bulk_header(
+        &mut self,
+        input: &mut BytesMut,
+        earlier: Option<&[Bytes]>,
+    ) -> Result<Option<usize>, ProtocolError> {
         if let Some(first) = input.first().filter(|byte| **byte != b'$') {
             return Err(ProtocolError::ExpectedBulk(*first));
         }
         let header = Header::take(input, "a bulk length")?;
-        header.map(|header| self.bulk_len(&header)).transpose()
+        header.map(|header| self.bulk_len(&header, earlier)).transpose()
     }
 
     /// The length that a header announces, checked against the limits before a byte of it is awaited.
-    fn bulk_len(&mut self, header: &Header) -> Result<usize, ProtocolError> {
+    fn bulk_len(
+        &mut self,
+        header: &Header,
+        earlier: Option<&[Bytes]>,
+    ) -> Result<usize, ProtocolError> {
         let len = header
             .number
             .and_then(|len| usize::try_from(len).ok())
             .ok_or(ProtocolError::BulkLength)?;
         if len > self.limits.bulk_bytes_max {
-            return Err(self.too_big(Limit::BulkBytes));
+            let is_payload = |earlier: &[Bytes]| matches!(earlier, [name, _, _] if name.eq_ignore_ascii_case(b"restore"));
+            if len > self.limits.payload_bytes_max || !earlier.is_none_or(is_payload) {
+                return Err(self.too_big(Limit::BulkBytes));
+            }
+            self.payload_bytes = len;
+            return Ok(len);
         }
         self.charge(header.bytes + len + 2 + Limits::ARGUMENT_OVERHEAD_BYTES)?;
         Ok(len)

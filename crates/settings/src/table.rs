@@ -187,7 +187,8 @@ settings! {
     /// The number of connections that each port for clients (RESP, Redis Cluster and gRPC) accepts
     /// at the same time. Further ones are closed; Redis clients get an error before that.
     max_connections: usize = Some("10000"), Kind::Number { min: 1, max: 1_000_000 }, in_spec;
-    /// The size of the largest request, with all its arguments.
+    /// The size of the largest request, with all its arguments. A payload of `RESTORE` above 16MiB
+    /// does not count, and may have 64MiB.
     max_request_bytes: usize = Some("32MiB"), Kind::Bytes { min: 64 << 10, max: 48 * MIB }, in_spec;
 
     /// The number of threads that serve Redis clients and execute their commands. With 0 there is
@@ -200,7 +201,7 @@ settings! {
     /// it is not set: the limit of the node's control group, or 1GiB if there is none.
     memory_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: 128 * MIB, max: TIB };
     /// The memory for blocks of data that were read from disk. If it is not set: a sixteenth of
-    /// `memory_bytes`.
+    /// `memory_bytes`. Indexes and filters that need more take it from the cache of records.
     block_cache_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: MIB, max: TIB }, in_spec;
     /// The size of a write buffer (memtable). Recent writes take up to four times as much. If it is
     /// not set: a thirty-second of `memory_bytes`.
@@ -227,9 +228,8 @@ settings! {
     evict_above_bytes: Option<u64> = Some(""), Kind::OptionalBytes { min: MIB, max: 1024 * TIB }, in_spec;
     /// Which keys are evicted above `evict_above_bytes`, as `maxmemory-policy` in Redis. `volatile`
     /// policies take only keys with a time to live; `allkeys` policies also others, except queues,
-    /// streams and topics. `ttl` takes those that expire soonest. `lru` samples four keys for each
-    /// that it evicts, and takes those written longest ago; `lfu` does the same. All but `random`
-    /// spare a key that was read since they last looked at it, if its record is cached (up to 4 KiB).
+    /// streams and topics. `ttl` takes those that expire soonest, and `lru` those that were used
+    /// longest ago; `lfu` does the same. If no key may be evicted, writes that add data get `OOM`.
     /// It must be the same on all nodes.
     eviction_policy: String = Some("volatile-ttl"), Kind::OneOf(&[
         "noeviction", "volatile-ttl", "volatile-lru", "volatile-lfu", "volatile-random",

@@ -255,15 +255,27 @@ pub trait Engine: Reader + Send + Sync + 'static {
     /// The value of `key` that would survive a power failure now.
     fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>>;
 
-    /// Announces reads of `keys`, so that their memory is fetched at the same time.
-    fn prefetch(&self, _keys: &mut dyn Iterator<Item = &[u8]>) {}
+    /// Announces reads of `keys`, so that their memory is fetched at the same time. Returns how many are known to be on the disk only.
+    fn prefetch(&self, _keys: &mut dyn Iterator<Item = &[u8]>) -> usize {
+        0
+    }
 
     /// The values of `keys`, which are looked up together. They need not be of one moment.
     fn get_many(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
         keys.iter().map(|key| self.get(key)).collect()
     }
 
-    /// Brings the records at `keys` from the disk into the cache, so that [`Reader::peek`] is likely to know them.
+    /// Whether some value on the disk may be longer than a few kilobytes.
+    fn has_large_values(&self) -> bool {
+        true
+    }
+
+    /// Takes the memory that the indexes and filters of its files need, up to `bytes_max`, in place of an earlier loan. Returns how much.
+    fn borrow_cache(&self, _bytes_max: usize) -> usize {
+        0
+    }
+
+    /// Brings the short records at `keys` from the disk into the cache, so that [`Reader::peek`] is likely to know them.
     fn preload(&self, _keys: &mut dyn Iterator<Item = &[u8]>) -> Result<()> {
         Ok(())
     }
@@ -274,9 +286,9 @@ pub trait Engine: Reader + Send + Sync + 'static {
         false
     }
 
-    /// Whether the record of `key` was read since the last call, as far as the engine knows.
-    fn was_read(&self, _key: &[u8]) -> bool {
-        false
+    /// When the record at `key` was last looked up, for a read or a write. Later is greater, and 0 is unknown. Scans do not count.
+    fn last_use(&self, _key: &[u8]) -> u64 {
+        0
     }
 
     /// Calls `read` with a view that later writes do not change.

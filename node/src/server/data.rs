@@ -272,7 +272,10 @@ impl OpenData {
         let table = with_low_priority(|| Table::with_flusher(engine, options))
             .flatten()
             .map_err(|error| EngineError::new("start the thread that drains the table", error))?;
-        let engine: Arc<dyn Engine> = Arc::new(table);
+        let engine: Arc<dyn Engine> = Arc::new(match memory.last_uses_bytes {
+            0 => table,
+            bytes => table.with_last_uses(in_memory(bytes)),
+        });
         if founding.exists() {
             create_meta_replica(&*engine, &*log, bootstrap, node)?;
             unmark(&founding)?;

@@ -268,7 +268,7 @@ impl Node {
             log_index_bytes_max: memory.log_index_bytes,
             eviction: settings
                 .evict_above_bytes
-                .and_then(|bytes| EvictionPolicy::new(&settings.eviction_policy, bytes)),
+                .map(|bytes| EvictionPolicy::new(&settings.eviction_policy, bytes)),
             blocking: Blocking(|work| tokio::task::block_in_place(work)),
             seed: rand::random(),
             build: Build::current(),

@@ -22,8 +22,10 @@ pub struct Memory {
     pub client_bytes: u64,
     /// Blocks read from disk.
     pub block_cache_bytes: u64,
-    /// Records of keys that are read or written often.
+    /// Records of keys that are read or written often. The block cache borrows from them for its indexes and filters.
     pub hot_record_bytes: u64,
+    /// When the keys of a cache were last used.
+    pub last_uses_bytes: u64,
     /// A write buffer (memtable); there may be four.
     pub write_buffer_bytes: u64,
     /// Recent entries of the log.
@@ -42,10 +44,15 @@ impl Settings {
     pub fn memory(&self) -> Memory {
         let allowed = || allowed(Path::new("/proc/self/cgroup"), Path::new("/sys/fs/cgroup"));
         let all = self.memory_bytes.or_else(allowed).unwrap_or(UNLIMITED_BYTES);
+        // Enough for three times as many keys of a hundred bytes as the cache holds, because lookups of other keys count too.
+        let is_lru = ["lru", "lfu"].iter().any(|order| self.eviction_policy.ends_with(order));
+        let limit = self.evict_above_bytes.filter(|_| is_lru);
+        let last_uses_bytes = limit.map_or(0, |limit| (limit / 4).min(all / 16));
         Memory {
             client_bytes: all / 4,
             block_cache_bytes: self.block_cache_bytes.unwrap_or(all / 16),
-            hot_record_bytes: all / 8,
+            hot_record_bytes: all / 8 - last_uses_bytes,
+            last_uses_bytes,
             write_buffer_bytes: self.write_buffer_bytes.unwrap_or(all / 32),
             log_cache_bytes: (all / 32).min(LOG_CACHE_BYTES_MAX),
             log_index_bytes: all / 16,
@@ -130,6 +137,7 @@ mod tests {
             client_bytes: 256 << 20,
             block_cache_bytes: 64 << 20,
             hot_record_bytes: 128 << 20,
+            last_uses_bytes: 0,
             write_buffer_bytes: 32 << 20,
             log_cache_bytes: 32 << 20,
             log_index_bytes: 64 << 20,

@@ -10,14 +10,20 @@ use flin_fuzz::stream::chunks;
 use flin_resp::{Limits, Protocol, ReplyDecoder, ReplyError, Value};
 use libfuzzer_sys::fuzz_target;
 
-const SMALL: Limits =
-    Limits { request_bytes_max: 400, bulk_bytes_max: 60, arguments_max: 6, inline_bytes_max: 40 };
+const SMALL: Limits = Limits {
+    request_bytes_max: 400,
+    bulk_bytes_max: 60,
+    payload_bytes_max: 0,
+    arguments_max: 6,
+    inline_bytes_max: 40,
+};
 
 /// Larger than what our encoder makes of any decoded reply: invalid UTF-8 grows, and a double is written with
 /// all its digits.
 const LARGE: Limits = Limits {
     request_bytes_max: 1 << 30,
     bulk_bytes_max: 1 << 30,
+    payload_bytes_max: 0,
     arguments_max: 1 << 30,
     inline_bytes_max: 1 << 30,
 };

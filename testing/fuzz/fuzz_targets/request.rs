@@ -12,11 +12,18 @@ use flin_resp::{Limits, ProtocolError, RequestDecoder};
 use libfuzzer_sys::fuzz_target;
 
 const LIMITS: [Limits; 3] = [
-    Limits { request_bytes_max: 400, bulk_bytes_max: 60, arguments_max: 6, inline_bytes_max: 40 },
+    Limits {
+        request_bytes_max: 400,
+        bulk_bytes_max: 60,
+        payload_bytes_max: 0,
+        arguments_max: 6,
+        inline_bytes_max: 40,
+    },
     Limits::UNAUTHENTICATED,
     Limits {
         request_bytes_max: 32 << 20,
         bulk_bytes_max: 16 << 20,
+        payload_bytes_max: 0,
         arguments_max: 128 << 10,
         inline_bytes_max: 64 << 10,
     },

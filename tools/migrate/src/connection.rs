@@ -19,6 +19,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const REDIS_LIMITS: Limits = Limits {
     request_bytes_max: 1 << 30,
     bulk_bytes_max: 1 << 30,
+    payload_bytes_max: 1 << 30,
     arguments_max: 16 << 20,
     inline_bytes_max: 64 << 10,
 };

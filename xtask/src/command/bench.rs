@@ -29,12 +29,12 @@ const ETCD: &str = "go.etcd.io/etcd/server/v3";
 const SECONDS: u32 = 5;
 
 /// The benchmarks that do not take the options of `--scaling`.
-const OTHER_THAN_SCALING: [&str; 6] =
-    ["kind", "local", "redis", "elements", "larger_than_memory", "embedded"];
+const OTHER_THAN_SCALING: [&str; 8] =
+    ["kind", "local", "redis", "elements", "whole_keys", "cache", "larger_than_memory", "embedded"];
 
 /// Options of `bench`.
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("place").required(true).args(["kind", "local", "redis", "elements", "larger_than_memory", "scaling", "embedded"]))]
+#[command(group = clap::ArgGroup::new("place").required(true).args(OTHER_THAN_SCALING).arg("scaling"))]
 pub(crate) struct Options {
     /// Measure in the kind cluster
     #[arg(long)]
@@ -48,6 +48,12 @@ pub(crate) struct Options {
     /// Measure the commands that name one element on small and large keys, beside Redis 8
     #[arg(long, conflicts_with_all = ["peers", "seconds"])]
     elements: bool,
+    /// Measure how long commands on a whole large key hold up another client, beside Redis 8
+    #[arg(long, conflicts_with_all = ["peers", "seconds"])]
+    whole_keys: bool,
+    /// Measure the hit rate of a cache, beside Redis 8
+    #[arg(long, conflicts_with_all = ["peers", "only", "seconds"])]
+    cache: bool,
     /// Measure a node whose data are ten times as large as its memory, beside Kvrocks
     #[arg(long, conflicts_with_all = ["peers", "only"])]
     larger_than_memory: bool,
@@ -66,7 +72,7 @@ pub(crate) struct Options {
     /// Also measure clusters of these in the same run: etcd, nats, and with --local also rabbitmq (Q1) and kafka (T1, T2)
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
-    /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1, T1 or T2 with --local, a row such as set-pipe with --redis, a data type with --elements, values, keys or collections with --scaling
+    /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1, T1 or T2 with --local, a row such as set-pipe with --redis, a data type with --elements or --whole-keys, values, keys or collections with --scaling
     #[arg(long)]
     only: Option<String>,
     /// Length of each measurement; 20 with --kind, 10 with --local, else 5. With --scaling, the most that a step may take: 600
@@ -153,6 +159,10 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
         bench.arg("--redis-benchmark").arg(redis.with_file_name("redis-benchmark"))
     } else if options.elements {
         program("elements", SECONDS)
+    } else if options.whole_keys {
+        program("whole-keys", SECONDS)
+    } else if options.cache {
+        program("cache", SECONDS)
     } else if options.larger_than_memory {
         let kvrocks = progress.step("Kvrocks", |step| peers::ensure_kvrocks(workspace, step))?;
         program("larger-than-memory", SECONDS).arg("--kvrocks").arg(kvrocks)
@@ -273,6 +283,8 @@ impl Options {
             local: false,
             redis: false,
             elements: false,
+            whole_keys: false,
+            cache: false,
             larger_than_memory: false,
             scaling: false,
             percent: 100,

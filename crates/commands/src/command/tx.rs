@@ -31,6 +31,9 @@ use crate::lookups::Lookups;
 /// A lease fires a thousand timers. If it finds no message while more are due, it is repeated up to so many times in all.
 const LEASE_ATTEMPTS_MAX: usize = 16;
 
+/// More elements would outlast a time slice.
+const SHARED_ELEMENTS_MAX: usize = 8_000;
+
 /// The result of a function, or of one of its steps.
 pub type Result<T = Value, E = Stop> = std::result::Result<T, E>;
 
@@ -363,6 +366,13 @@ impl<'a, 't> Tx<'a, 't> {
             Scheduling::Alone => Ok(()),
             _ => Err(Stop::Interrupted(Interrupt::Slow)),
         }
+    }
+
+    /// Says that about so many elements will be read or written. Many would hold up the other requests of an executor or a batch,
+    /// and finding that out afterwards would mean doing it all twice.
+    pub(crate) fn expect_elements(&self, count: usize) -> Result<()> {
+        let is_bulk = self.environment()?.scheduling() == Scheduling::Bulk;
+        if count <= SHARED_ELEMENTS_MAX || is_bulk { Ok(()) } else { self.require_own_thread() }
     }
 
     /// The reply of the client's node to the command `name`. That may wait for other nodes.

@@ -1,16 +1,18 @@
 //! Commands on the bits of strings.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use flin_data::operation::{
     BitField, BitFieldAction, BitRange, BitmapRead, Overflow, Read, StringWrite, Write,
 };
 use flin_resp::Value;
 
-use super::steps::get_string;
+use super::steps::rename_events;
 use crate::arguments::integer;
 use crate::errors::{SYNTAX, constant};
 use crate::reply::{first, plain};
-use crate::{Args, Command, Result, Tx};
+use crate::{Args, Command, Result, Stop, Tx};
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
@@ -74,7 +76,7 @@ fn bitfield(tx: &mut Tx, args: &mut Args, may_write: bool) -> Result {
 fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
     let name = args.option().unwrap_or_default();
     let (destination, keys) = (args.parse::<Bytes>()?, args.rest());
-    let result = match name.as_str() {
+    let operator: fn(u8, OtherBits) -> u8 = match name.as_str() {
         "NOT" if keys.len() != 1 => {
             return Ok(constant("ERR BITOP NOT must be called with a single source key."));
         }
@@ -82,53 +84,59 @@ fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
             let error = format!("ERR BITOP {name} must be called with at least two source keys.");
             return Ok(Value::error(error));
         }
-        "AND" => fold(tx, keys, u8::MAX, |a, b| a & b)?,
-        "OR" => fold(tx, keys, 0, |a, b| a | b)?,
-        "XOR" => fold(tx, keys, 0, |a, b| a ^ b)?,
-        "NOT" => fold(tx, keys, 0, |_, b| !b)?,
-        "DIFF" => compare(tx, keys, |first, [any, _]| first & !any)?,
-        "DIFF1" => compare(tx, keys, |first, [any, _]| !first & any)?,
-        "ANDOR" => compare(tx, keys, |first, [any, _]| first & any)?,
-        "ONE" => compare(tx, keys, |first, [any, several]| (first ^ any) & !several)?,
+        "AND" => |first, others| first & others.all,
+        "OR" => |first, others| first | others.any,
+        "XOR" => |first, others| first ^ others.odd,
+        "NOT" => |first, _| !first,
+        "DIFF" => |first, others| first & !others.any,
+        "DIFF1" => |first, others| !first & others.any,
+        "ANDOR" => |first, others| first & others.any,
+        "ONE" => |first, others| (first ^ others.any) & !others.several,
         _ => return Ok(SYNTAX),
     };
 
-    let length = result.len();
-    tx.write(match length {
-        0 => Write::Delete { keys: vec![destination] },
-        _ => Write::set(destination, result),
-    })?;
+    tx.begin()?;
+    let length =
+        keys.iter().try_fold(0, |most, key| tx.string_length(key).map(|it| it.max(most)))?;
+    let result = tx.build_string(length, |tx, range| combine(tx, keys, &range, operator))?;
+    if length == 0 {
+        tx.write(Write::Delete { keys: vec![destination] })?;
+    } else {
+        rename_events(tx, &[(&destination, "set")], |tx| tx.store_string(&destination, result))?;
+    }
     Ok(Value::Integer(length as i64))
 }
 
-/// Begins a transaction, and combines the values of `keys` one after the other.
-fn fold(tx: &mut Tx, keys: &[Bytes], initial: u8, operator: fn(u8, u8) -> u8) -> Result<Vec<u8>> {
-    tx.begin()?;
-    let mut result = Vec::new();
-    for (index, key) in keys.iter().enumerate() {
-        let source = get_string(tx, key)?.unwrap_or_default();
-        result.resize(result.len().max(source.len()), if index == 0 { initial } else { 0 });
-        let padded = source.iter().copied().chain(std::iter::repeat(0));
-        result.iter_mut().zip(padded).for_each(|(byte, other)| *byte = operator(*byte, other));
-    }
-    Ok(result)
+/// The bits of one byte that are set in so many of the values after the first.
+#[derive(Clone, Copy)]
+struct OtherBits {
+    all: u8,
+    any: u8,
+    several: u8,
+    odd: u8,
 }
 
-/// Begins a transaction, and compares the first value with the others. The `operator` gets a byte
-/// of the first, and the bits that any and that several of the others have.
-fn compare(tx: &mut Tx, keys: &[Bytes], operator: fn(u8, [u8; 2]) -> u8) -> Result<Vec<u8>> {
-    tx.begin()?;
-    let mut result = get_string(tx, &keys[0])?.unwrap_or_default().to_vec();
-    let mut others = vec![[0; 2]; result.len()];
+/// Combines a `range` of the values of `keys`. Behind its end a value has zeros.
+fn combine(
+    tx: &mut Tx,
+    keys: &[Bytes],
+    range: &Range<usize>,
+    operator: fn(u8, OtherBits) -> u8,
+) -> Result<Vec<u8>> {
+    let mut padded = |key| {
+        let mut part = Vec::from(tx.string_part(key, range)?);
+        part.resize(range.len(), 0);
+        Ok::<_, Stop>(part)
+    };
+    let mut result = padded(&keys[0])?;
+    let mut others = vec![OtherBits { all: u8::MAX, any: 0, several: 0, odd: 0 }; range.len()];
     for key in &keys[1..] {
-        let source = get_string(tx, key)?.unwrap_or_default();
-        others.resize(others.len().max(source.len()), [0; 2]);
-        for ([any, several], byte) in others.iter_mut().zip(&source) {
-            (*any, *several) = (*any | byte, *several | (*any & byte));
+        for (OtherBits { all, any, several, odd }, byte) in others.iter_mut().zip(padded(key)?) {
+            (*all, *any, *several, *odd) =
+                (*all & byte, *any | byte, *several | (*any & byte), *odd ^ byte);
         }
     }
 
-    result.resize(others.len(), 0);
     result.iter_mut().zip(others).for_each(|(byte, others)| *byte = operator(*byte, others));
     Ok(result)
 }

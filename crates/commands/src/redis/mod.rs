@@ -10,6 +10,7 @@ mod geo;
 mod hashes;
 mod hyperloglog;
 mod lists;
+mod long_strings;
 mod pops;
 pub mod pubsub;
 pub mod queues;

@@ -216,6 +216,8 @@ fn common(tx: &mut Tx, key: &Bytes, candidates: &Members) -> Result<Members> {
 }
 
 fn all(tx: &mut Tx, key: &Bytes) -> Result<Members> {
+    let size = tx.set_size(key)?;
+    tx.expect_elements(size)?;
     let reply = tx.read_set(key, MembersRead::All { part: MemberPart::Member })?;
     let member = |reply| if let Reply::Bytes(member) = reply { Some(member) } else { None };
     Ok(reply.into_array().unwrap_or_default().into_iter().filter_map(member).collect())

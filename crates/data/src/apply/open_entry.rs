@@ -156,6 +156,16 @@ impl<'a> OpenEntry<'a> {
         })
     }
 
+    /// The number of keys that `partition` has now, and their [bytes](PartitionState::data_bytes).
+    pub fn size_of(&mut self, partition: PartitionId) -> (u64, Option<u64>) {
+        if self.apply.state(partition).is_none() {
+            let before = self.state_before(partition);
+            return (before.keys, before.data_bytes());
+        }
+        let buffer = self.apply.context(partition).buffer;
+        (buffer.key_count(), buffer.ledger.size.total())
+    }
+
     /// Whether the last `ExpireDue` of `partition` has fired timers of queues or streams, and has left others that are due.
     pub fn take_has_more_timers(&mut self, partition: PartitionId) -> bool {
         std::mem::take(&mut self.context(partition).command.has_more_timers)

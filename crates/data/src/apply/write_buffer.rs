@@ -312,6 +312,11 @@ impl PartitionBuffer<'_> {
         self.get(key).is_some_and(|buffered| buffered.current.is_none())
     }
 
+    /// The record of `key`, if the run has made it with all its elements.
+    pub fn new_record(&self, key: &[u8]) -> Option<&Record> {
+        self.get(key).filter(|buffered| buffered.element_changes.is_cleared())?.current.as_ref()
+    }
+
     /// Whether `key` has a record, even an expired one. Only such a key is added to the buffer.
     pub fn has_record(&mut self, key: &Bytes) -> Result<bool> {
         let buffered = self.get(key).map(|buffered| buffered.current.is_some());

@@ -82,9 +82,11 @@ pub fn is_index_row(engine_key: &[u8]) -> bool {
     [Space::Hash, Space::DatabaseHash, Space::Expiry].iter().any(|space| space.has(engine_key))
 }
 
-/// Whether all engine keys with `from <= key < to` are in one of them.
-pub fn holds_only_index_rows(from: &[u8], to: &[u8]) -> bool {
-    is_index_row(from) && to <= &[from[0], from[1], from[2] + 1][..]
+/// About the length of the record that has this `entry` in the hash index; `None` for a string from before format 3.
+pub fn record_bytes(entry: &[u8]) -> Option<usize> {
+    let (header, start) = RecordHeader::parse(entry)?;
+    let length = || Some(u32::from_be_bytes(*entry[start..].first_chunk()?) as usize);
+    if header.has_elements() { Some(0) } else { length() }
 }
 
 /// The value of the index row at `engine_key` while its key has this `record`.

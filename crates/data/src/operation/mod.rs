@@ -19,7 +19,7 @@ pub use crate::keys::Kind;
 pub use crate::limits::{
     COMMAND_BYTES_MAX, GROUPS_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES_MAX,
     PATTERN_BYTES_MAX, PREPARE_BYTES_MAX, REPLY_BYTES_MAX, RUN_REPLY_BYTES, SCAN_COUNT_MAX,
-    SESSION_MS, SHARDS_MAX, VALUE_BYTES_MAX,
+    SESSION_MS, SHARDS_MAX, STRING_BYTES_MAX, TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX,
 };
 pub use crate::list::operation::{End, ListRead, ListWrite};
 pub use crate::members::operation::{MemberPart, MembersRead, MembersWrite};

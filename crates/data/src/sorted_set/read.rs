@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
+use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::collection::Elements;
 use crate::collection::page::PageBuilder;
 use crate::glob;
 use crate::keys::hash_of;
-use crate::limits::{REPLY_BYTES_MAX, SCAN_COUNT_MAX};
+use crate::limits::{PAGE_BYTES_MAX, REPLY_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::read::collection::StoredCollection;
 use crate::refusal::Refusal;
 use crate::reply::{KeyPage, Reply};
@@ -21,6 +22,9 @@ use flin_storage::merge::Direction;
 
 /// A scan reads the tree of a set with at most so many members. Its index may have any number of tombstones between them.
 const SCANNED_TREE_MEMBERS_MAX: u64 = 512;
+
+/// A set with at most so many members is one page, unless they are long. Programs rely on that in Redis.
+const ONE_PAGE_MEMBERS_MAX: u64 = 128;
 
 type Set<'a> = SortedSet<StoredCollection<'a>>;
 
@@ -141,12 +145,19 @@ fn scan(set: &Set<'_>, position: u64, count: u32, pattern: Option<&[u8]>) -> Res
     Ok(Reply::Array(vec![Reply::of_count(page.next.unwrap_or(0)), Reply::Array(found)]))
 }
 
-/// A page of the index as encoded entries; all entries of a set without an index.
+/// A page of the index as encoded entries; all entries of a small set, in their order.
 fn page_of_entries(set: &Set<'_>, position: u64, count: u32) -> Result<KeyPage> {
     let Some(mut page) = PageBuilder::new(position, count) else { return Ok(KeyPage::default()) };
-    if let Some(leaf) = set.tree.inline_leaf() {
-        (0..leaf.slot_count()).for_each(|slot| page.push(&leaf.entry(slot).encode()));
-        return Ok(page.finish());
+    if set.tree.count() <= ONE_PAGE_MEMBERS_MAX || set.tree.inline_leaf().is_some() {
+        let (mut all, mut bytes) = (KeyPage::default(), 0);
+        set.tree.visit(0..set.tree.count(), Direction::Ascending, &mut |entry| {
+            bytes += entry.key.member_bytes();
+            all.keys.push(Bytes::copy_from_slice(&entry.encode()));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        if bytes <= PAGE_BYTES_MAX || set.tree.inline_leaf().is_some() {
+            return Ok(all);
+        }
     }
     let mut add = |hash, entry: Entry<'_>| {
         page.examine(hash)?;

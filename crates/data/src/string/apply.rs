@@ -6,7 +6,7 @@ use flin_mutant::{Bug, is_active};
 use crate::apply::context::ApplyContext;
 use crate::apply::expiry::resolve_expiry;
 use crate::keys::{Kind, Layout, Record};
-use crate::limits::{REPLY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{REPLY_BYTES_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::operation::Write;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
@@ -171,8 +171,12 @@ fn overwrite(
     part: &[u8],
 ) -> Result<Reply> {
     let end = offset.saturating_add(part.len());
-    if end > VALUE_BYTES_MAX.max(old_length) {
-        return Ok(Refusal::ValueTooLong.into());
+    let (bytes_max, refusal) = match context.allows_format_4() {
+        true => (STRING_BYTES_MAX, Refusal::StringTooLong),
+        false => (VALUE_BYTES_MAX, Refusal::ValueTooLong),
+    };
+    if end > bytes_max.max(old_length) {
+        return Ok(refusal.into());
     }
     let length = old_length.max(end);
     if change_in_place(context, key, length, |string| string.write(offset, part))?.is_some() {

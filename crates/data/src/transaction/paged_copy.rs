@@ -1,4 +1,4 @@
-//! How a transaction copies a value of any size, for `RENAME`, `MOVE` and `COPY`.
+//! How a transaction copies a value of any size, for `RENAME`, `MOVE` and `COPY`, and how it stores a large result.
 //!
 //! The changes of a transaction travel in its `Prepare`. A large value would not fit there, and all other keys of its group would
 //! wait for that entry. So the workspace copies only the record, and the coordinator sends the elements ahead, one page in each
@@ -23,11 +23,17 @@
 //!
 //! An interrupted copy is not resumed: the next attempt begins with the first page. A transaction has at most one such copy, and
 //! if it uses the target again, it fetches the elements after all, with the limits of any other change.
+//!
+//! A large value that the transaction has computed, as `SUNIONSTORE` does, takes the same way. Its pages come from the workspace.
+//! Each partition has one staging key for a transaction, so a second large value there stays in the `Prepare`.
+
+use std::{iter, mem, vec};
 
 use bytes::Bytes;
 
-use crate::keys::Record;
+use crate::keys::{Kind, Record};
 use crate::limits::PAGE_BYTES_MAX;
+use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::operation::Page;
 use crate::transaction::remote::Abort;
@@ -57,10 +63,7 @@ impl PagedCopy {
         record: &Record,
         page_elements: u32,
     ) -> Option<Self> {
-        let extent = record.extent();
-        let is_large =
-            extent.count > u64::from(page_elements) || extent.bytes > PAGE_BYTES_MAX as u64;
-        is_large.then(|| PagedCopy {
+        exceeds_page(record, page_elements).then(|| PagedCopy {
             from: from.clone(),
             to: to.clone(),
             record: record.clone(),
@@ -89,4 +92,57 @@ impl PagedCopy {
         self.next = page.next.map(|last| [&last[..], b"\0"].concat().into());
         Ok(Page { offset, elements: page.pairs })
     }
+}
+
+/// The elements of a value that a transaction has computed, page by page.
+#[derive(Debug)]
+pub struct PagedResult {
+    /// The key that gets them.
+    pub to: Bytes,
+    elements: vec::IntoIter<(Bytes, Option<Bytes>)>,
+    page_elements: u32,
+    offset: u64,
+}
+
+impl PagedResult {
+    /// Takes the elements out of the largest of `changes`, if it makes a new value of more than one page.
+    pub(super) fn take(changes: &mut [KeyChange], page_elements: u32) -> Option<Self> {
+        let is_large = |change: &&mut KeyChange| {
+            let record = change.record.as_ref().filter(|it| is_staged(it, page_elements));
+            let puts = || change.elements.iter().filter(|(_, value)| value.is_some()).count();
+            change.clears && record.is_some_and(|record| record.extent().count == puts() as u64)
+        };
+        let change = changes.iter_mut().filter(is_large).max_by_key(|it| it.elements.len())?;
+        let elements = mem::take(&mut change.elements).into_iter();
+        Some(PagedResult { to: change.key.clone(), elements, page_elements, offset: 0 })
+    }
+}
+
+impl Iterator for PagedResult {
+    type Item = Page;
+
+    fn next(&mut self) -> Option<Page> {
+        let mut bytes = 0;
+        let next = || {
+            let mut rest =
+                self.elements.by_ref().filter_map(|(element, value)| Some((element, value?)));
+            let (element, value) = (bytes < PAGE_BYTES_MAX).then(|| rest.next())??;
+            bytes += element.len() + value.len();
+            Some((element, value))
+        };
+        let elements = Vec::from_iter(iter::from_fn(next).take(self.page_elements as usize));
+        let offset = self.offset;
+        self.offset += elements.len() as u64;
+        (!elements.is_empty()).then_some(Page { offset, elements })
+    }
+}
+
+/// Whether a new value with this `record` is stored in pages. Queues and topics are not, as they are not copied.
+pub(super) fn is_staged(record: &Record, page_elements: u32) -> bool {
+    exceeds_page(record, page_elements) && !matches!(record.kind, Kind::Queue | Kind::Topic)
+}
+
+fn exceeds_page(record: &Record, page_elements: u32) -> bool {
+    let extent = record.extent();
+    extent.count > u64::from(page_elements) || extent.bytes > PAGE_BYTES_MAX as u64
 }

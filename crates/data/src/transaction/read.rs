@@ -44,13 +44,13 @@ fn blocks(transaction: &Participation, read: &Read) -> bool {
 
 impl Prepare {
     /// Reads with the replies that they have while all keys are as the transaction found them.
-    pub fn into_checks(self) -> (Vec<Read>, Vec<Reply>) {
+    pub fn checks(&self) -> (Vec<Read>, Vec<Reply>) {
         let check = |(key, mark): (Bytes, u64)| match mark {
             0 => (Read::Exists { keys: vec![key] }, Reply::Int(0)),
             NEVER_REMOVED => (Read::Mark { key }, Reply::Int(0)),
             mark => (Read::Mark { key }, Reply::Int(mark.cast_signed())),
         };
-        self.marks.into_iter().map(check).unzip()
+        self.marks.iter().cloned().map(check).unzip()
     }
 }
 

@@ -189,7 +189,7 @@ impl<'a> Transaction<'a> {
         Ok(exists)
     }
 
-    /// Whether it has copied a value whose elements [go ahead of the commit](super::PagedCopy), which takes long.
+    /// Whether it has copied or made a value whose elements [go ahead of the commit](super::PagedCopy), which takes long.
     pub fn has_paged_copy(&self) -> bool {
         self.scope.has_paged_copy()
     }

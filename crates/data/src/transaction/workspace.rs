@@ -19,7 +19,7 @@ use crate::slot::partition_of_key;
 use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::operation::{NEVER_REMOVED, Prepare};
-use crate::transaction::paged_copy::PagedCopy;
+use crate::transaction::paged_copy::{PagedCopy, PagedResult, is_staged};
 use crate::transaction::remote::{Abort, ReadSet, RemoteReader, Source};
 use crate::transaction::scope::{Call, Scope, Transaction};
 use flin_storage::engine::{self, Visit};
@@ -45,6 +45,21 @@ pub struct Workspace {
     /// See [`Workspace::with_pages_of`].
     page_elements: Option<u32>,
     paged_copy: Option<PagedCopy>,
+    /// Whether it has made a new value of more than one page.
+    has_large_result: bool,
+}
+
+/// What a coordinator needs to commit a transaction.
+pub struct Commit {
+    /// What each participant has to prepare.
+    pub prepares: BTreeMap<PartitionId, Prepare>,
+    /// What has to be staged before that.
+    pub copy: Option<PagedCopy>,
+    /// Likewise.
+    pub results: Vec<PagedResult>,
+    /// The partitions in which it has read a queue, a stream or a topic. Those may change without a new mark until the partition
+    /// has seen its first transaction.
+    pub with_messages: Vec<PartitionId>,
 }
 
 /// The part of a workspace that is about one partition.
@@ -72,10 +87,11 @@ impl Workspace {
             expected: KeyMap::default(),
             page_elements: None,
             paged_copy: None,
+            has_large_result: false,
         }
     }
 
-    /// Lets the transaction copy a large value in pages of at most so many `elements`.
+    /// Lets the transaction store large values in pages of at most so many `elements`.
     #[must_use]
     pub fn with_pages_of(self, elements: u32) -> Self {
         Workspace { page_elements: Some(elements), ..self }
@@ -127,12 +143,29 @@ impl Workspace {
         self.shares.values().flat_map(|share| share.buffered.names())
     }
 
-    /// What each participant has to prepare.
+    /// What each participant has to prepare, for a transaction without large results.
     ///
     /// # Errors
-    /// [`Abort::TooLarge`] if one of them does not fit into a log entry.
-    pub fn into_prepares(mut self) -> Result<BTreeMap<PartitionId, Prepare>, Abort> {
+    /// Those of [`Workspace::into_commit`].
+    pub fn into_prepares(self) -> Result<BTreeMap<PartitionId, Prepare>, Abort> {
+        Workspace { page_elements: None, ..self }.into_commit().map(|commit| commit.prepares)
+    }
+
+    /// Ends the transaction.
+    ///
+    /// # Errors
+    /// [`Abort::TooLarge`] if a `Prepare` does not fit into a log entry.
+    pub fn into_commit(mut self) -> Result<Commit, Abort> {
         self.shares.retain(|_, share| share.buffered.names().next().is_some());
+        let has_messages = |share: &Share| {
+            let mut records = share.buffered.names().flat_map(|key| &share.read_set.records[key]);
+            records.any(|record| !record.kind.is_always_versioned())
+        };
+        let with_messages = self.shares.iter().filter(|(_, share)| has_messages(share));
+        let with_messages = with_messages.map(|(partition, _)| *partition).collect();
+
+        let (copy, mut results) = (self.paged_copy, Vec::new());
+        let copied_to = copy.as_ref().map(|copy| partition_of_key(&copy.to, self.partitions));
         let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
         let prepare = |(partition, Share { read_set, buffered, watched, ids_given, grows })| {
             let mark = |key: &Bytes| {
@@ -141,7 +174,7 @@ impl Workspace {
                 let absent = watched.get(key).or(gave_ids).map_or(0, |it| NEVER_REMOVED.max(*it));
                 (key.clone(), read_set.records[key].as_ref().map_or(absent, Record::mark))
             };
-            let prepare = Prepare {
+            let mut prepare = Prepare {
                 participants: participants.clone(),
                 read_index: read_set.indexes.0,
                 marks: buffered.names().map(mark).collect(),
@@ -149,13 +182,19 @@ impl Workspace {
                 grows,
                 ids_given: u32::try_from(ids_given).unwrap_or(u32::MAX),
             };
+            let may_stage = read_set.level.max(self.level) >= FeatureLevel::THIRD
+                && copied_to != Some(partition);
+            if let Some(page_elements) = self.page_elements.filter(|_| may_stage) {
+                results.extend(PagedResult::take(&mut prepare.changes, page_elements));
+            }
             if prepare.size_bytes() > PREPARE_BYTES_MAX {
                 Err(Abort::TooLarge)
             } else {
                 Ok((partition, prepare))
             }
         };
-        self.shares.into_iter().map(prepare).collect()
+        let prepares = self.shares.into_iter().map(prepare).collect::<Result<_, _>>()?;
+        Ok(Commit { prepares, copy, results, with_messages })
     }
 }
 
@@ -246,7 +285,7 @@ impl Scope for Workspace {
     }
 
     fn has_paged_copy(&self) -> bool {
-        self.paged_copy.is_some()
+        self.paged_copy.is_some() || self.has_large_result
     }
 }
 
@@ -389,6 +428,10 @@ impl Workspace {
         // Only from here on: the partition itself reports what has expired.
         context.buffer.event_log.is_enabled = event_log.is_enabled;
         let result = loaded.and_then(|()| work(&mut context)).map_err(|_| reader.abort.get());
+        if let Some(page_elements) = self.page_elements.filter(|_| grows) {
+            let mut new = keys.iter().filter_map(|key| context.buffer.new_record(key));
+            self.has_large_result |= new.any(|record| is_staged(record, page_elements));
+        }
 
         event_log.events.append(&mut events.events);
         share.ids_given = run.command.ids_given;

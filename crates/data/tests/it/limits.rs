@@ -4,7 +4,8 @@ use bytes::Bytes;
 use flin_data::apply::{Apply, RUN_BYTES_MAX};
 use flin_data::command::{Command, Committed, Content};
 use flin_data::operation::{
-    KEY_BYTES_MAX, PATTERN_BYTES_MAX, Read, Refusal, Reply, VALUE_BYTES_MAX, Write,
+    KEY_BYTES_MAX, PATTERN_BYTES_MAX, Read, Refusal, Reply, STRING_BYTES_MAX, VALUE_BYTES_MAX,
+    Write,
 };
 use flin_data::read::{ReadOutcome, read_all};
 use flin_data::transaction::{Abort, Slice};
@@ -45,6 +46,19 @@ fn values_do_not_grow_beyond_the_limit() {
         assert_eq!(partition.write(1, patch), refused);
     }
     assert_eq!(partition.records().len(), 1);
+}
+
+#[test]
+fn from_level_4_on_strings_grow_to_the_length_of_a_bitmap() {
+    let mut partition = Partition { level: FeatureLevel::FOURTH, ..Partition::default() };
+    let offset = STRING_BYTES_MAX as i64 - 2;
+    let append = || Write::Append { key: "a".into(), value: "y".into() };
+    let patch = Write::SetRange { key: "a".into(), offset, value: "x".into() };
+    let replies = [patch, append(), append()].map(|write| partition.write(1, write));
+    assert_eq!(
+        replies,
+        [Reply::Int(offset + 1), Reply::Int(offset + 2), Refusal::StringTooLong.into()]
+    );
 }
 
 #[test]

@@ -273,13 +273,46 @@ fn transaction_may_change_the_value_before_or_after_it_renames_it() {
                 assert_eq!(transaction.rename(&key.into(), &"target".into()), Ok(true));
             }
         }
-        assert!(!transaction.has_paged_copy());
+        assert!(workspace.paged_copy().is_none());
         let prepare = TransactionWrite::Prepare(only_share(workspace).into());
         assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);
         assert_eq!(keys(&partition), ["target"]);
         let all = Read::List { key: "target".into(), read: ListRead::Range { start: 0, stop: -1 } };
         let values = Partition::read(&mut partition, NOW, &all).into_array();
         assert_eq!(values.expect("a list").len(), 21);
+    }
+}
+
+#[test]
+fn computed_value_in_pages_equals_the_same_in_one_prepare() {
+    for writes in values() {
+        let [whole, paged] = [Workspace::new(1, Timestamp(NOW)), workspace()].map(|workspace| {
+            let mut workspace = workspace.at_level(FeatureLevel::FOURTH);
+            let mut partition = Partition { level: FeatureLevel::FOURTH, ..with_list() };
+            let mut transaction = workspace.transaction(&partition);
+            for write in
+                [Write::Delete { keys: vec!["k".into()] }].into_iter().chain(writes.clone())
+            {
+                assert!(transaction.write(write).unwrap().accepted().is_ok());
+            }
+            let is_paged = transaction.has_paged_copy();
+
+            let mut commit = workspace.into_commit().unwrap();
+            lock(&mut partition);
+            let pages = commit.results.into_iter().flatten().map(TransactionWrite::Stage);
+            let pages = Vec::from_iter(pages);
+            assert_eq!(pages.len() > 1, is_paged);
+            stage(&mut partition, &pages);
+
+            let mut share = commit.prepares.pop_first().unwrap().1;
+            share.read_index = LogIndex(u64::MAX);
+            let prepare_bytes = share.size_bytes();
+            let prepare = TransactionWrite::Prepare(share.into());
+            assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);
+            ((keys(&partition), elements(&partition)), is_paged, prepare_bytes)
+        });
+        assert_eq!((whole.0, whole.1, paged.1), (paged.0, false, true));
+        assert!(paged.2 < whole.2, "the elements are not in the `Prepare`");
     }
 }
 

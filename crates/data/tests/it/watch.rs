@@ -96,7 +96,7 @@ fn key_that_came_and_went_in_a_transaction_fails_only_prepares_that_watch_it() {
         let reply = workspace.transaction(&partition).read(read.clone());
         assert_eq!(reply, Ok(partition.read(NOW, read)));
         let (_, prepare) = workspace.into_prepares().unwrap().pop_first().unwrap();
-        let (reads, expected) = prepare.clone().into_checks();
+        let (reads, expected) = prepare.checks();
         assert_eq!(partition.read(NOW, &reads[0]), expected[0]);
 
         let (_, other) = run(&partition, vec![set(), delete("k")]);

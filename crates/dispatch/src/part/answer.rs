@@ -49,6 +49,7 @@ impl Answer {
         let limits = Limits {
             request_bytes_max: usize::MAX,
             bulk_bytes_max: usize::MAX,
+            payload_bytes_max: usize::MAX,
             arguments_max: usize::MAX,
             inline_bytes_max: usize::MAX,
         };

@@ -37,6 +37,8 @@ const MESSAGE_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
 /// A leader begins no further step after so long. The next step may be a slow script, which needs
 /// the rest of the time that the sender waits.
 const SERVING_US_GOAL: u64 = 500_000;
+/// A longer request might not fit into a message with the others. Only `RESTORE` can be that long.
+const REQUEST_BYTES_MAX: usize = 48 << 20;
 
 /// Replies of so many bytes are returned however short memory is.
 const FREE_REPLY_BYTES: u64 = 16 << 10;
@@ -45,7 +47,10 @@ impl Part {
     /// How many of the first `count` requests another node can run. The reply to an `EXEC` with steps
     /// that the connection has answered is decoded here, and that of a script may be too deep for it.
     pub(super) fn forwardable(&self, count: usize) -> usize {
-        let stays = |it: &PartRequest| known_steps(it).is_some() && it.content.has_script();
+        let stays = |it: &PartRequest| {
+            it.location.bytes > REQUEST_BYTES_MAX
+                || (known_steps(it).is_some() && it.content.has_script())
+        };
         self.requests.iter().take(count).take_while(|request| !stays(request)).count()
     }
 

@@ -11,6 +11,7 @@
 //! ```
 
 mod blob_gc;
+mod block_cache;
 mod deletion;
 mod files;
 mod flush;
@@ -40,6 +41,7 @@ use rocksdb::{
 };
 
 use self::blob_gc::{BlobGc, property};
+use self::block_cache::BlockCache;
 use self::flush::flush_despite_backlog;
 use self::read::{RocksReader, get};
 use self::replacements::{LastingReader, Replacements};
@@ -137,6 +139,7 @@ pub struct RocksEngine {
     /// Dropped before the database.
     compactor: TombstoneCompactor,
     db: Arc<DB>,
+    block_cache: BlockCache,
     write_buffer_bytes: usize,
     stages: PathBuf,
     replacements: Replacements,
@@ -161,7 +164,9 @@ impl RocksEngine {
         let db = path.join("db");
         let truncator = options.background_bytes_per_second.map(|_| Truncator::start(db.clone()));
         let truncator = truncator.transpose().map_err(|e| EngineError::new(act(), e))?;
-        let mut options = db_options(&options).map_err(|e| EngineError::new(act(), e))?;
+        let block_cache = BlockCache::new(options.block_cache_bytes);
+        let mut options =
+            db_options(&options, &block_cache.cache).map_err(|e| EngineError::new(act(), e))?;
         files::cut_at_partitions(&mut options);
         let blob_gc = BlobGc::configure(&mut options, path, &db, free_bytes);
         manifest::truncate_torn_end(&db).map_err(|e| EngineError::new(act(), e))?;
@@ -176,6 +181,7 @@ impl RocksEngine {
             compactor: TombstoneCompactor::new(db.clone()),
             blob_gc,
             db,
+            block_cache,
             write_buffer_bytes,
             stages,
             replacements: Replacements::default(),
@@ -206,9 +212,12 @@ impl RocksEngine {
 }
 
 /// The options with which the engine opens RocksDB.
-fn db_options(options: &RocksOptions) -> std::result::Result<Options, rocksdb::Error> {
+fn db_options(
+    options: &RocksOptions,
+    cache: &Cache,
+) -> std::result::Result<Options, rocksdb::Error> {
     let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(&Cache::new_lru_cache(options.block_cache_bytes));
+    blocks.set_block_cache(cache);
     blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
     // Indexes and filters are in the block cache, so that its size limits their memory. They are
     // partitioned: the index of a large file would not fit into a small cache, and would be read
@@ -345,6 +354,14 @@ impl Engine for RocksEngine {
         }
         let found = keys.iter().zip(self.db.multi_get(keys));
         found.map(|(key, value)| self.unless_replaced(key, || get(value))).collect()
+    }
+
+    fn has_large_values(&self) -> bool {
+        blob_gc::file_bytes(&self.db) > 0
+    }
+
+    fn borrow_cache(&self, bytes_max: usize) -> usize {
+        self.block_cache.grow_for_metadata(&self.db, bytes_max)
     }
 
     fn with_snapshot(&self, read: ReadView<'_>) -> Result<()> {

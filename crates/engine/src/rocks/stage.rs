@@ -26,8 +26,10 @@ use super::{RocksEngine, RocksOptions, TABLE_FILE_BYTES, db_options};
 use crate::disk::{if_exists, sync_dir, write_durably};
 
 /// What staged files are written with. Their format depends on no [`RocksOptions`].
-static FILE_OPTIONS: LazyLock<Options> =
-    LazyLock::new(|| db_options(&RocksOptions::default()).expect("the defaults are valid"));
+static FILE_OPTIONS: LazyLock<Options> = LazyLock::new(|| {
+    let options = db_options(&RocksOptions::default(), &rocksdb::Cache::new_lru_cache(0));
+    options.expect("the defaults are valid")
+});
 
 /// The first file takes the pairs of further partitions until it has so many bytes, so a small snapshot is one file.
 pub(super) const FIRST_FILE_BYTES: usize = 64 << 20;

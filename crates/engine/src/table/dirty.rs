@@ -41,7 +41,7 @@ pub(super) struct Content {
     after: Sequence,
     /// One for each key, in the order of their first edits.
     histories: Vec<History>,
-    /// A range tombstone hides only what is below. The dirty rows in its range are deleted one by one.
+    /// A range tombstone hides what is below, and the earlier rows here. Records in its range are deleted one by one instead.
     range_tombstones: Vec<(Sequence, Range<Bytes>)>,
     order: Order,
     /// Their [weight](Row::weight_bytes).
@@ -123,7 +123,7 @@ impl DirtyRows {
                 |(key, at): (Bytes, u32)| content.value(&key, at, as_of).map(|it| (key, it));
             let changes = Vec::from_iter(page.into_iter().filter_map(change));
             if !is_complete && changes.iter().all(|(_, value)| value.is_none()) {
-                content.passed_tombstones.fetch_add(changes.len(), Ordering::Relaxed);
+                content.passed_tombstones.fetch_add(PAGE_KEYS, Ordering::Relaxed);
             }
             Some(changes)
         };
@@ -230,6 +230,14 @@ impl Content {
         self.range_tombstones(as_of).any(|range| range.start[..] <= *key && *key < range.end[..])
     }
 
+    /// Whether a range tombstone has deleted this `version`, which may be of older rows.
+    pub(super) fn hides_version(&self, version: &Version, as_of: Sequence) -> bool {
+        let key = version.row.key();
+        let later = self.range_tombstones.iter().rev().take_while(|it| it.0 > version.since);
+        let mut later = later.filter(|(since, _)| *since <= as_of);
+        !is_user_record(key) && later.any(|(_, it)| it.start[..] <= *key && *key < it.end[..])
+    }
+
     /// The value of `key`, which may be none; the outer `None` if there was no edit of it. This sorts its key space.
     pub(super) fn search(&self, key: &[u8], as_of: Sequence) -> Option<Option<Bytes>> {
         let position = self.order.find(key, &|at| self.key_at(at));
@@ -239,7 +247,12 @@ impl Content {
 
     /// The row that the index has at `position` of these rows, if it is of `key` and was written by then.
     pub(super) fn row_at(&self, position: u32, key: &[u8], as_of: Sequence) -> Option<&Row> {
-        self.histories.get(position as usize)?.row(as_of).filter(|row| row.key() == key)
+        self.row(self.histories.get(position as usize)?, as_of).filter(|row| row.key() == key)
+    }
+
+    /// The row of a `history`; `None` if it was first written later, or a range tombstone hides it.
+    pub(super) fn row<'a>(&self, history: &'a History, as_of: Sequence) -> Option<&'a Row> {
+        history.version(as_of).filter(|it| !self.hides_version(it, as_of)).map(|it| &it.row)
     }
 
     /// Reads what a write of the key at `position` will change, to load it into the processor's
@@ -268,10 +281,10 @@ impl Content {
         self.histories[position as usize].newest.row.key()
     }
 
-    /// The value of `key`, which is that of the row at `position` or one of its index rows; the outer `None` if the row was first
-    /// written later.
+    /// The value of `key`, which is that of the row at `position` or one of its index rows; the outer `None` if it has
+    /// no [row](Content::row) then.
     fn value(&self, key: &[u8], position: u32, as_of: Sequence) -> Option<Option<Bytes>> {
-        let row = self.histories[position as usize].row(as_of)?;
+        let row = self.row(&self.histories[position as usize], as_of)?;
         let is_own = key.get(2) == row.key().get(2);
         Some(if is_own { row.clone().into_value() } else { indexes::value_at(key, row.value()) })
     }
@@ -285,11 +298,10 @@ impl History {
     }
 
     /// `None` if the key was first written later.
-    fn row(&self, as_of: Sequence) -> Option<&Row> {
+    fn version(&self, as_of: Sequence) -> Option<&Version> {
         if self.newest.since <= as_of {
-            return Some(&self.newest.row);
+            return Some(&self.newest);
         }
-        let earlier = self.older.partition_point(|version| version.since <= as_of);
-        self.older[..earlier].last().map(|version| &version.row)
+        self.older[..self.older.partition_point(|version| version.since <= as_of)].last()
     }
 }

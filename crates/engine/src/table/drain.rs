@@ -48,7 +48,8 @@ impl<'a> DrainedRows<'a> {
                 history.indexed == Some(IndexEntry::default())
                     || content.hides(key, Sequence::LATEST)
             };
-            if (value.is_none() && is_absent_below()) || is_lost(key) {
+            let is_hidden = content.row(history, Sequence::LATEST).is_none();
+            if is_hidden || (value.is_none() && is_absent_below()) || is_lost(key) {
                 continue;
             }
             drained.rows.push((head_of(key), position));

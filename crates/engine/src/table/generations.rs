@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use flin_data::keys::{PartitionState, indexes, is_user_record, may_hold_user_records};
+use flin_data::keys::{PartitionState, is_user_record, may_hold_user_records};
 use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::PartitionId;
 use flin_storage::merge::Direction;
@@ -90,33 +90,33 @@ impl Generations {
         }
     }
 
+    /// For elements that is constant work: the tombstone hides their dirty rows. Records are deleted one by one, because their rows
+    /// in the indexes follow from them.
     fn delete_range(&mut self, writer: &mut Writer<'_>, range: Range<Bytes>) {
-        let covered = self.keys_in(&range);
-        let mut active = self.active.write();
-        for key in covered {
-            let row = Row::new(&key, None, &mut self.scratch);
-            let position = active.put(writer, writer.index.hash(&key), row);
-            active.unindex(position);
-        }
         if may_hold_user_records(&range.start, &range.end) {
+            let records = self.records_in(&range);
+            let mut active = self.active.write();
+            for key in records {
+                let row = Row::new(&key, None, &mut self.scratch);
+                let position = active.put(writer, writer.index.hash(&key), row);
+                active.unindex(position);
+            }
             // A hash table cannot tell which rows are in a range without a look at each.
             writer.index.evict_where(|_| true);
         }
-        active.put_range_tombstone(range, writer.next());
+
+        let since = writer.next();
+        writer.index.note_range_tombstone(since);
+        self.active.write().put_range_tombstone(range, since);
     }
 
-    /// The keys of the dirty rows in `range` that have a value, or that are records: an earlier deletion of one may have left
-    /// rows of its indexes to delete.
-    fn keys_in(&self, range: &Range<Bytes>) -> Vec<Bytes> {
+    /// The keys of the dirty records in `range`, deleted ones too: they may have left rows of their indexes to delete.
+    fn records_in(&self, range: &Range<Bytes>) -> Vec<Bytes> {
         let range = (&range.start[..], &range.end[..]);
-        if indexes::holds_only_index_rows(range.0, range.1) {
-            return Vec::new();
-        }
         let rows = self.newest_first();
         let rows =
             rows.flat_map(|rows| rows.changes(range, Direction::Ascending, Sequence::LATEST));
-        let rows = rows.filter(|(key, value)| value.is_some() || is_user_record(key));
-        rows.map(|(key, _)| key).filter(|key| indexes::record_key_of(key).is_none()).collect()
+        rows.map(|(key, _)| key).filter(|key| is_user_record(key)).collect()
     }
 
     /// How long a writer waits that has made the active rows grow `from` that size. While the engine is slow, writes are spread

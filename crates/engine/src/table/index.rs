@@ -43,10 +43,14 @@ pub(super) struct Index {
     shards: Vec<Mutex<Shard>>,
     /// The most memory of the clean rows of one shard.
     shard_bytes_max: usize,
+    /// What the engine has borrowed of that.
+    lent_bytes: AtomicUsize,
     /// What sealed rows take of that.
     reserved_bytes: AtomicUsize,
     hasher: ahash::RandomState,
     epoch: AtomicU64,
+    /// The sequence of the last range tombstone.
+    last_range_tombstone: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -65,9 +69,19 @@ pub(super) struct Slot {
     pub(super) position: Option<u32>,
     /// Whether it was read since it was last considered for eviction.
     was_read: bool,
+    /// Whether it leaves the index once the engine has it, unless it is read before.
+    is_released: bool,
 }
 
 impl Slot {
+    fn new(hash: KeyHash, version: Version, position: Option<u32>) -> Self {
+        Slot { hash, version, position, was_read: false, is_released: false }
+    }
+
+    fn stays_when_clean(&self) -> bool {
+        is_cacheable(&self.version.row) && (self.was_read || !self.is_released)
+    }
+
     fn is_of(&self, hash: KeyHash, key: &[u8]) -> bool {
         self.hash == hash && self.version.row.key() == key
     }
@@ -88,10 +102,12 @@ impl Index {
         Index {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             shard_bytes_max: clean_bytes_max / SHARDS,
+            lent_bytes: AtomicUsize::new(0),
             reserved_bytes: AtomicUsize::new(0),
             // Clients choose the keys, so the hash function has a secret.
             hasher: ahash::RandomState::new(),
             epoch: AtomicU64::new(0),
+            last_range_tombstone: AtomicU64::new(0),
         }
     }
 
@@ -116,6 +132,17 @@ impl Index {
         self.epoch.fetch_add(1, Ordering::SeqCst);
     }
 
+    /// Precedes the publication of a range tombstone.
+    pub(super) fn note_range_tombstone(&self, since: Sequence) {
+        self.last_range_tombstone.store(since.0, Ordering::Release);
+    }
+
+    /// Whether a `version` in the index has to be [checked](super::dirty::Content::hides_version) against range tombstones.
+    pub(super) fn may_be_hidden(&self, version: &Version) -> bool {
+        version.since.0 < self.last_range_tombstone.load(Ordering::Acquire)
+            && !is_user_record(version.row.key())
+    }
+
     pub(super) fn has(&self, hash: KeyHash, key: &[u8]) -> bool {
         self.shard(hash).slots.find(hash.0, |slot| slot.is_of(hash, key)).is_some()
     }
@@ -133,9 +160,11 @@ impl Index {
     ///
     /// A lookup waits for memory three times in a row. Here no load depends on those of another key,
     /// and no lock comes between them, so the processor waits for many at once.
-    pub(super) fn prefetch(&self, hashes: &[KeyHash], touch_dirty: impl Fn(u32) -> u8) {
+    ///
+    /// Returns how many it has looked for in vain.
+    pub(super) fn prefetch(&self, hashes: &[KeyHash], touch_dirty: impl Fn(u32) -> u8) -> usize {
         if hashes.len() < PREFETCHED_KEYS_MIN {
-            return;
+            return 0;
         }
         let needed = hashes.iter().fold(0_u64, |needed, hash| needed | 1 << hash.shard());
         // In ascending order, so two threads cannot wait for each other.
@@ -151,14 +180,7 @@ impl Index {
 
         let touch = |slot: &Slot| slot.version.row.touch() ^ slot.position.map_or(0, &touch_dirty);
         hint::black_box(found.into_iter().flatten().fold(0, |sum, slot| sum ^ touch(slot)));
-    }
-
-    /// Whether `key` was read since the last call.
-    pub(super) fn take_was_read(&self, key: &[u8]) -> bool {
-        let hash = self.hash(key);
-        let mut shard = self.shard(hash);
-        let slot = shard.slots.find_mut(hash.0, |slot| slot.is_of(hash, key));
-        slot.is_some_and(|slot| mem::take(&mut slot.was_read))
+        found[..hashes.len()].iter().filter(|slot| slot.is_none()).count()
     }
 
     /// Makes `version` the newest of its key. `place` adds it to the dirty rows and returns its position there; it gets the slot
@@ -180,7 +202,7 @@ impl Index {
             }
             Entry::Vacant(entry) => {
                 let position = place(None);
-                entry.insert(Slot { hash, version, position: Some(position), was_read: false });
+                entry.insert(Slot::new(hash, version, Some(position)));
                 position
             }
         }
@@ -207,7 +229,7 @@ impl Index {
         if let Entry::Vacant(entry) =
             shard.slots.entry(hash.0, |slot| slot.is_of(hash, key), |slot| slot.hash.0)
         {
-            entry.insert(Slot { hash, version, position: None, was_read: false });
+            entry.insert(Slot::new(hash, version, None));
             shard.clean_bytes += bytes;
             shard.evict(self.shard_limit_bytes());
         }
@@ -221,9 +243,9 @@ impl Index {
             // No two edits have the same sequence.
             let is_drained = |slot: &Slot| slot.position.is_some() && slot.version.since == since;
             match slots.find_entry(hash.0, is_drained) {
-                Ok(entry) if is_cacheable(&entry.get().version.row) => {
+                Ok(entry) if entry.get().stays_when_clean() => {
                     let slot = entry.into_mut();
-                    slot.position = None;
+                    (slot.position, slot.is_released) = (None, false);
                     *clean_bytes += slot.clean_bytes();
                 }
                 Ok(entry) => drop(entry.remove()),
@@ -231,6 +253,13 @@ impl Index {
             }
         }
         self.make_room(0);
+    }
+
+    /// Keeps the dirty row of `key` out of the cache.
+    pub(super) fn release(&self, hash: KeyHash, key: &[u8]) {
+        if let Some(slot) = self.shard(hash).slots.find_mut(hash.0, |slot| slot.is_of(hash, key)) {
+            (slot.was_read, slot.is_released) = (false, slot.position.is_some());
+        }
     }
 
     /// Keeps so many `bytes` of the cache free, but at most half, until the next call.
@@ -241,7 +270,15 @@ impl Index {
 
     fn shard_limit_bytes(&self) -> usize {
         let reserved = self.reserved_bytes.load(Ordering::Relaxed);
-        self.shard_bytes_max - reserved.min(self.shard_bytes_max / 2)
+        let own = self.shard_bytes_max - self.lent_bytes.load(Ordering::Relaxed);
+        own - reserved.min(own / 2)
+    }
+
+    /// Offers up to three quarters of the cache to `borrow`, which returns how much it takes.
+    pub(super) fn lend(&self, borrow: impl FnOnce(usize) -> usize) {
+        let bytes = borrow(self.shard_bytes_max / 4 * 3 * SHARDS);
+        self.lent_bytes.store(bytes / SHARDS, Ordering::Relaxed);
+        self.all_shards().for_each(|mut shard| shard.evict(self.shard_limit_bytes()));
     }
 
     #[cfg(test)]

@@ -31,7 +31,7 @@
 //! - **The engine has a prefix of the batches, and the dirty rows are the rest.** No batch is divided by a seal, and sealed rows are
 //!   written as one batch. So a crash leaves a prefix of the batches, as the contract of [`Engine`] demands.
 //! - **Every dirty row is in the index, and the index has only newest versions.** A key that is missing there has its value in the
-//!   engine, unless a dirty range tombstone covers it.
+//!   engine, unless a dirty range tombstone covers it. Such a tombstone also hides the earlier dirty elements in its range.
 //! - **A reader never sees an older row than an earlier reader, and never a part of a batch.** What a reader found in the engine is
 //!   cached only if no rows were drained and no range of records was deleted since before it looked.
 
@@ -40,6 +40,7 @@ mod drain;
 mod generations;
 mod index;
 mod key_filter;
+mod last_uses;
 mod order;
 mod overcount;
 mod row;
@@ -65,6 +66,7 @@ use flin_storage::ids::PartitionId;
 
 use self::index::PREFETCHED_KEYS;
 use self::key_filter::KeyFilter;
+use self::last_uses::LastUses;
 pub use self::overcount::{exact_state, overcount};
 use self::row::Row;
 use self::shared::{BeforeDrain, Shared};
@@ -141,6 +143,13 @@ impl<E: Engine> Table<E> {
         self
     }
 
+    /// Tracks the [last use](Engine::last_use) of records in so many `bytes`, eight for each.
+    #[must_use]
+    pub fn with_last_uses(self, bytes: usize) -> Self {
+        self.shared.last_uses.get_or_init(|| LastUses::new(bytes));
+        self
+    }
+
     /// Calls `prepare` before the engine gets any rows. It makes durable what they point to.
     #[must_use]
     pub fn before_each_drain(
@@ -149,6 +158,11 @@ impl<E: Engine> Table<E> {
     ) -> Self {
         self.shared.before_drain.get_or_init(|| BeforeDrain(Box::new(prepare)));
         self
+    }
+
+    /// Says that `key` was just written for no user, so its record shall not take the place of another in the cache.
+    pub fn release(&self, key: &[u8]) {
+        self.shared.index.release(self.shared.index.hash(key), key);
     }
 
     /// As [`Engine::write`] of a batch that also saves the `state` of the only partition, which is then always saved in this way.
@@ -228,7 +242,7 @@ impl<E: Engine> Table<E> {
 
     /// Calls `read` with the table on top of the view that `with_view` takes of the engine.
     fn snapshot<T>(&self, with_view: impl FnOnce(&E, ReadView<'_>) -> T, read: ReadView<'_>) -> T {
-        let Shared { engine, index, .. } = &*self.shared;
+        let Shared { engine, index, last_uses, .. } = &*self.shared;
         let locked = self.shared.dirty();
         let (active, sealed) = (locked.active.clone(), locked.sealed.clone());
         let state = locked.state.clone().map(|(_, state)| state);
@@ -242,7 +256,8 @@ impl<E: Engine> Table<E> {
         with_view(engine, &mut |engine| {
             drop(locked.take());
             let (active, sealed) = (&*active, sealed.as_deref());
-            read(&Snapshot { index, active, sealed, state: state.as_ref(), engine, as_of, epoch })
+            let (last_uses, state) = (last_uses.get(), state.as_ref());
+            read(&Snapshot { index, last_uses, active, sealed, state, engine, as_of, epoch })
         })
     }
 }
@@ -260,6 +275,7 @@ impl<E: Engine> Drop for Table<E> {
 impl<E: Engine> Reader for Table<E> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let hash = self.shared.index.hash(key);
+        self.shared.note_use(hash, key);
         let found = self.shared.find(hash, key);
         found.map_or_else(|| self.shared.load(hash, key), |row| Ok(row.into_value()))
     }
@@ -268,6 +284,7 @@ impl<E: Engine> Reader for Table<E> {
     /// record.
     fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let hash = is_user_record(key).then(|| self.shared.index.hash(key))?;
+        self.shared.note_use(hash, key);
         self.shared.find(hash, key).filter(Row::is_small).map(Row::into_value)
     }
 
@@ -305,10 +322,10 @@ impl<E: Engine> Engine for Table<E> {
         self.shared.engine.get_persisted(key)
     }
 
-    fn prefetch(&self, keys: &mut dyn Iterator<Item = &[u8]>) {
+    fn prefetch(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> usize {
         let index = &self.shared.index;
         let hashes = Vec::from_iter(keys.map(|key| index.hash(key)));
-        hashes.chunks(PREFETCHED_KEYS).for_each(|hashes| index.prefetch(hashes, |_| 0));
+        hashes.chunks(PREFETCHED_KEYS).map(|hashes| index.prefetch(hashes, |_| 0)).sum()
     }
 
     fn preload(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> Result<()> {
@@ -329,8 +346,8 @@ impl<E: Engine> Engine for Table<E> {
         }
     }
 
-    fn was_read(&self, key: &[u8]) -> bool {
-        self.shared.index.take_was_read(key)
+    fn last_use(&self, key: &[u8]) -> u64 {
+        self.shared.last_uses.get().map_or(0, |uses| uses.get(self.shared.index.hash(key)))
     }
 
     fn with_snapshot(&self, read: ReadView<'_>) -> Result<()> {

@@ -2,23 +2,28 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{
+    Arc, Condvar, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard,
+};
 use std::thread::{self, Thread};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flin_data::keys::{indexes, is_user_record};
 use flin_storage::engine::{Engine, EngineError, Result, WriteBatch};
 
-use super::dirty::Content;
+use super::dirty::{Content, DirtyRows};
 use super::drain::DrainedRows;
 use super::generations::Generations;
-use super::index::{Index, KeyHash};
+use super::index::{Index, KeyHash, Slot};
 use super::key_filter::KeyFilter;
-use super::row::{POISONED, Row, Sequence, Version};
+use super::last_uses::LastUses;
+use super::row::{POISONED, Row, SMALL_VALUE_BYTES_MAX, Sequence};
 
 /// How often the flusher looks for deletions that slow down reads.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often it divides the memory between the cache of records and that of the engine.
+const LOAN_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two steps of building the filter, in which other threads can begin a drain.
 const STEP_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -40,6 +45,7 @@ pub(super) struct Shared<E> {
     pub(super) closed: AtomicBool,
     pub(super) before_drain: OnceLock<BeforeDrain>,
     pub(super) key_filter: OnceLock<KeyFilter>,
+    pub(super) last_uses: OnceLock<LastUses>,
 }
 
 pub(super) struct BeforeDrain(pub(super) Box<dyn Fn() -> Result<()> + Send + Sync>);
@@ -64,6 +70,7 @@ impl<E: Engine> Shared<E> {
             closed: AtomicBool::new(false),
             before_drain: OnceLock::new(),
             key_filter: OnceLock::new(),
+            last_uses: OnceLock::new(),
         }
     }
 
@@ -104,20 +111,33 @@ impl<E: Engine> Shared<E> {
         self.failure.get().map_or(Ok(()), failed)
     }
 
-    /// The row of `key` if the index has it, and it is not a part of a batch that is being written.
+    /// The row of `key` if the index has it, it is not a part of a batch that is being written, and no range tombstone can hide it.
     pub(super) fn find(&self, hash: KeyHash, key: &[u8]) -> Option<Row> {
         // In this order: a batch may write a key twice, and be published between the two reads.
         let published = self.published();
-        let Version { row, since } = self.index.read(hash, key)?.version;
-        (since <= published).then_some(row)
+        let version = self.index.read(hash, key)?.version;
+        (version.since <= published && !self.index.may_be_hidden(&version)).then_some(version.row)
+    }
+
+    /// Notes the lookup of a record, if the table [tracks uses](super::Table::with_last_uses).
+    pub(super) fn note_use(&self, hash: KeyHash, key: &[u8]) {
+        if let Some(uses) = self.last_uses.get().filter(|_| is_user_record(key)) {
+            uses.note(hash, self.published());
+        }
     }
 
     /// Reads a key that [`Shared::find`] has not found.
     pub(super) fn load(&self, hash: KeyHash, key: &[u8]) -> Result<Option<Bytes>> {
         let dirty = self.dirty();
         let (as_of, epoch) = (self.published(), self.index.epoch());
-        if let Some(row) = self.find(hash, key) {
-            return Ok(row.into_value());
+        // A tombstone stays until the rows that it hides have left the index.
+        if let Some(Slot { version, .. }) = self.index.read(hash, key) {
+            let hides = |rows: &Arc<DirtyRows>| rows.read().hides_version(&version, as_of);
+            return Ok(if dirty.newest_first().any(hides) {
+                None
+            } else {
+                version.row.into_value()
+            });
         }
         if is_user_record(key) && self.lacks(hash) {
             return Ok(None);
@@ -160,8 +180,12 @@ impl<E: Engine> Shared<E> {
         if dirty.newest_first().any(|rows| rows.read().hides_records()) {
             return Ok(());
         }
+        let has_hash_index = !dirty.active.read().lacks_hash_index;
         drop(dirty);
 
+        let may_be_large = has_hash_index && self.engine.has_large_values();
+        let short = may_be_large.then(|| self.without_long_values(keys)).transpose()?;
+        let keys = short.as_deref().unwrap_or(keys);
         let values = self.engine.get_many(&Vec::from_iter(keys.iter().map(|(_, key)| *key)))?;
         for ((hash, key), value) in keys.iter().zip(values) {
             self.index.fill(*hash, key, value.as_ref(), as_of, epoch);
@@ -169,9 +193,31 @@ impl<E: Engine> Shared<E> {
         Ok(())
     }
 
+    /// Those of `keys` that the cache would keep, by their lengths in the hash index. The others could take gigabytes together.
+    fn without_long_values<'k>(
+        &self,
+        keys: &[(KeyHash, &'k [u8])],
+    ) -> Result<Vec<(KeyHash, &'k [u8])>> {
+        let mut rows = vec![Vec::new(); keys.len()];
+        rows.iter_mut().zip(keys).for_each(|(row, (_, key))| indexes::write_key(key, None, row));
+        let entries = self.engine.get_many(&Vec::from_iter(rows.iter().map(Vec::as_slice)))?;
+
+        let is_short = |entry: &Bytes| {
+            indexes::record_bytes(entry).is_some_and(|bytes| bytes <= SMALL_VALUE_BYTES_MAX)
+        };
+        let short = keys.iter().zip(entries).filter(|(_, it)| it.as_ref().is_none_or(is_short));
+        Ok(short.map(|(key, _)| *key).collect())
+    }
+
     /// Drains sealed rows, and active ones whose deletions slow down reads, until the table is closed.
     pub(super) fn run(&self) {
+        let mut next_loan = Instant::now();
         while !self.closed.load(Ordering::Acquire) {
+            if Instant::now() >= next_loan {
+                self.index.lend(|bytes_max| self.engine.borrow_cache(bytes_max));
+                next_loan = Instant::now() + LOAN_INTERVAL;
+            }
+
             // A writer that seals rows ends the wait, also one that has not begun yet.
             thread::park_timeout(if self.build_filter() { STEP_INTERVAL } else { CHECK_INTERVAL });
             let slows_down_reads = self.dirty().active.read().slows_down_reads();

@@ -4,18 +4,20 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use flin_data::keys::indexes::is_index_row;
-use flin_data::keys::{PartitionState, Space};
+use flin_data::keys::{PartitionState, Space, is_user_record};
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::merge::Direction;
 use flin_storage::overlay::{Changes, Overlay};
 
 use super::dirty::DirtyRows;
-use super::index::{Epoch, Index};
-use super::row::Sequence;
+use super::index::{Epoch, Index, Slot};
+use super::last_uses::LastUses;
+use super::row::{Sequence, Version};
 
 /// The dirty rows on top of a snapshot of the engine.
 pub(super) struct Snapshot<'a> {
     pub(super) index: &'a Index,
+    pub(super) last_uses: Option<&'a LastUses>,
     pub(super) active: &'a DirtyRows,
     pub(super) sealed: Option<&'a DirtyRows>,
     /// See [`super::Table::write_with_state`].
@@ -39,6 +41,11 @@ impl Snapshot<'_> {
         }
     }
 
+    fn hides(&self, version: &Version) -> bool {
+        let hides = |rows: &DirtyRows| rows.read().hides_version(version, self.as_of);
+        self.index.may_be_hidden(version) && self.sealed.into_iter().chain([self.active]).any(hides)
+    }
+
     fn is_in_deleted_range(&self, key: &[u8]) -> bool {
         self.sealed.into_iter().chain([self.active]).any(|rows| rows.read().hides(key, self.as_of))
     }
@@ -53,9 +60,12 @@ impl Reader for Snapshot<'_> {
             return self.merged(|rows| rows.get(key));
         }
         let hash = self.index.hash(key);
+        if let Some(uses) = self.last_uses.filter(|_| is_user_record(key)) {
+            uses.note(hash, self.as_of);
+        }
         let position = match self.index.read(hash, key) {
-            Some(slot) if slot.version.since <= self.as_of => {
-                return Ok(slot.version.row.into_value());
+            Some(Slot { version, .. }) if version.since <= self.as_of => {
+                return Ok(if self.hides(&version) { None } else { version.row.into_value() });
             }
             slot => slot.and_then(|slot| slot.position),
         };

@@ -230,13 +230,22 @@ fn cache_has_the_current_record_after_a_read_or_write() {
     assert_eq!(engine.peek(&key("a")), Some(text("1")));
     write(&engine, vec![put("a", "2"), Edit::Delete { key: key("b") }]);
     assert_eq!((get(&engine, "a"), get(&engine, "b")), (text("2"), None));
-    let (from, to) = (key(""), key("b"));
-    write(&engine, vec![put("c", "3"), Edit::DeleteRange { from, to }]);
+    write(&engine, vec![put("c", "3"), Edit::DeleteRange { from: key(""), to: key("b") }]);
     assert_eq!((get(&engine, "a"), get(&engine, "c")), (None, text("3")));
     let long = "long".repeat(SMALL_VALUE_BYTES_MAX);
     write(&engine, vec![put("c", &long)]);
     assert_eq!(engine.peek(&key("c")), None);
     assert_eq!(get(&engine, "c"), text(&long));
+}
+
+#[test]
+fn released_record_leaves_the_cache_with_its_drain_unless_it_is_read() {
+    let engine = table_with_room();
+    write(&engine, vec![put("a", "1"), put("b", "2")]);
+    [key("a"), key("b")].iter().for_each(|key| engine.release(key));
+    assert_eq!(get(&engine, "b"), text("2"));
+    engine.flush().unwrap();
+    assert_eq!(["a", "b"].map(|name| engine.peek(&key(name))), [None, Some(text("2"))]);
 }
 
 #[test]
@@ -254,14 +263,41 @@ fn record_read_before_a_write_does_not_fill_the_cache_after_it() {
 }
 
 #[test]
-fn was_read_tells_of_reads_since_the_last_call() {
+fn every_lookup_of_a_record_is_its_last_use_whatever_its_size_and_a_scan_is_none() {
+    let engine = table_with_room().with_last_uses(1 << 10);
+    write(&engine, vec![put("a", "1"), put("b", &"long".repeat(SMALL_VALUE_BYTES_MAX))]);
+    engine.flush().unwrap();
+    let last_uses = || ["a", "b"].map(|name| engine.last_use(&key(name)));
+    assert_eq!((content(&engine).len(), last_uses()), (2, [0, 0]));
+
+    engine.peek(&key("a"));
+    write(&engine, vec![put("c", "1")]);
+    get(&engine, "b");
+    assert_eq!(last_uses(), [3, 4]);
+    write(&engine, vec![put("c", "2")]);
+    engine.with_snapshot(&mut |view| view.get(&key("a")).map(drop)).unwrap();
+    assert_eq!(last_uses(), [5, 4]);
+}
+
+#[test]
+fn range_of_elements_is_deleted_with_one_edit_and_never_reaches_the_engine() {
     let engine = table_with_room();
-    write(&engine, vec![put("a", "1")]);
-    assert!(!engine.was_read(&key("a")));
-    get(&engine, "a");
-    assert!(engine.was_read(&key("a")));
-    assert!(!engine.was_read(&key("a")));
-    assert!(!engine.was_read(&key("b")));
+    let element = |number: u32| Bytes::from(format!("aaE{number:04}"));
+    let put = |number| Edit::Put { key: element(number), value: "1".into() };
+    write(&engine, (0..1_000).map(put).collect());
+    let mut read = |before: &dyn Reader| {
+        write(&engine, vec![Edit::DeleteRange { from: element(1), to: element(999) }, put(7)]);
+        assert_eq!((before.get(&element(8))?, content(before).len()), (text("1"), 1_000));
+        Ok(())
+    };
+    engine.with_snapshot(&mut read).unwrap();
+
+    assert_eq!(engine.shared.published(), Sequence(1_002));
+    assert_eq!([7, 8].map(|number| engine.get(&element(number)).unwrap()), [text("1"), None]);
+    assert_eq!(content(&engine).len(), 3);
+    engine.flush().unwrap();
+    assert_eq!(content(&engine.shared.engine), content(&engine));
+    assert_eq!(content(&engine).len(), 3);
 }
 
 #[test]
@@ -316,7 +352,6 @@ fn snapshot_reads_from_the_cache_what_has_not_changed_since_it_was_taken() {
     write(&engine.shared.engine, vec![put("a", "stored")]);
     let mut read = |view: &dyn Reader| {
         assert_eq!(view.get(&key("a"))?, text("cached"));
-        assert!(engine.was_read(&key("a")));
         write(&engine, vec![put("a", "later")]);
         assert_eq!(view.get(&key("a"))?, text("stored"));
         Ok(())

@@ -111,7 +111,9 @@ impl<D: ValueDisk> Database<D> {
             } else {
                 self.commit(writer, Request::Batch(batch, Condition::Always)).map(drop)
             }
-        })
+        })?;
+        values.iter().for_each(|(key, ..)| self.engine.release(key));
+        Ok(())
     }
 
     /// Lets the state machine know if the database is empty although it has counted some keys twice. A restore needs that.

@@ -1,11 +1,15 @@
 //! What a leader checks before it executes an operation: memory, disk space, and blocked clients.
 
+use std::slice;
+
 use bytes::Bytes;
+use flin_data::database::Database;
 use flin_data::operation::{PREPARE_BYTES_MAX, Write};
-use flin_data::transaction::{Abort, Admission};
+use flin_data::transaction::{Abort, Admission, TransactionWrite};
 use flin_storage::ids::{GroupId, PartitionId};
 
 use super::Executor;
+use crate::eviction_policy::CACHE_IS_FULL;
 use crate::routing::requests::RequestError;
 
 /// A removed row takes about 512 bytes until the engine has it, and the budget of large writes is a
@@ -20,6 +24,7 @@ const WRITE_BYTES_MAX: usize = PREPARE_BYTES_MAX + (512 << 10);
 pub(super) struct JobAdmission<'a> {
     executor: &'a Executor,
     group: GroupId,
+    is_cache_full: bool,
     /// What the running request has done so far.
     request: RequestUsage,
     /// The keys with blocked clients that earlier requests have pushed to. Those of transactions
@@ -45,8 +50,9 @@ pub(super) enum Stop {
 }
 
 impl<'a> JobAdmission<'a> {
-    pub(super) fn new(executor: &'a Executor, group: GroupId) -> Self {
-        JobAdmission { executor, group, request: RequestUsage::default(), pushes: Vec::new() }
+    pub(super) fn new(executor: &'a Executor, group: GroupId, is_cache_full: bool) -> Self {
+        let (request, pushes) = Default::default();
+        JobAdmission { executor, group, is_cache_full, request, pushes }
     }
 
     /// Ends a request that has run, and returns the number of its writes.
@@ -101,7 +107,9 @@ impl Admission for JobAdmission<'_> {
         self.request.removed_rows += removed_rows;
         check_size(self.request.write_bytes)
             .and_then(|()| self.executor.check_removals(self.request.removed_rows))
-            .and_then(|()| self.executor.check_space(self.group, std::slice::from_ref(write)))
+            .and_then(|()| {
+                self.executor.check_space(self.group, self.is_cache_full, slice::from_ref(write))
+            })
             .map_err(|error| self.stop(Stop::Refused(error)))?;
 
         let queues = &self.executor.worker.wait_queues;
@@ -120,6 +128,20 @@ impl Admission for JobAdmission<'_> {
 /// Refuses a request whose entry would fit into no message between nodes.
 fn check_size(write_bytes: usize) -> Result<(), RequestError> {
     if write_bytes <= WRITE_BYTES_MAX { Ok(()) } else { Err(too_large()) }
+}
+
+/// Whether a full cache refuses `write`. It still takes a restore, and what nodes store for themselves, such as scripts and users.
+fn adds_to_cache(write: &Write) -> bool {
+    let is_of_client = |key: &Bytes| Database::of(key) != Database::SYSTEM;
+    write.grows()
+        && match write {
+            Write::Restore { .. } => false,
+            Write::Transaction { write: TransactionWrite::Prepare(share), .. } => {
+                share.changes.iter().any(|it| it.record.is_some() && is_of_client(&it.key))
+            }
+            Write::Transaction { .. } => true,
+            write => write.keys().iter().any(is_of_client),
+        }
 }
 
 pub(super) fn too_large() -> RequestError {
@@ -144,10 +166,19 @@ impl Executor {
         )))
     }
 
-    /// Refuses writes that add data while the disk of a member of `group` is nearly full. A member
+    /// Refuses writes that add data while the cache is full, or the disk of a member of `group` nearly so. A member
     /// that waits for a snapshot does not count: it gets no entries, and refuses a snapshot that
     /// does not fit.
-    pub(super) fn check_space(&self, group: GroupId, writes: &[Write]) -> Result<(), RequestError> {
+    pub(super) fn check_space(
+        &self,
+        group: GroupId,
+        is_cache_full: bool,
+        writes: &[Write],
+    ) -> Result<(), RequestError> {
+        if is_cache_full && writes.iter().any(adds_to_cache) {
+            return Err(RequestError::NoSpace(CACHE_IS_FULL.into()));
+        }
+
         let view = &self.cluster_view;
         if !view.space_is_short() || !writes.iter().any(Write::grows) {
             return Ok(());

@@ -1,216 +1,210 @@
-//! Evicts keys when a cluster that is used as a cache holds more data than it may.
+//! Keeps a cluster that is used as a cache within its limit (ADR 67).
 //!
-//! Above the limit, the largest partitions shrink to a common *ceiling*, at which all together fit. The ceiling stays the same
-//! while they do, so leaders agree on it although their reports of each other are late. A leader chooses the keys, and the
-//! command that removes them stops at the ceiling, however often it is proposed.
+//! Each sweep gives a group its [budget](Budget), by the sizes that the other groups have reported. Before the requests of an entry
+//! run, the leader evicts [candidates](super::candidates) in that entry until the group is at its target. It knows its own size
+//! exactly, so the group exceeds the target by one entry at most. If it finds nothing to evict, it tells the other groups, which then
+//! make room. If they cannot either, it refuses writes that add data.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::mem;
 
 use bytes::Bytes;
-use flin_data::keys::{EngineKey, PartitionState, Record, expiry_range, hash_of};
+use flin_data::apply::OpenEntry;
+use flin_data::keys::PartitionState;
 use flin_data::operation::{DatabaseWrite, ExpireCondition, ExpireTime, Write};
-use flin_storage::engine::{Engine, Result};
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::engine::Result;
+use flin_storage::ids::{GroupId, PartitionId};
 
-use crate::eviction_policy::{EvictionOrder, EvictionPolicy};
-use crate::executor::Executor;
-use crate::executor::estimate::{KEY_BYTES_MAX, sample};
+use super::candidates::{Candidates, Search};
+use super::{Executor, StateMachine};
+use crate::eviction_policy::{Budget, GroupSize};
 
-/// The most keys that one command evicts.
-const EVICTED_MAX: u64 = 5_000;
-/// So many keys are looked at for each that is evicted, and at least so many in all.
-const CANDIDATES_PER_EVICTION: u64 = 4;
-const CANDIDATES_MIN: u64 = 16;
-/// The most bytes of records that are read to choose the keys of one command.
-const READ_BYTES_MAX: usize = 16 << 20;
-/// After so long a sweep leaves the remaining partitions to the next one. Far above the limit, it would otherwise last longer than
-/// the second between two sweeps, and the executor would do nothing else.
-const SWEEP_MS_MAX: u64 = 400;
+/// The most keys that one entry evicts, and the most samples that it takes. Requests wait meanwhile.
+const EVICTED_MAX: usize = 2_048;
+const SAMPLES_MAX: usize = 8;
 
-/// A partition that is led here.
-pub(super) type LedPartition<'a> = (PartitionId, &'a PartitionState);
+/// What the leader of a group keeps for eviction.
+#[derive(Default)]
+pub(super) struct Eviction {
+    /// With the number of partitions that it is for: a split or a merge makes it wrong.
+    budget: Option<(Budget, usize)>,
+    /// The estimated bytes of one key, in the partitions whose bytes are not counted yet.
+    key_bytes: BTreeMap<PartitionId, u64>,
+    pub(super) candidates: Candidates,
+    /// Whether a search has found that no key may be evicted. It is repeated at each sweep.
+    cannot_evict: bool,
+    /// Whether a search has found no key, or only evicted ones, while some entries were not committed.
+    awaits_commit: bool,
+    /// Whether the next entry has to evict even if no request waits.
+    pub(super) is_due: bool,
+    /// Whether writes that add data are refused.
+    pub(super) is_full: bool,
+}
+
+/// Why evicting has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Evicted {
+    /// As far as is needed or possible.
+    Enough,
+    /// One entry takes no more.
+    ForNow,
+    /// A search sees only committed keys. Requests have to wait for the commit, or they could add keys faster than it is repeated.
+    UntilCommit,
+}
 
 impl Executor {
-    /// Evicts keys of the partitions that are `led` here, whose sizes the view of the cluster has.
-    pub(super) fn evict(&self, policy: EvictionPolicy, led: &[LedPartition<'_>]) -> Result<()> {
-        let (view, topology) = (&self.cluster_view, self.cluster_view.topology());
-        let size =
-            |(partition, leader): (PartitionId, &Option<_>)| match *leader == Some(topology.node) {
-                true => (partition, view.estimated_bytes(partition)),
-                false => (partition, view.reported_bytes(partition)),
-            };
-        let mut sizes =
-            BTreeMap::from_iter((0..).map(PartitionId).zip(&topology.leaders).map(size));
-        // The topology may not know yet that they are led here.
-        sizes.extend(
-            led.iter().map(|(partition, _)| (*partition, view.estimated_bytes(*partition))),
-        );
-        let mut total_excess = sizes.values().sum::<u64>().saturating_sub(policy.above_bytes);
-        let ceiling = ceiling(sizes.into_values().collect(), policy.above_bytes);
-        // A key that was meant to stay is not given up for an estimate.
-        let all_keys = policy.all_keys && led.iter().all(|(_, state)| state.data_bytes().is_some());
-        let policy = EvictionPolicy { all_keys, ..policy };
+    /// Sets the budget of `group`, and tells the others whether it can evict.
+    pub(super) fn plan_eviction(&mut self, group: GroupId) -> Result<()> {
+        let Some(policy) = self.eviction.filter(|_| self.may_execute(group)) else { return Ok(()) };
+        let mut eviction = mem::take(self.eviction_of(group));
+        let (view, partitions) = (&self.cluster_view, &self.groups[&group].partitions);
 
-        let (mut led, deadline_ms) = (led.to_vec(), self.clock.monotonic_ms() + SWEEP_MS_MAX);
-        led.sort_by_cached_key(|(partition, _)| Reverse(view.estimated_bytes(*partition)));
-        for (partition, state) in led {
-            if self.clock.monotonic_ms() >= deadline_ms {
-                break;
-            }
-            let bytes = view.estimated_bytes(partition);
-            let excess = bytes.saturating_sub(ceiling).min(total_excess);
-            if excess == 0 {
-                continue;
-            }
-            let is_counted = state.data_bytes().is_some();
-            let count = excess.div_ceil((bytes / state.keys.max(1)).max(1)).min(EVICTED_MAX);
-            let candidates = self.candidates(
-                policy,
-                (partition, state),
-                (CANDIDATES_PER_EVICTION * count).max(CANDIDATES_MIN) as usize,
-            )?;
-            let (keys, freed) = choose(&*self.engine, partition, candidates, policy.order, excess)?;
-            total_excess = total_excess.saturating_sub(freed);
-            self.metrics.keys_evicted.inc_by(keys.len() as u64);
-            if !keys.is_empty() {
-                self.propose(
-                    partition,
-                    writes(keys, is_counted.then_some(bytes - excess), policy.all_keys),
-                );
-            }
+        let uncounted = partitions.iter().filter(|(_, state)| state.data_bytes().is_none());
+        let key_bytes = |(partition, state): (&PartitionId, &PartitionState)| {
+            (*partition, view.estimated_bytes(*partition) / state.keys)
+        };
+        eviction.key_bytes = uncounted.map(key_bytes).collect();
+        let budget = policy.budget(partitions.len() as u64, self.other_groups(group));
+        eviction.budget = Some((budget, partitions.len()));
+
+        let sizes = partitions.iter().map(|(it, state)| (*it, (state.keys, state.data_bytes())));
+        let bytes: u64 = sizes.map(|(partition, size)| eviction.bytes_of(partition, size)).sum();
+        let is_too_large = bytes > budget.target_bytes;
+        view.set_cannot_evict(group, eviction.cannot_evict);
+        eviction.candidates.forget(is_too_large || eviction.cannot_evict);
+        if eviction.cannot_evict
+            && let Some(search) = eviction.search(self, &self.groups[&group])
+        {
+            eviction.cannot_evict = !eviction.candidates.refill(&search)?;
         }
+
+        eviction.is_due = is_too_large && policy.order.is_some() && !eviction.cannot_evict;
+        self.busy.extend(eviction.is_due.then_some(group));
+        *self.eviction_of(group) = eviction;
         Ok(())
     }
 
-    /// About `count` keys that `policy` may evict.
-    fn candidates(
-        &self,
-        policy: EvictionPolicy,
-        (partition, state): LedPartition<'_>,
-        count: usize,
-    ) -> Result<Vec<Bytes>> {
-        let mut keys = Vec::new();
-        if policy.order != EvictionOrder::SoonestExpiry {
-            let start = hash_of(&self.clock.now().0.to_be_bytes());
-            for (key, entry) in sample(&*self.engine, (partition, state), start, count)? {
-                if entry.is_some_and(|entry| entry.is_evictable(&key, policy.all_keys)) {
-                    keys.push(key);
-                }
+    /// Their sizes are added up by partition, so that none counts twice while it is handed over.
+    fn other_groups(&self, group: GroupId) -> Vec<GroupSize> {
+        let (view, mut others) = (&self.cluster_view, BTreeMap::<GroupId, GroupSize>::new());
+        for (partition, owner) in (0..).map(PartitionId).zip(&view.topology().groups) {
+            if !self.groups[&group].partitions.contains_key(&partition) {
+                let size = others.entry(*owner).or_default();
+                size.bytes += view.estimated_bytes(partition);
+                size.partitions += 1;
+                size.cannot_evict = *owner != group && view.leadership(*owner).cannot_evict;
             }
         }
-        // If few keys have a time to live, only the expiry index finds enough of them.
-        if !policy.all_keys
-            && keys.len()
-                < count.min(state.keys as usize).div_ceil(CANDIDATES_PER_EVICTION as usize)
-        {
-            let ((from, to), mut key_bytes) =
-                (expiry_range(partition, state.due_from, Timestamp(u64::MAX)), 0);
-            keys.clear();
-            self.engine.scan(&from, &to, &mut |row, _| {
-                if let Some((_, EngineKey::Expiry(_, key))) = EngineKey::parse(row) {
-                    keys.push(Bytes::copy_from_slice(key));
-                    key_bytes += key.len();
+        others.into_values().collect()
+    }
+
+    fn eviction_of(&mut self, group: GroupId) -> &mut Eviction {
+        &mut self.groups.get_mut(&group).expect("it may execute").leader.eviction
+    }
+}
+
+impl Eviction {
+    /// Evicts keys in `entry` while its group is too large. `is_first` says whether all earlier entries are committed.
+    pub(super) fn run(
+        &mut self,
+        executor: &Executor,
+        machine: &StateMachine,
+        (entry, is_first): (&mut OpenEntry<'_>, bool),
+    ) -> Result<Evicted> {
+        let awaits_commit = mem::take(&mut self.awaits_commit) && !is_first;
+        (self.is_due, self.is_full) = (false, false);
+        let budget = self.budget.filter(|(_, partitions)| *partitions == machine.partitions.len());
+        let Some((Budget { target_bytes, bytes_max }, _)) = budget else {
+            return Ok(Evicted::Enough);
+        };
+        let mut bytes =
+            machine.partitions.keys().map(|it| self.bytes_of(*it, entry.size_of(*it))).sum();
+        if bytes <= target_bytes {
+            return Ok(Evicted::Enough);
+        }
+
+        let search = self.search(executor, machine).filter(|_| !self.cannot_evict);
+        let evicted = match &search {
+            None => Evicted::Enough,
+            Some(_) if awaits_commit => Evicted::UntilCommit,
+            Some(search) => {
+                self.evict(executor, search, (entry, is_first), &mut bytes, target_bytes)?
+            }
+        };
+        (self.is_due, self.awaits_commit) =
+            (evicted == Evicted::ForNow, evicted == Evicted::UntilCommit);
+        // No write is refused for an estimate.
+        self.is_full = (search.is_none() || self.cannot_evict)
+            && bytes > bytes_max
+            && self.key_bytes.is_empty();
+        Ok(evicted)
+    }
+
+    /// `None` if the policy evicts no key.
+    fn search<'a>(&self, executor: &'a Executor, machine: &'a StateMachine) -> Option<Search<'a>> {
+        let policy = executor.eviction?;
+        let partitions = machine.partitions.iter().map(|(partition, state)| (*partition, state));
+        Some(Search {
+            engine: &*executor.engine,
+            order: policy.order?,
+            partitions: partitions.filter(|(_, state)| !state.restore.is_running).collect(),
+            // No key that was meant to stay is given up for an estimate.
+            all_keys: policy.all_keys && self.key_bytes.is_empty(),
+            seed: executor.clock.now().0,
+        })
+    }
+
+    /// Evicts keys until the group's `bytes` are at the target.
+    fn evict(
+        &mut self,
+        executor: &Executor,
+        search: &Search<'_>,
+        (entry, is_first): (&mut OpenEntry<'_>, bool),
+        bytes: &mut u64,
+        target_bytes: u64,
+    ) -> Result<Evicted> {
+        let (mut tried, mut samples, mut is_fruitless) = (0, 0, false);
+        while *bytes > target_bytes {
+            if tried == EVICTED_MAX || samples > SAMPLES_MAX || entry.is_exhausted() {
+                return Ok(Evicted::ForNow);
+            }
+            if let Some((partition, key)) = self.candidates.pop(search) {
+                let before = entry.size_of(partition);
+                let write = self.write_of(partition, key, search.all_keys);
+                if entry.admits(partition, &write) {
+                    entry.write_all(partition, vec![write])?;
                 }
-                if keys.len() < count && key_bytes <= KEY_BYTES_MAX {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
-            })?;
+                let after = entry.size_of(partition);
+                executor.metrics.keys_evicted.inc_by(before.0 - after.0);
+                *bytes = (*bytes + self.bytes_of(partition, after))
+                    .saturating_sub(self.bytes_of(partition, before));
+                (tried, is_fruitless) = (tried + 1, is_fruitless && before == after);
+                continue;
+            }
+
+            // After a sample of keys that are gone or locked, the next one would have the same.
+            if is_fruitless || !executor.blocking.run(|| self.candidates.refill(search))? {
+                let is_committed = is_first && !entry.is_required();
+                self.cannot_evict = is_committed && !is_fruitless;
+                return Ok(if is_committed { Evicted::Enough } else { Evicted::UntilCommit });
+            }
+            (samples, is_fruitless) = (samples + 1, !self.candidates.is_empty());
         }
-        keys.retain(|key| !state.transactions.is_locked(key));
-        Ok(keys)
-    }
-}
-
-/// The size to which the largest of `sizes` have to shrink, so that their sum is at most `limit`.
-fn ceiling(mut sizes: Vec<u64>, mut limit: u64) -> u64 {
-    sizes.sort_unstable();
-    for (smaller, size) in sizes.iter().enumerate() {
-        let share = limit / (sizes.len() - smaller) as u64;
-        if *size > share {
-            return share;
-        }
-        limit -= size;
-    }
-    u64::MAX
-}
-
-/// Those of `candidates` that free `excess` bytes, and their bytes. Keys that were read lately come last, unless the order is random.
-fn choose(
-    engine: &dyn Engine,
-    partition: PartitionId,
-    candidates: Vec<Bytes>,
-    order: EvictionOrder,
-    excess: u64,
-) -> Result<(Vec<Bytes>, u64)> {
-    let by_age = order == EvictionOrder::LeastRecentlyUsed;
-    let (mut ranked, mut idle_bytes, mut read_bytes) = (Vec::new(), 0, 0);
-    for key in candidates {
-        let Some((record, was_read)) = inspect(engine, partition, &key)? else { continue };
-        let (is_spared, bytes) =
-            (was_read && order != EvictionOrder::Random, key.len() as u64 + record.data_bytes());
-        ranked.push(((is_spared, record.version.filter(|_| by_age)), key, bytes));
-        idle_bytes += if is_spared { 0 } else { bytes };
-        read_bytes += record.value.len();
-        if read_bytes >= READ_BYTES_MAX || (idle_bytes >= excess && !by_age) {
-            break;
-        }
-    }
-    ranked.sort_by_key(|(rank, ..)| *rank);
-
-    let (mut keys, mut freed) = (Vec::new(), 0);
-    for (_, key, bytes) in ranked.into_iter().take(EVICTED_MAX as usize) {
-        if freed < excess {
-            keys.push(key);
-            freed += bytes;
-        }
-    }
-    Ok((keys, freed))
-}
-
-/// The record of a key, and whether a client has read it since the last call.
-fn inspect(
-    engine: &dyn Engine,
-    partition: PartitionId,
-    key: &[u8],
-) -> Result<Option<(Record, bool)>> {
-    let row = EngineKey::Data(key).to_bytes(partition);
-    let (was_read, record) = (engine.was_read(&row), engine.get(&row)?);
-    // This read does not count.
-    engine.was_read(&row);
-    Ok(record.as_ref().and_then(Record::parse).map(|record| (record, was_read)))
-}
-
-/// The writes that evict `keys`. A partition that has not counted its bytes gets "expire now if you have a time to live", which
-/// every feature level knows.
-fn writes(keys: Vec<Bytes>, down_to_bytes: Option<u64>, all_keys: bool) -> Vec<Write> {
-    let expire =
-        |key| Write::Expire { key, at: ExpireTime::At(0), condition: ExpireCondition::XxLt };
-    match down_to_bytes {
-        Some(down_to_bytes) => {
-            vec![Write::Database(DatabaseWrite::Evict { keys, down_to_bytes, all_keys })]
-        }
-        None => keys.into_iter().map(expire).collect(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_partition_may_use_the_room_that_others_leave() {
-        assert_eq!(ceiling(vec![90, 0, 10], 100), u64::MAX);
-        assert_eq!(ceiling(vec![95, 0, 10], 100), 90);
+        Ok(Evicted::Enough)
     }
 
-    #[test]
-    fn ceiling_stays_while_other_partitions_shrink_to_it() {
-        for other in [80, 60, 45] {
-            assert_eq!(ceiling(vec![70, other, 10], 100), 45);
+    /// The write that evicts `key` if the policy still allows it. `Evict` does nothing in a partition that has not counted its bytes,
+    /// so that gets "expire now if you have a time to live".
+    fn write_of(&self, partition: PartitionId, key: Bytes, all_keys: bool) -> Write {
+        if self.key_bytes.contains_key(&partition) {
+            Write::Expire { key, at: ExpireTime::At(0), condition: ExpireCondition::XxLt }
+        } else {
+            Write::Database(DatabaseWrite::Evict { keys: vec![key], down_to_bytes: 0, all_keys })
         }
+    }
+
+    /// The bytes of a partition with this [size](OpenEntry::size_of).
+    fn bytes_of(&self, partition: PartitionId, (keys, bytes): (u64, Option<u64>)) -> u64 {
+        bytes.unwrap_or_else(|| self.key_bytes.get(&partition).map_or(0, |each| each * keys))
     }
 }

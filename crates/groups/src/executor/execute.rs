@@ -17,6 +17,7 @@ use flin_storage::mutex::lock;
 use tokio::sync::oneshot;
 
 use super::admission::{JobAdmission, Stop, too_large};
+use super::eviction::{Evicted, Eviction};
 use super::job::{JobOutcome, OtherPartitions, SubmittedJob};
 use super::leader::{ExecutedRequest, Expiring, HeldReply, Leader, WaitingRequest};
 use super::progress::{Proposal, TransactionStep};
@@ -41,9 +42,12 @@ struct Execution<'a> {
     group: GroupId,
     machine: &'a StateMachine,
     entry: OpenEntry<'a>,
+    /// Whether all earlier entries are committed.
+    is_first: bool,
     waiting: &'a mut VecDeque<WaitingRequest>,
     parked: &'a mut Vec<WaitingRequest>,
     expiring: &'a mut Expiring,
+    eviction: &'a mut Eviction,
     executed: Vec<ExecutedRequest>,
     step: TransactionStep,
     /// Whether an older large write of this executor waits for room.
@@ -124,7 +128,7 @@ impl Executor {
         is_out_of_room: &Cell<bool>,
     ) -> Result<bool, Fatal> {
         let machine = &self.groups[&group];
-        let Leader { waiting, parked, expiring, uncommitted, .. } = leader;
+        let Leader { waiting, parked, expiring, eviction, uncommitted, .. } = leader;
         uncommitted.index();
         let overlay = uncommitted.over(&*self.engine);
         let reader = MeteredReader::new(&overlay);
@@ -142,9 +146,11 @@ impl Executor {
             group,
             machine,
             entry,
+            is_first: uncommitted.len() == 0,
             waiting,
             parked,
             expiring,
+            eviction,
             executed,
             step,
             is_out_of_room,
@@ -162,6 +168,7 @@ impl Executor {
             if is_active(Bug::PublishBeforeCommit) {
                 self.engine.write(batch.clone())?;
             }
+            leader.eviction.candidates.note(&batch.edits);
             let data_bytes = data.len();
             self.progress.propose(Proposal { group, permit: permit.id, index, data, step });
             let entry = UncommittedEntry {
@@ -189,10 +196,13 @@ impl Executor {
 }
 
 impl Execution<'_> {
-    /// Removes expired keys, and runs waiting requests. Returns true if the next entry could go on at once.
+    /// Removes expired and evicted keys, and runs waiting requests. Returns true if the next entry could go on at once.
     fn fill(&mut self) -> Result<bool, Fatal> {
         if !mem::take(&mut self.expiring.has_filled_entry) || self.waiting.is_empty() {
             self.remove_expired()?;
+            if self.evict()? == Evicted::UntilCommit {
+                return Ok(false);
+            }
         }
 
         let mut prefetched = 0;
@@ -220,7 +230,7 @@ impl Execution<'_> {
                 }
             }
         }
-        Ok(!self.waiting.is_empty() || !self.expiring.partitions.is_empty())
+        Ok(!self.waiting.is_empty() || !self.expiring.partitions.is_empty() || self.eviction.is_due)
     }
 
     /// Prefetches the records of the next requests. Returns how many these are, at least one.
@@ -260,6 +270,21 @@ impl Execution<'_> {
         Ok(())
     }
 
+    fn evict(&mut self) -> Result<Evicted, Fatal> {
+        let entry = (&mut self.entry, self.is_first);
+        let evicted = self.eviction.run(self.executor, self.machine, entry)?;
+        self.expiring.has_filled_entry |= evicted == Evicted::ForNow && self.entry.is_full();
+
+        let events = mem::take(&mut self.entry.event_log().events);
+        if !events.is_empty()
+            && let Some(memory) = self.reserve(0)
+        {
+            let reply = HeldReply::Writes { answer: oneshot::channel().0, replies: Vec::new() };
+            self.hold(reply, events, memory);
+        }
+        Ok(evicted)
+    }
+
     /// Returns false if the writes are large, and have to wait until other large ones are committed.
     fn run_writes(
         &mut self,
@@ -275,7 +300,9 @@ impl Execution<'_> {
 
         let rows = writes.iter().map(|write| self.entry.removed_rows(partition, write));
         let checked = self.executor.check_removals(rows.sum::<Result<u64, _>>()?);
-        if let Err(error) = checked.and_then(|()| self.executor.check_space(self.group, &writes)) {
+        if let Err(error) = checked
+            .and_then(|()| self.executor.check_space(self.group, self.eviction.is_full, &writes))
+        {
             drop(answer.send(Err(error)));
             return Ok(true);
         }
@@ -350,7 +377,7 @@ impl Execution<'_> {
 
         let (fetched, partitions) = (&submitted.fetched[..], &*self.executor.worker.partitions);
         let others = OtherPartitions { fetched, partitions, needed: OnceLock::new() };
-        let mut admission = JobAdmission::new(self.executor, self.group);
+        let mut admission = JobAdmission::new(self.executor, self.group, self.eviction.is_full);
         let (mut done, mut is_declined, mut reply_bytes, mut events) = (0, false, 0, Vec::new());
         while done < job.count()
             && self.entry.has(job.partition(done))

@@ -10,6 +10,7 @@ use flin_storage::ids::{LogIndex, PartitionId};
 use flin_storage::mutex::lock;
 
 use crate::executor::event_sink::EventSink;
+use crate::executor::eviction::Eviction;
 use crate::executor::job::{JobOutcome, SubmittedJob};
 use crate::executor::task::{Permit, Request};
 use crate::executor::uncommitted::Uncommitted;
@@ -29,6 +30,7 @@ pub(super) struct Leader {
     /// Requests that have met the lock of a transaction. Nothing of them is logged.
     pub(super) parked: Vec<WaitingRequest>,
     pub(super) expiring: Expiring,
+    pub(super) eviction: Eviction,
     pub(super) uncommitted: Uncommitted,
     /// The requests that have run, by the entry whose commit they wait for.
     pub(super) executed: Pending<ExecutedRequest>,
@@ -39,7 +41,7 @@ pub(super) struct Leader {
 #[derive(Default)]
 pub(super) struct Expiring {
     pub(super) partitions: VecDeque<PartitionId>,
-    /// Whether they have filled the last entry.
+    /// Whether they, or evicted keys, have filled the last entry.
     pub(super) has_filled_entry: bool,
 }
 
@@ -65,7 +67,7 @@ pub(super) enum HeldReply {
 impl Leader {
     /// Whether there is something to put into an entry.
     pub(super) fn has_work(&self) -> bool {
-        !self.waiting.is_empty() || !self.expiring.partitions.is_empty()
+        !self.waiting.is_empty() || !self.expiring.partitions.is_empty() || self.eviction.is_due
     }
 
     /// Ends the permit. The entries after `proposed` will never be in the log.
@@ -87,7 +89,7 @@ impl Leader {
     }
 
     fn fail_waiting(&mut self, error: &RequestError) {
-        self.expiring = Expiring::default();
+        (self.expiring, self.eviction) = Default::default();
         let all = mem::take(&mut self.parked).into_iter().chain(mem::take(&mut self.waiting));
         all.for_each(|waiting| waiting.request.fail(error));
     }

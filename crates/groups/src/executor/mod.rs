@@ -59,10 +59,10 @@
 
 mod admission;
 pub(crate) mod apply;
+mod candidates;
 pub(crate) mod change_feed;
 mod decoding;
 mod effects;
-mod estimate;
 pub(crate) mod event_loop;
 pub(crate) mod event_sink;
 mod eviction;
@@ -75,6 +75,7 @@ pub(crate) mod progress;
 pub(crate) mod queue;
 mod reads;
 pub mod replay;
+mod sample;
 mod sweep;
 pub(crate) mod task;
 mod turn_budget;

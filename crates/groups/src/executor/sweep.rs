@@ -1,4 +1,4 @@
-//! Expires keys that nobody reads, fires timers, evicts keys of a full cache, and reports how large partitions are.
+//! Expires keys that nobody reads, fires timers, sets the budgets of a cache, and reports how large partitions are.
 //!
 //! State machines have no clock, so a key is not gone when its time to live has passed but when a command
 //! removes it, at the same index on all replicas. The leader's executor looks for such keys from time to time,
@@ -12,8 +12,7 @@ use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
 
 use crate::error::Fatal;
 use crate::executor::Executor;
-use crate::executor::estimate::estimate_bytes;
-use crate::executor::eviction::LedPartition;
+use crate::executor::sample::{LedPartition, estimate_bytes};
 use crate::executor::task::Request;
 
 /// The most keys that one command removes.
@@ -38,9 +37,11 @@ impl Executor {
         if with_upkeep {
             self.index_timers(&led);
             self.next_estimate = self.measure(&led)?;
-            self.eviction.map_or(Ok(()), |policy| self.evict(policy, &led))?;
         }
-        groups.iter().for_each(|group| self.queue_expirations(*group, &due));
+        for group in groups {
+            self.queue_expirations(*group, &due);
+            self.plan_eviction(*group)?;
+        }
         Ok(())
     }
 
@@ -69,11 +70,11 @@ impl Executor {
         let start = self.next_estimate.checked_rem(uncounted.len()).unwrap_or(0);
         uncounted.rotate_left(start);
         for (turn, (partition, state)) in uncounted.into_iter().enumerate() {
-            // Eviction must not act twice on one estimate.
+            // A cache needs the size of each.
             if turn < ESTIMATES_PER_SWEEP || self.eviction.is_some() {
                 self.cluster_view.set_estimated_bytes(
                     partition,
-                    estimate_bytes(&*self.engine, partition, state)?,
+                    estimate_bytes(&*self.engine, (partition, state))?,
                 );
             }
             if turn < ESTIMATES_PER_SWEEP && state.is_separate() && !state.restore.is_running {

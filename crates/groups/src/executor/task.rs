@@ -36,7 +36,7 @@ pub(crate) enum Task {
     AddGroup { group: GroupId, state: Box<GroupState>, lease: Arc<Lease> },
     /// Delete the state of a group whose replica was removed from this node.
     RemoveGroup { group: GroupId, done: SyncSender<()> },
-    /// Look for expired keys in groups that are led here, evict, and estimate sizes.
+    /// Look for expired keys in groups that are led here, plan their eviction, and estimate sizes.
     Sweep { groups: Vec<GroupId>, with_upkeep: bool },
 }
 

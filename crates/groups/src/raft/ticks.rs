@@ -20,7 +20,7 @@ use crate::routing::requests::RequestError;
 
 /// Ticks between two reports to the peers, and between two checks of placement and preferred leaders.
 const REPORT_TICKS: u64 = 10;
-/// Ticks between two sweeps for expired keys and due timers, and between two that also evict and measure.
+/// Ticks between two sweeps for expired keys and due timers, and between two that also measure.
 const SWEEP_TICKS: u64 = 5;
 const UPKEEP_TICKS: u64 = 2 * SWEEP_TICKS;
 /// The most ticks for which deleted partitions keep their space.
@@ -287,6 +287,7 @@ impl Worker {
             partitions,
             resolved: outcome(hosted.ownership.resolved),
             decided: outcome(hosted.ownership.decided),
+            cannot_evict: view.cannot_evict(group),
         }
     }
 

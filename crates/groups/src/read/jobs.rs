@@ -2,8 +2,8 @@
 //!
 //! A request first *opens* the partitions of its keys, which checks that this replica may answer,
 //! and only then takes its view of the engine. Afterwards it checks that nothing was revoked
-//! meanwhile. The view is the cheapest that suffices: one record, the rows in memory, or a snapshot
-//! with the disk.
+//! meanwhile. The view is one record if that suffices, and else a snapshot. On an event loop it has
+//! the disk only while [that is quick](super::disk), and ends after some milliseconds of work.
 //!
 //! The requests of a job run one after the other, so none sees an older state than the one before.
 
@@ -20,7 +20,7 @@ use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
 use crate::job::{Job, JobProgress, STEP_BYTES_MAX};
 use crate::prefetch::Prefetch;
-use crate::read::local::{KEYS_MAX, LocalReader, MemoryReader, not_in_memory};
+use crate::read::local::{KEYS_MAX, LocalReader, RecordReader, ShortReader, needs_other_view};
 use crate::read::partitions::{OpenPartition, Partitions, Role, is_fresh, is_leased};
 use crate::read::position::Position;
 use crate::routing::in_flight::LARGE_BYTES;
@@ -41,6 +41,15 @@ pub(crate) enum ReadAccess {
     Confirmed(Role),
 }
 
+/// Where a step runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Thread {
+    /// Others wait for it.
+    EventLoop,
+    /// It has [left the loop](super::disk::Disk::leave_loop).
+    Own,
+}
+
 /// How many requests of a job were answered, and why no more.
 #[derive(Clone, Copy)]
 pub(crate) enum ReadsDone {
@@ -48,8 +57,9 @@ pub(crate) enum ReadsDone {
     NotAllowed,
     /// All, or as many as have room for their replies and fit into the time of a step.
     Paused(usize),
-    /// The next one meets a lock or an expired key, has to wait for the disk behind too many
-    /// others, or has lost the access.
+    /// None: the first one would hold up the event loop.
+    Slow,
+    /// The next one meets a lock or an expired key, or has lost the access.
     Stopped(usize),
     /// The next one takes too long.
     Declined(usize),
@@ -58,6 +68,7 @@ pub(crate) enum ReadsDone {
 /// Why a request was not answered.
 enum Miss {
     NotAllowed,
+    Slow,
     NeedsExecutor,
     Declined,
 }
@@ -75,6 +86,7 @@ impl From<Abort> for Miss {
 struct Step<'p> {
     reader: &'p LocalReader,
     access: &'p ReadAccess,
+    thread: Thread,
     now: Timestamp,
     boot_us: u64,
     /// A record with nothing but the time of the partition that is read.
@@ -93,7 +105,7 @@ struct Reading<'a, 'p> {
 impl ReadsDone {
     pub(crate) fn progress(self) -> JobProgress {
         match self {
-            ReadsDone::NotAllowed => JobProgress::default(),
+            ReadsDone::NotAllowed | ReadsDone::Slow => JobProgress::default(),
             ReadsDone::Paused(done) | ReadsDone::Stopped(done) => {
                 JobProgress { done, is_declined: false }
             }
@@ -103,18 +115,63 @@ impl ReadsDone {
 }
 
 impl Partitions {
-    /// Runs some of the first `count` requests of `job`.
-    pub(crate) fn read(&self, job: &mut dyn Job, count: usize, access: &ReadAccess) -> ReadsDone {
+    /// Runs some of the first `count` requests of `job`, on the thread that suits them.
+    pub(crate) async fn read(
+        &self,
+        job: &mut dyn Job,
+        count: usize,
+        access: &ReadAccess,
+    ) -> ReadsDone {
+        match (self.read_on(Thread::EventLoop, job, count, access), self.reader()) {
+            (ReadsDone::Slow, Some(reader)) => {
+                Box::pin(self.read_slow(reader, job, count, access)).await
+            }
+            (done, _) => done,
+        }
+    }
+
+    async fn read_slow(
+        &self,
+        LocalReader { disk, .. }: &LocalReader,
+        job: &mut dyn Job,
+        count: usize,
+        access: &ReadAccess,
+    ) -> ReadsDone {
+        if !disk.is_quick() {
+            let keys = Prefetch::of(job, count.min(KEYS_MAX));
+            disk.preload_on_reader(keys).await;
+            let done = self.read_on(Thread::EventLoop, job, count, access);
+            let ReadsDone::Slow = done else { return done };
+        }
+        disk.leave_loop(|| self.read_on(Thread::Own, job, count, access)).await
+    }
+
+    /// One step on this `thread`.
+    pub(crate) fn read_on(
+        &self,
+        thread: Thread,
+        job: &mut dyn Job,
+        count: usize,
+        access: &ReadAccess,
+    ) -> ReadsDone {
         let Some(reader) = self.reader() else { return ReadsDone::NotAllowed };
-        // Most jobs are a single request, which is not worth the buffers.
-        if count > 1 {
-            let mut keys = Prefetch::new();
-            keys.add_job(job, count.min(KEYS_MAX));
-            keys.run(&*reader.engine);
+        let mut keys = count;
+        if count == 1 {
+            keys = 0;
+            job.each_key(0, &mut |_, _| keys += 1);
+        }
+        // Most jobs have a single key, which is not worth the buffers.
+        if keys > 1 {
+            let keys = Prefetch::of(job, count.min(KEYS_MAX));
+            let missing = keys.run(&*reader.engine);
+            if missing > 0 && reader.disk.is_quick() {
+                reader.disk.preload(&keys, missing);
+            }
         }
 
         let (now, boot_us) = (reader.clock.now(), reader.clock.boot_us());
-        let step = &mut Step { reader, access, now, boot_us, unlocked: PartitionState::blank() };
+        let unlocked = PartitionState::blank();
+        let step = &mut Step { reader, access, thread, now, boot_us, unlocked };
 
         let (mut done, mut reply_bytes) = (0, 0);
         let end = loop {
@@ -126,6 +183,8 @@ impl Partitions {
             match self.read_request(step, job, done) {
                 Ok(bytes) => (done, reply_bytes) = (done + 1, reply_bytes + bytes),
                 Err(Miss::NotAllowed) if done == 0 => break ReadsDone::NotAllowed,
+                Err(Miss::Slow) if done == 0 => break ReadsDone::Slow,
+                Err(Miss::Slow) => break ReadsDone::Paused(done),
                 Err(Miss::Declined) => break ReadsDone::Declined(done),
                 Err(_) => break ReadsDone::Stopped(done),
             }
@@ -166,7 +225,7 @@ impl Partitions {
 
         let access = step.access;
         let mut reading = Reading { job, position, step, open };
-        let bytes = reading.in_memory(keys).unwrap_or_else(|| reading.on_disk())?;
+        let bytes = reading.on_cheapest_view(keys)?;
 
         let is_valid = |it: &OpenPartition<'_>| it.is_valid() && self.is_at(it.partition, access);
         if !open.iter().all(is_valid) || self.differs() {
@@ -199,32 +258,32 @@ impl Partitions {
 }
 
 impl Reading<'_, '_> {
-    /// Runs a request that names so many `keys`; `None` unless all its rows are in memory.
-    fn in_memory(&mut self, keys: usize) -> Option<Result<usize, Miss>> {
-        let engine = &*self.step.reader.engine;
+    /// Runs a request that names so many `keys`.
+    fn on_cheapest_view(&mut self, keys: usize) -> Result<usize, Miss> {
+        let Step { reader, thread, .. } = *self.step;
         if keys == 1
-            && let Ok(result) = self.run(&MemoryReader(engine), 1)
+            && let Ok(result) = self.run(&RecordReader(reader), 1)
         {
-            return Some(result.map_err(Miss::from));
+            return result.map_err(Miss::from);
         }
 
-        // More keys would block the thread for long, like a disk.
-        let mut result = Err(Abort::Unavailable);
-        let mut run = |view: &dyn Reader| self.run(view, usize::MAX).map(|it| result = it);
-        if keys > KEYS_MAX || !engine.with_memory(&mut run).is_ok_and(|is_complete| is_complete) {
-            return None;
+        let (LocalReader { engine, disk, .. }, mut result) = (reader, None);
+        let mut run = |view: &dyn Reader| {
+            let short = ShortReader::new(view);
+            let view = if thread == Thread::Own { view } else { &short };
+            self.run(view, usize::MAX).map(|it| result = Some(it))
+        };
+        let is_complete = match thread {
+            Thread::EventLoop if keys > KEYS_MAX => false,
+            Thread::EventLoop if !disk.is_quick() => engine.with_memory(&mut run).unwrap_or(false),
+            _ => disk.timed(keys.max(1), || engine.with_snapshot(&mut run)).is_ok(),
+        };
+        match result.filter(|_| is_complete) {
+            Some(result) => result.map_err(Miss::from),
+            None if thread == Thread::EventLoop => Err(Miss::Slow),
+            // If the engine fails, the executor stops the node.
+            None => Err(Miss::NeedsExecutor),
         }
-        Some(result.map_err(Miss::from))
-    }
-
-    /// If the engine fails, the executor stops the node.
-    fn on_disk(&mut self) -> Result<usize, Miss> {
-        let (reader, mut result) = (self.step.reader, Err(Abort::Unavailable));
-        let _permit = reader.disk_reads.try_acquire().map_err(|_| Miss::NeedsExecutor)?;
-        let mut run = |view: &dyn Reader| self.run(view, usize::MAX).map(|it| result = it);
-        let read = reader.blocking.run(|| reader.engine.with_snapshot(&mut run));
-        read.map_err(|_| Miss::NeedsExecutor)?;
-        result.map_err(Miss::from)
     }
 
     /// Runs the request on `view`, which is consistent for so many `reads_max`.
@@ -239,7 +298,7 @@ impl Reading<'_, '_> {
             let last_time = open.time_if_unlocked().filter(|_| !needs_record(read));
             reads += if last_time.is_some() { 1 } else { 2 };
             if reads > reads_max {
-                return Err(not_in_memory());
+                return Err(needs_other_view());
             }
 
             let state = if let Some(last_time) = last_time {

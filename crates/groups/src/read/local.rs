@@ -1,20 +1,26 @@
-//! What reads on the threads of connections need: the engine, and permits to wait for its disk.
+//! What reads on the threads of connections need, and their views of the engine.
 
+use std::cell::Cell;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_data::operation::VALUE_BYTES_MAX;
-use flin_storage::blocking::Blocking;
-use flin_storage::engine::{Engine, EngineError, Reader, Result as EngineResult, Visit};
+use flin_data::keys::is_user_record;
+use flin_storage::engine::{Engine, EngineError, Reader, Result, Visit};
+use flin_storage::merge::Direction;
 use prometheus_client::metrics::counter::Counter;
-use tokio::sync::Semaphore;
 
 use crate::clock::Clock;
+use crate::read::disk::Disk;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::in_flight::InFlightBytes;
 
-/// Reads of more keys are left to the executor, since they would block the connection's thread for long.
+/// A read of more keys would hold up an event loop for long.
 pub(super) const KEYS_MAX: usize = 256;
+
+/// So would one of more bytes. Each row counts as some more, so that this is several milliseconds of any work.
+const LOOP_BYTES_MAX: usize = 2 << 20;
+const ROW_BYTES: usize = 192;
 
 /// What reads on any thread need.
 pub(crate) struct LocalReader {
@@ -23,41 +29,82 @@ pub(crate) struct LocalReader {
     pub(crate) clock: Arc<dyn Clock>,
     /// The bytes of values that were read and not sent to clients yet.
     pub(crate) unsent_replies: InFlightBytes,
-    /// Runs reads that may wait for a disk.
-    pub(crate) blocking: Blocking,
-    /// One permit for each read that may wait for a disk at a time, see [`disk_read_permits`].
-    pub(crate) disk_reads: Semaphore,
+    pub(crate) disk: Arc<Disk>,
     /// Whether keys are evicted. A leader spares those that were read, so it has to see the reads.
     pub(crate) evicts: bool,
     /// Counts the linearizable reads that followers answer.
     pub(crate) follower_reads: Counter,
 }
 
-/// The permits for reads that wait for a disk. A value may have the greatest size allowed, and is in memory
-/// twice before it counts as an unsent reply; so there are as many permits as `answer_bytes_max` has room for.
-/// Reads without a permit are left to the executor.
-pub(crate) fn disk_read_permits(answer_bytes_max: u64) -> Semaphore {
-    let permits = answer_bytes_max / (2 * VALUE_BYTES_MAX as u64);
-    Semaphore::new(permits.clamp(1, 64) as usize)
-}
+/// Reads single records, which needs no snapshot. They come from memory, or from a quick disk.
+pub(super) struct RecordReader<'a>(pub(super) &'a LocalReader);
 
-/// Reads single records, and only those that the engine has in memory.
-pub(super) struct MemoryReader<'a>(pub(super) &'a dyn Engine);
-
-impl Reader for MemoryReader<'_> {
-    fn get(&self, key: &[u8]) -> EngineResult<Option<Bytes>> {
-        self.0.peek(key).ok_or_else(not_in_memory)
+impl Reader for RecordReader<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        let LocalReader { engine, disk, .. } = self.0;
+        match engine.peek(key) {
+            Some(record) => Ok(record),
+            None if is_user_record(key) && disk.is_quick() => disk.timed(1, || engine.get(key)),
+            None => Err(needs_other_view()),
+        }
     }
 
-    fn scan(&self, _from: &[u8], _to: &[u8], _: Visit<'_>) -> EngineResult<()> {
-        Err(not_in_memory())
+    fn scan(&self, _from: &[u8], _to: &[u8], _: Visit<'_>) -> Result<()> {
+        Err(needs_other_view())
     }
 
-    fn scan_back(&self, _from: &[u8], _to: &[u8], _: Visit<'_>) -> EngineResult<()> {
-        Err(not_in_memory())
+    fn scan_back(&self, _from: &[u8], _to: &[u8], _: Visit<'_>) -> Result<()> {
+        Err(needs_other_view())
     }
 }
 
-pub(super) fn not_in_memory() -> EngineError {
-    EngineError::new("read from memory", "the record is not there")
+/// Reads from a view, and fails once that has taken too long for an event loop.
+pub(super) struct ShortReader<'a> {
+    view: &'a dyn Reader,
+    bytes: Cell<usize>,
+}
+
+impl<'a> ShortReader<'a> {
+    pub(super) fn new(view: &'a dyn Reader) -> Self {
+        ShortReader { view, bytes: Cell::new(0) }
+    }
+
+    fn count(&self, value: &[u8]) {
+        self.bytes.set(self.bytes.get() + ROW_BYTES + value.len());
+    }
+
+    fn is_exceeded(&self) -> bool {
+        self.bytes.get() > LOOP_BYTES_MAX
+    }
+
+    fn check(&self) -> Result<()> {
+        if self.is_exceeded() { Err(needs_other_view()) } else { Ok(()) }
+    }
+
+    fn visit(&self, direction: Direction, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        direction.scan(self.view, from, to, &mut |key, value| {
+            self.count(value);
+            if self.is_exceeded() { ControlFlow::Break(()) } else { visit(key, value) }
+        })?;
+        self.check()
+    }
+}
+
+impl Reader for ShortReader<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.check()?;
+        self.view.get(key).inspect(|value| self.count(value.as_deref().unwrap_or_default()))
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.visit(Direction::Ascending, from, to, visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.visit(Direction::Descending, from, to, visit)
+    }
+}
+
+pub(super) fn needs_other_view() -> EngineError {
+    EngineError::new("read on an event loop", "the request needs another view")
 }

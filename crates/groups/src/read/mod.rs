@@ -1,5 +1,6 @@
 //! Reads that need no round trip: from a leader under its [`lease`], and from a [`follower`] that is fresh enough.
 
+pub(crate) mod disk;
 pub(crate) mod follower;
 pub(crate) mod freshness;
 pub(crate) mod jobs;

@@ -6,7 +6,7 @@ use flin_data::transaction::{Abort, Transaction};
 use flin_storage::ids::PartitionId;
 
 use crate::job::{Job, JobProgress};
-use crate::read::jobs::ReadAccess;
+use crate::read::jobs::{ReadAccess, Thread};
 use crate::read::local::KEYS_MAX;
 use crate::read::partitions::Partitions;
 use crate::routing::requests::{BatchResult, RequestError};
@@ -79,14 +79,14 @@ impl Job for ReadOperations<'_> {
 }
 
 impl Partitions {
-    /// Answers `reads` if this node has the lease of their group. Blocks at most for a disk.
+    /// Answers `reads` if this node has the lease of their group. Blocks at most for a quick disk.
     pub(crate) fn read_under_lease(
         &self,
         partition: PartitionId,
         reads: &[Read],
     ) -> Option<BatchResult> {
         let mut job = ReadOperations::new(partition, reads)?;
-        let progress = self.read(&mut job, 1, &ReadAccess::Lease).progress();
+        let progress = self.read_on(Thread::EventLoop, &mut job, 1, &ReadAccess::Lease).progress();
         job.into_result(progress)
     }
 }

@@ -195,6 +195,7 @@ impl ClusterView {
                 writes_per_second: led.writes_per_second,
                 resolved,
                 decided,
+                cannot_evict: led.cannot_evict,
             };
             observed.set_loads(GroupId(group), led);
             observed.set_transfers(GroupId(group), node, led);
@@ -386,9 +387,18 @@ impl ClusterView {
         observed.bytes.get(&partition).copied().or_else(reported).unwrap_or_default()
     }
 
-    /// The live data of a partition as its leader reported.
-    pub(crate) fn reported_bytes(&self, partition: PartitionId) -> u64 {
-        self.observed.read().expect(POISON).partitions.get(&partition).map_or(0, |load| load.bytes)
+    /// The live data of the whole cluster, as of about a second ago.
+    pub fn data_bytes(&self) -> u64 {
+        (0..self.topology().partitions()).map(|it| self.estimated_bytes(PartitionId(it))).sum()
+    }
+
+    /// What this node's next report says about a `group` that it leads.
+    pub(crate) fn cannot_evict(&self, group: GroupId) -> bool {
+        self.observed.read().expect(POISON).cannot_evict.contains(&group)
+    }
+
+    pub(crate) fn set_cannot_evict(&self, group: GroupId, cannot: bool) {
+        set_member(&mut self.observed.write().expect(POISON).cannot_evict, group, cannot);
     }
 
     pub(crate) fn set_estimated_bytes(&self, partition: PartitionId, bytes: u64) {
@@ -435,10 +445,10 @@ fn has_left(state: &ClusterState, node: NodeId) -> bool {
     member.map_or(node < state.next_node_id, |member| member.state == MemberState::Replaced)
 }
 
-fn set_member(set: &mut BTreeSet<NodeId>, node: NodeId, is_member: bool) {
+fn set_member<T: Ord>(set: &mut BTreeSet<T>, item: T, is_member: bool) {
     match is_member {
-        true => set.insert(node),
-        false => set.remove(&node),
+        true => set.insert(item),
+        false => set.remove(&item),
     };
 }
 

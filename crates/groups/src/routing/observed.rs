@@ -44,6 +44,8 @@ pub struct Leadership {
     pub resolved: Outcome,
     /// Its last hand-over as the target.
     pub decided: Outcome,
+    /// Whether it is above its share of a cache, and has no key to evict.
+    pub cannot_evict: bool,
 }
 
 impl Leadership {
@@ -92,6 +94,8 @@ pub(super) struct Observed {
     pub(super) transfers: BTreeMap<GroupId, ReportedTransfers>,
     /// The estimated live data of partitions that are led here.
     pub(super) bytes: BTreeMap<PartitionId, u64>,
+    /// The groups that had no key to evict when they were last led here.
+    pub(super) cannot_evict: BTreeSet<GroupId>,
     /// Each partition by the latest report of its leader.
     pub(super) partitions: BTreeMap<PartitionId, PartitionLoad>,
     pub(super) confirmations: BTreeMap<NodeId, Vec<FreezeConfirmation>>,

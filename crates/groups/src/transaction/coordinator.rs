@@ -1,6 +1,7 @@
 //! Runs a transaction until it commits.
 
 mod flush;
+mod staging;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -12,13 +13,12 @@ use bytes::Bytes;
 use flin_data::operation::KEY_BYTES_MAX;
 use flin_data::slot::partition_of_key;
 use flin_data::transaction::{
-    Abort, Fetch, Page, PagedCopy, Prepare, Status, Transaction, TransactionId, TransactionWrite,
-    Workspace,
+    Abort, Commit, Fetch, Prepare, Status, Transaction, TransactionId, TransactionWrite, Workspace,
 };
 use flin_storage::ids::{PartitionId, Timestamp};
 use futures::future::join_all;
 
-use super::participants::{Participants, Statuses, for_all, has_committed};
+use super::participants::{Participants, Statuses, has_committed};
 use super::source::Replicas;
 use crate::clock::Clock;
 use crate::routing::requests::{RequestError, Requests};
@@ -59,15 +59,8 @@ struct Attempt {
     partitions: u16,
     /// Where it may hold locks.
     locked: BTreeSet<PartitionId>,
-    /// Whether it has to copy a large value.
+    /// Whether it has to stage a large value.
     has_paged_copy: bool,
-}
-
-/// The result of running a transaction's body.
-struct Executed<T> {
-    output: T,
-    prepares: BTreeMap<PartitionId, Prepare>,
-    paged_copy: Option<PagedCopy>,
 }
 
 /// Why an attempt has not committed.
@@ -135,8 +128,10 @@ impl<R: Requests> Coordinator<R> {
             };
             self.participants.finish(id, &Vec::from_iter(attempt.locked), false).await;
             has_paged_copy |= attempt.has_paged_copy;
-            // The copy may have used up the time. Only once, so that one which always fails comes to an end.
-            if attempt.has_paged_copy && locks_first && !mem::replace(&mut is_extended, true) {
+            // Staging may have used up the time. Only once, so that one which always fails comes to an end.
+            let has_staged =
+                attempt.has_paged_copy && !matches!(failure, Failure::Aborted(Abort::Restart));
+            if has_staged && !mem::replace(&mut is_extended, true) {
                 deadline_ms = clock.monotonic_ms() + CONFLICTS_TIME_MS;
             }
             match failure {
@@ -180,27 +175,17 @@ impl<R: Requests> Coordinator<R> {
         if locks_first {
             self.lock(attempt, keys, deadline_ms).await?;
         }
-        let known_keys = keys.len();
-        let Executed { output, mut prepares, paged_copy } =
-            self.execute(attempt, keys, body).await?;
+        let (output, mut commit) = self.execute(attempt, keys, body).await?;
 
-        if let Some(copy) = paged_copy {
+        if commit.copy.is_some() || !commit.results.is_empty() {
             attempt.has_paged_copy = true;
-            // Any write of the two keys would undo all the copying.
-            if !locks_first {
+            // Planning a copy costs nothing, and a write of the two keys before the locks would undo it. Messages have no sure marks yet.
+            if !locks_first && (commit.copy.is_some() || !commit.with_messages.is_empty()) {
                 return Err(Failure::Aborted(Abort::Restart));
             }
-            let locked_first = Vec::from_iter(attempt.locked.iter().copied());
-            if keys.len() > known_keys {
-                // A script has made up other names this time. If it does not get them, it still has to release the earlier locks.
-                let locked = self.lock(attempt, keys, deadline_ms).await;
-                attempt.locked.extend(&locked_first);
-                locked?;
-            }
-            self.copy_pages(attempt, copy).await?;
-            self.pass_fences(&locked_first, &mut prepares).await?;
+            self.stage(attempt, keys, &mut commit, deadline_ms).await?;
         }
-        Ok((output, self.commit(attempt, prepares).await?))
+        Ok((output, self.commit(attempt, commit.prepares).await?))
     }
 
     /// Locks `keys`, so that neither writes nor younger transactions can starve this one.
@@ -249,7 +234,7 @@ impl<R: Requests> Coordinator<R> {
         attempt: &Attempt,
         keys: &mut BTreeSet<Bytes>,
         body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
-    ) -> Result<Executed<T>, Failure> {
+    ) -> Result<(T, Commit), Failure> {
         let replicas = self.replicas(attempt);
         let failure = |abort| Failure::of_read(abort, &replicas);
         let mut workspace = Workspace::new(attempt.partitions, self.participants.clock.now())
@@ -267,11 +252,7 @@ impl<R: Requests> Coordinator<R> {
         if !matches!(output, Err(Abort::Restart)) {
             keys.extend(workspace.keys().cloned());
         }
-        Ok(Executed {
-            output: output.map_err(failure)?,
-            paged_copy: workspace.paged_copy(),
-            prepares: workspace.into_prepares().map_err(failure)?,
-        })
+        Ok((output.map_err(failure)?, workspace.into_commit().map_err(failure)?))
     }
 
     fn replicas(&self, attempt: &Attempt) -> Replicas<'_, R> {
@@ -293,7 +274,7 @@ impl<R: Requests> Coordinator<R> {
             && prepares.len() == 1
             && let Some((partition, prepare)) = prepares.pop_first()
         {
-            self.validate(partition, prepare).await?;
+            self.validate(partition, &prepare).await?;
         }
         let step = |share: Prepare| (share.read_index, TransactionWrite::Prepare(share.into()));
         let steps = prepares.into_iter().map(|(partition, share)| (partition, step(share)));
@@ -315,50 +296,10 @@ impl<R: Requests> Coordinator<R> {
     }
 
     /// What only reads one partition needs no log entry: it takes effect at a moment when all keys are as it read them.
-    async fn validate(&self, partition: PartitionId, prepare: Prepare) -> Result<(), Failure> {
-        let (reads, expected) = prepare.into_checks();
+    async fn validate(&self, partition: PartitionId, prepare: &Prepare) -> Result<(), Failure> {
+        let (reads, expected) = prepare.checks();
         let found = self.participants.requests.read(partition, reads).await.map_err(not_done)?;
         if found == expected { Ok(()) } else { Err(Failure::Aborted(Abort::Conflict)) }
-    }
-
-    /// Stages all elements of a large value ahead of its transaction, with one page in memory at a
-    /// time. The attempt has locked both keys. [`PagedCopy`] has the protocol.
-    async fn copy_pages(&self, attempt: &Attempt, mut copy: PagedCopy) -> Result<(), Failure> {
-        let target = partition_of_key(&copy.to, attempt.partitions);
-        let locked = Vec::from_iter(attempt.locked.iter().copied());
-        let replicas = self.replicas(attempt);
-        while let Some(fetch) = copy.next_fetch() {
-            let rows = replicas.rows(&copy.from, fetch).await;
-            let page = rows.and_then(|rows| copy.next_page(rows));
-            let page = page.map_err(|abort| Failure::of_read(abort, &replicas))?;
-
-            // An empty page keeps the locks in the other partitions.
-            let mut steps = for_all(&locked, &TransactionWrite::Stage(Page::default()));
-            steps.insert(target, TransactionWrite::Stage(page));
-            let statuses = self.participants.send_with_retries(attempt.id, steps, |_| true).await;
-            for status in statuses.into_values() {
-                if status.map_err(not_done)? != Status::Locked {
-                    return Err(Failure::Aborted(Abort::Conflict));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Lets `prepares` pass the fences that were raised during the copy, in the `partitions` that were locked before they were read.
-    ///
-    /// Those fences are meant for others: nobody inquires about a transaction, or orders a flush after it, before it has sent
-    /// a `Prepare`. What they have changed is found by its marks.
-    async fn pass_fences(
-        &self,
-        partitions: &[PartitionId],
-        prepares: &mut BTreeMap<PartitionId, Prepare>,
-    ) -> Result<(), Failure> {
-        let indexes = self.applied_indexes(partitions).await.map_err(not_done)?;
-        for (partition, index) in partitions.iter().zip(indexes) {
-            prepares.entry(*partition).and_modify(|share| share.read_index = index);
-        }
-        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@
 //! After a conflict the transaction runs again, and locks its keys first. If a coordinator fails, [`resolve_abandoned`] on the
 //! participants' leaders ends its transactions.
 //!
-//! A transaction that copies a large value locks its keys too, and [stages the elements](flin_data::transaction::PagedCopy) before
+//! A transaction that copies or computes a large value locks its keys too, and [stages the elements](flin_data::transaction::PagedCopy) before
 //! it prepares.
 
 mod coordinator;

@@ -2,8 +2,11 @@
 
 use std::ops::Range;
 
-use flin_data::operation::{Condition, Expiry, Reply, Write};
+use flin_data::database::Database;
+use flin_data::operation::{Condition, ExpireCondition, ExpireTime, Expiry, Reply, Write};
 use flin_groups::Input;
+use flin_groups::eviction_policy::CACHE_IS_FULL;
+use flin_groups::routing::requests::RequestError;
 
 use crate::ask;
 use crate::test_cluster::node::TestNode;
@@ -17,14 +20,18 @@ fn cache(policy: &str) -> TestNode {
     node
 }
 
-/// Sets keys that take so many `bytes` each.
+/// Sets a key that takes so many `bytes`.
+fn set(number: u32, bytes: usize, expiry: Expiry) -> Write {
+    let (key, value) = (format!("{number:03}").into(), vec![7; bytes - 3].into());
+    Write::Set { key, value, expiry, condition: Condition::Always, return_old: false }
+}
+
 fn fill(node: &mut TestNode, numbers: Range<u32>, bytes: usize, expiry: Expiry) {
-    for number in numbers {
-        let (key, value) = (format!("{number:03}").into(), vec![7; bytes - 3].into());
-        let write =
-            Write::Set { key, value, expiry, condition: Condition::Always, return_old: false };
-        assert_eq!(ask(node, write), Ok(Reply::Ok));
-    }
+    numbers.for_each(|number| assert_eq!(ask(node, set(number, bytes, expiry)), Ok(Reply::Ok)));
+}
+
+fn full() -> Result<Reply, RequestError> {
+    Err(RequestError::NoSpace(CACHE_IS_FULL.into()))
 }
 
 fn left(node: &mut TestNode, numbers: Range<u32>) -> i64 {
@@ -42,24 +49,77 @@ fn cache_at_its_limit_keeps_every_key_although_the_first_ones_are_large() {
 }
 
 #[test]
-fn lru_evicts_the_oldest_keys_that_nobody_reads() {
+fn lru_evicts_the_oldest_keys_that_nobody_reads_whatever_their_size() {
     let mut node = cache("allkeys-lru");
-    fill(&mut node, 0..300, 1_000, Expiry::None);
-    // The first read makes the leader take a lease.
-    node.read_now("000");
-    node.turn();
-    assert!(node.read_now("000").is_some());
-    node.run_seconds(5);
-    assert_eq!([0..1, 1..101, 101..300].map(|numbers| left(&mut node, numbers)), [1, 0, 199]);
+    fill(&mut node, 0..1, 50_000, Expiry::None);
+    for number in 1..300 {
+        fill(&mut node, number..number + 1, 1_000, Expiry::None);
+        node.read_now("000");
+    }
+    node.run_seconds(1);
+    assert_eq!([0..1, 1..150, 150..300].map(|numbers| left(&mut node, numbers)), [1, 0, 150]);
+    assert_eq!(node.metrics.keys_evicted.get(), 149);
+}
+
+#[test]
+fn limit_holds_between_two_sweeps() {
+    let mut node = cache("allkeys-random");
+    fill(&mut node, 0..900, 1_000, Expiry::None);
+    assert_eq!(left(&mut node, 0..900), 200);
 }
 
 #[test]
 fn volatile_policies_find_the_few_keys_with_a_ttl_and_no_others() {
-    for policy in ["volatile-lru", "volatile-random"] {
+    for policy in ["volatile-lru", "volatile-random", "volatile-ttl"] {
+        let mut node = cache(policy);
+        fill(&mut node, 0..4, 1_000, HOUR);
+        fill(&mut node, 4..205, 1_000, Expiry::None);
+        node.run_seconds(5);
+        assert_eq!([0..4, 4..205].map(|numbers| left(&mut node, numbers)), [0, 201], "{policy}");
+    }
+}
+
+#[test]
+fn cache_with_nothing_to_evict_refuses_growth_until_there_is_room() {
+    for policy in ["noeviction", "volatile-lru"] {
         let mut node = cache(policy);
         fill(&mut node, 0..201, 1_000, Expiry::None);
-        fill(&mut node, 201..205, 1_000, HOUR);
-        node.run_seconds(5);
-        assert_eq!([0..201, 201..205].map(|numbers| left(&mut node, numbers)), [201, 0]);
+        assert_eq!(ask(&mut node, Write::set("more", "1")), full(), "{policy}");
+        let script = Database::SYSTEM.key(&"script".into());
+        assert_eq!(ask(&mut node, Write::set(script, "1")), Ok(Reply::Ok));
+
+        assert_eq!(left(&mut node, 0..2), 2);
+        assert_eq!(ask(&mut node, Write::set("more", "1")), Ok(Reply::Ok));
     }
+}
+
+#[test]
+fn full_cache_takes_writes_again_once_a_key_has_got_a_ttl() {
+    let mut node = cache("volatile-ttl");
+    fill(&mut node, 0..201, 1_000, Expiry::None);
+    assert_eq!(ask(&mut node, Write::set("more", "1")), full());
+
+    let (at, condition) = (ExpireTime::In(3_600_000), ExpireCondition::Always);
+    for key in ["000", "001"] {
+        assert_eq!(
+            ask(&mut node, Write::Expire { key: key.into(), at, condition }),
+            Ok(Reply::Int(1))
+        );
+    }
+    node.run_seconds(1);
+    assert_eq!(ask(&mut node, Write::set("more", "1")), Ok(Reply::Ok));
+}
+
+#[test]
+fn keys_that_cannot_be_evicted_do_not_grow_beyond_the_limit_among_others_that_can() {
+    let mut node = cache("volatile-lru");
+    for number in 0..400 {
+        let _pending = [
+            node.write(set(2 * number, 1_000, HOUR)),
+            node.write(set(2 * number + 1, 1_000, Expiry::None)),
+        ];
+        node.turn();
+    }
+    node.run_seconds(1);
+    assert!((200..=202).contains(&left(&mut node, 0..800)));
 }

@@ -1,9 +1,6 @@
 //! Removing very many keys or elements neither stops the clients of a group nor takes all memory of its nodes.
 
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::envelope::Envelope;
@@ -12,10 +9,8 @@ use flin_data::operation::{
     Read, Reply, Score, SortedRange, SortedSetWrite, StartPosition, StreamWrite, Write,
 };
 use flin_groups::Input;
-use flin_groups::clock::{Clock, Sleep};
-use flin_groups::eviction_policy::EvictionPolicy;
 use flin_groups::routing::requests::RequestError;
-use flin_storage::ids::{NodeId, Timestamp};
+use flin_storage::ids::NodeId;
 
 use crate::ask;
 use crate::test_cluster::node::{TestNode, poll};
@@ -56,57 +51,6 @@ fn write_of_a_client_does_not_wait_for_the_expired_keys_of_all_partitions() {
     assert_eq!(Vec::from_iter(are_expirations), [true, false, true]);
     let keys = [PARTITION, OTHER].map(|it| cluster.wait(groups.read(it, vec![Read::Count])));
     assert_eq!(keys, [2, 1].map(|count| Ok(vec![Reply::Int(count)])));
-}
-
-/// The clock of a slow node: each look at the time of day, which choosing the keys of a partition begins with, takes a while.
-struct SlowClock {
-    clock: Arc<dyn Clock>,
-    step_us: Arc<AtomicU64>,
-    lost_us: AtomicU64,
-}
-
-impl Clock for SlowClock {
-    fn now(&self) -> Timestamp {
-        self.lost_us.fetch_add(self.step_us.load(Relaxed), Relaxed);
-        self.clock.now()
-    }
-
-    fn monotonic_us(&self) -> u64 {
-        self.clock.monotonic_us() + self.lost_us.load(Relaxed)
-    }
-
-    fn sleep(&self, duration: Duration) -> Sleep {
-        self.clock.sleep(duration)
-    }
-}
-
-#[test]
-fn sweep_that_takes_long_evicts_in_the_largest_partition_and_leaves_the_others_to_the_next() {
-    let step_us = Arc::new(AtomicU64::new(0));
-    let mut node = TestNode::configured(NodeId(1), 1, |deps| {
-        let (clock, step_us) = (deps.clock.clone(), step_us.clone());
-        deps.clock = Arc::new(SlowClock { clock, step_us, lost_us: 0.into() });
-        deps.eviction = EvictionPolicy::new("allkeys-random", 1);
-    });
-    node.genesis.partitions = 2;
-    node.tell(Input::Cluster(node.state().into()));
-    node.run_seconds(3);
-    for (partition, count) in [(PARTITION, 3), (OTHER, 5)] {
-        let pairs = names(0..count).map(|name| (name, Bytes::new())).collect();
-        let mut written = node.write_to(partition, Write::SetMany { pairs });
-        (0..2).for_each(|_| node.turn());
-        assert_eq!(poll(&mut written), Some(Ok(Reply::Ok)));
-    }
-
-    node.is_executor_paused = true;
-    node.run_seconds(1);
-    node.is_executor_paused = false;
-    step_us.store(500_000, Relaxed);
-    node.execute();
-    step_us.store(0, Relaxed);
-    assert_eq!(node.metrics.keys_evicted.get(), 5);
-    node.run_seconds(3);
-    assert_eq!(node.metrics.keys_evicted.get(), 7, "one key of one byte fits");
 }
 
 /// A single node with the memory to remove 100 rows at once.

@@ -2,6 +2,7 @@
 
 mod catch_up;
 mod defects;
+mod disk_reads;
 mod event_loop;
 mod eviction;
 mod executor;
@@ -161,7 +162,7 @@ fn large_writes_wait_until_earlier_ones_are_applied() {
 }
 
 #[test]
-fn full_cache_evicts_keys_that_expire_soonest_but_not_recently_read_ones_or_those_without_ttl() {
+fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
     let mut node = TestNode::cache_of("volatile-ttl", 200 << 10);
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);
@@ -175,10 +176,6 @@ fn full_cache_evicts_keys_that_expire_soonest_but_not_recently_read_ones_or_thos
             assert_eq!(ask(&mut node, write), Ok(Reply::Ok));
         }
     }
-    // The first read makes the leader take a lease.
-    node.read_now("soon-50");
-    node.turn();
-    assert!(node.read_now("soon-50").is_some());
     node.run_seconds(10);
     let mut left = |kind| {
         let keys = (0..100).map(|number| format!("{kind}-{number}").into()).collect();
@@ -187,7 +184,7 @@ fn full_cache_evicts_keys_that_expire_soonest_but_not_recently_read_ones_or_thos
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!((left("for-ever"), left("soon")), (100, 1));
+    assert_eq!((left("for-ever"), left("soon")), (100, 0));
     let late = left("late");
     assert!((80..100).contains(&late), "{late}");
 }

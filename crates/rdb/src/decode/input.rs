@@ -6,12 +6,17 @@ use bytes::{Buf, Bytes};
 use crc_fast::Digest;
 
 use crate::error::Error;
-use crate::format::{CHECKSUM, LENGTH_32, LENGTH_64};
+use crate::format::{CHECKSUM, COMPRESSED_STRING, LENGTH_32, LENGTH_64};
 
 /// The longest string of Redis.
 const STRING_BYTES_MAX: u64 = 512 << 20;
 /// The most memory that is allocated on the word of a length.
 const ALLOCATION_BYTES_MAX: usize = 1 << 20;
+
+/// How far back a reference of LZF reaches.
+const LZF_WINDOW_BYTES: usize = 8 << 10;
+
+pub(super) type EmitPart<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), Error>;
 
 pub(super) struct Input<'a> {
     reader: &'a mut dyn Read,
@@ -65,13 +70,23 @@ impl<'a> Input<'a> {
             0xC0 => Ok(i8::from_le_bytes(self.array()?).to_string().into()),
             0xC1 => Ok(i16::from_le_bytes(self.array()?).to_string().into()),
             0xC2 => Ok(i32::from_le_bytes(self.array()?).to_string().into()),
-            0xC3 => {
-                let (compressed, length) = (self.length()?, self.length()?);
-                let length = self.reserve(length)?;
-                lzf(&self.bytes(compressed)?, length).ok_or(Error::Malformed("a compressed string"))
+            COMPRESSED_STRING => {
+                let mut whole = Vec::new();
+                self.decompress(&mut |part| {
+                    whole.extend_from_slice(part);
+                    Ok(())
+                })?;
+                Ok(whole.into())
             }
             first => self.length_after(first).and_then(|length| self.bytes(length)),
         }
+    }
+
+    /// Passes on the parts of a string after its mark [`COMPRESSED_STRING`].
+    pub(super) fn decompress(&mut self, emit: EmitPart<'_>) -> Result<(), Error> {
+        let (compressed, length) = (self.length()?, self.length()?);
+        let length = self.reserve(length)?;
+        lzf(&self.bytes(compressed)?, length, emit)
     }
 
     pub(super) fn bytes(&mut self, length: u64) -> Result<Bytes, Error> {
@@ -101,26 +116,34 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Decompresses LZF to `length` bytes: runs of literals, and references to earlier output.
-fn lzf(mut input: &[u8], length: usize) -> Option<Bytes> {
-    let byte = |input: &mut &[u8]| input.try_get_u8().ok().map(usize::from);
-    let mut out = Vec::with_capacity(length.min(ALLOCATION_BYTES_MAX));
-    while out.len() < length {
-        let control = byte(&mut input)?;
-        let repeated = match control >> 5 {
-            0 => {
-                out.extend_from_slice(input.split_off(..=control)?);
-                continue;
-            }
-            7 => 9 + byte(&mut input)?,
-            short => 2 + short,
-        };
-        let distance = ((control & 0x1F) << 8 | byte(&mut input)?) + 1;
-        let (start, end) = (out.len().checked_sub(distance)?, out.len() + repeated);
-        // A reference may reach into its own output.
-        while out.len() < end {
-            out.extend_from_within(start..out.len().min(start + end - out.len()));
+/// Decompresses LZF to `length` bytes, of which it keeps about a megabyte at a time.
+fn lzf(mut input: &[u8], length: usize, emit: EmitPart<'_>) -> Result<(), Error> {
+    const MALFORMED: Error = Error::Malformed("a compressed string");
+    let (mut out, mut emitted) = (Vec::with_capacity(length.min(ALLOCATION_BYTES_MAX)), 0);
+    while emitted + out.len() < length {
+        if out.len() >= ALLOCATION_BYTES_MAX + LZF_WINDOW_BYTES {
+            emit(out.drain(..ALLOCATION_BYTES_MAX).as_slice())?;
+            emitted += ALLOCATION_BYTES_MAX;
         }
+        lzf_step(&mut input, &mut out).ok_or(MALFORMED)?;
     }
-    (out.len() == length && input.is_empty()).then(|| out.into())
+    if emitted + out.len() == length && input.is_empty() { emit(&out) } else { Err(MALFORMED) }
+}
+
+/// Appends a run of literals, or a reference to earlier output.
+fn lzf_step(input: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
+    let byte = |input: &mut &[u8]| input.try_get_u8().ok().map(usize::from);
+    let control = byte(input)?;
+    let repeated = match control >> 5 {
+        0 => return input.split_off(..=control).map(|literals| out.extend_from_slice(literals)),
+        7 => 9 + byte(input)?,
+        short => 2 + short,
+    };
+    let distance = ((control & 0x1F) << 8 | byte(input)?) + 1;
+    let (start, end) = (out.len().checked_sub(distance)?, out.len() + repeated);
+    // A reference may reach into its own output.
+    while out.len() < end {
+        out.extend_from_within(start..out.len().min(start + end - out.len()));
+    }
+    Some(())
 }

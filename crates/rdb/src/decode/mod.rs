@@ -13,9 +13,10 @@ use std::io::Read;
 use crate::element::{Element, Event, Key};
 use crate::error::Error;
 use crate::format::{
-    CHECKSUM, SIGNATURE, VALKEY_SIGNATURE, VERSION_REDIS_8_6, VERSION_REDIS_8_8, VERSION_VALKEY_9,
-    opcode, parse, tag,
+    CHECKSUM, COMPRESSED_STRING, SIGNATURE, VALKEY_SIGNATURE, VERSION_REDIS_8_6, VERSION_REDIS_8_8,
+    VERSION_VALKEY_9, opcode, parse, tag,
 };
+use crate::sparse::SparseString;
 use input::Input;
 
 /// Older files end without a checksum.
@@ -109,6 +110,34 @@ pub fn read_payload(payload: &[u8], bytes_max: usize) -> Result<Vec<Element>, Er
         return Err(Error::Malformed("the value"));
     }
     Ok(elements)
+}
+
+/// The string in a payload of `DUMP`, of which at most `stored_bytes_max` are no zeros; `None` for another data type.
+///
+/// # Errors
+/// As [`read_payload`].
+pub fn read_string_payload(
+    payload: &[u8],
+    stored_bytes_max: usize,
+) -> Result<Option<SparseString>, Error> {
+    if payload.first() != Some(&tag::STRING) {
+        return Ok(None);
+    }
+    let (mut string, content) = (SparseString::default(), verify_payload(payload)?.0);
+    let mut push = |part: &[u8]| {
+        string.push(part);
+        if string.stored_bytes() > stored_bytes_max { Err(Error::TooLarge) } else { Ok(()) }
+    };
+
+    let mut rest = content.get(1..).ok_or(Error::Truncated)?;
+    match rest.strip_prefix(&[COMPRESSED_STRING]) {
+        Some(compressed) => {
+            rest = compressed;
+            Input::new(&mut rest, u64::MAX).decompress(&mut push)?;
+        }
+        None => push(&Input::new(&mut rest, u64::MAX).string()?)?,
+    }
+    if rest.is_empty() { Ok(Some(string)) } else { Err(Error::Malformed("the value")) }
 }
 
 /// Checks version and checksum, and returns what is before them and the version.

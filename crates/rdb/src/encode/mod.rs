@@ -3,7 +3,7 @@
 
 mod file;
 mod flavor;
-mod output;
+pub(crate) mod output;
 mod stream;
 mod value;
 

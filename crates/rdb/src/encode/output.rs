@@ -2,9 +2,9 @@
 
 use bytes::BufMut;
 
-use crate::format::{BackLength, LENGTH_32, LENGTH_64, LISTPACK_HEADER_BYTES, PACK_END};
+use crate::format::{BackLength, CHECKSUM, LENGTH_32, LENGTH_64, LISTPACK_HEADER_BYTES, PACK_END};
 
-pub(super) fn put_length(length: u64, out: &mut Vec<u8>) {
+pub(crate) fn put_length(length: u64, out: &mut Vec<u8>) {
     match length {
         0..0x40 => out.put_u8(length as u8),
         0x40..0x4000 => out.put_u16(0x4000 | length as u16),
@@ -25,6 +25,12 @@ pub(super) fn put_wide_length(length: u64, out: &mut Vec<u8>) {
 pub(super) fn put_string(string: &[u8], out: &mut Vec<u8>) {
     put_length(string.len() as u64, out);
     out.put_slice(string);
+}
+
+/// Ends the payload in `out`.
+pub(crate) fn put_trailer(version: u16, out: &mut Vec<u8>) {
+    out.put_u16_le(version);
+    out.put_u64_le(crc_fast::checksum(CHECKSUM, out));
 }
 
 pub(super) struct Listpack {

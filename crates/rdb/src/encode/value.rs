@@ -3,12 +3,10 @@
 use bytes::{BufMut, Bytes};
 
 use super::flavor::Flavor;
-use super::output::{put_length, put_string};
+use super::output::{put_length, put_string, put_trailer};
 use super::stream::StreamEncoder;
 use crate::element::Element;
-use crate::format::{
-    CHECKSUM, VERSION_REDIS_5, VERSION_REDIS_7, VERSION_REDIS_7_4, VERSION_VALKEY_9, tag,
-};
+use crate::format::{VERSION_REDIS_5, VERSION_REDIS_7, VERSION_REDIS_7_4, VERSION_VALKEY_9, tag};
 
 /// Encodes the elements of one value; by default as Redis 7.4 does.
 #[derive(Debug, Default)]
@@ -67,8 +65,7 @@ impl ValueEncoder {
         let mut out = vec![self.tag];
         self.put_header(put_length, &mut out);
         out.put_slice(&self.body);
-        out.put_u16_le(self.version());
-        out.put_u64_le(crc_fast::checksum(CHECKSUM, &out));
+        put_trailer(self.version(), &mut out);
         Some(out.into())
     }
 

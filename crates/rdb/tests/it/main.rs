@@ -5,6 +5,7 @@
 
 mod listpacks;
 mod pages;
+mod sparse;
 
 use std::io::Cursor;
 

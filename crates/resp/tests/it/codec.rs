@@ -4,8 +4,13 @@ use bytes::{Bytes, BytesMut};
 use flin_resp::{Limit, Limits, Protocol, ProtocolError, ReplyDecoder, RequestDecoder, Value};
 use proptest::prelude::*;
 
-const SMALL: Limits =
-    Limits { request_bytes_max: 400, bulk_bytes_max: 60, arguments_max: 6, inline_bytes_max: 40 };
+const SMALL: Limits = Limits {
+    request_bytes_max: 400,
+    bulk_bytes_max: 60,
+    payload_bytes_max: 0,
+    arguments_max: 6,
+    inline_bytes_max: 40,
+};
 
 type Decoded = (Vec<Vec<Bytes>>, Option<ProtocolError>);
 
@@ -205,6 +210,22 @@ fn a_broken_limit_is_named() {
     let argument = format!("${}\r\n{}\r\n", 50, "x".repeat(50));
     let error = error_of(tight, &format!("*3\r\n{argument}{argument}")).expect("too much in all");
     assert!(error.contains("max_request_bytes (100)"), "{error}");
+}
+
+#[test]
+fn only_the_payload_of_restore_may_be_longer_than_a_request() {
+    let limits = Limits { payload_bytes_max: 500, ..SMALL };
+    let error = |words: [&str; 4]| {
+        let arguments = words.map(|word| format!("${}\r\n{word}\r\n", word.len()));
+        error_of(limits, &format!("*4\r\n{}", arguments.concat()))
+    };
+    let (longest, longer) = (&"x".repeat(500), &"x".repeat(501));
+    assert_eq!(error(["Restore", "k", "0", longest]), None);
+    for words in
+        [["restore", "k", "0", longer], ["restore", longest, "0", "x"], ["hset", "k", "f", longest]]
+    {
+        assert!(error(words).is_some_and(|error| error.contains("max_bulk_bytes")));
+    }
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Random reads and writes on data ten times as large as the memory of the server, in one node of Flin and in Kvrocks.
 //!
 //! The kernel keeps the files of both in its page cache, which no setting of a server limits. So everything is measured twice:
-//! as it is, and while a thread keeps dropping the data files from that cache.
+//! with the data files in that cache, and while a thread keeps dropping them from it.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
+use std::io::{copy, sink};
 use std::path::Path;
 use std::thread::{scope, sleep};
 use std::time::Duration;
@@ -112,7 +113,10 @@ pub(crate) fn run(Options { local, memory_mib, times }: &Options) -> Result<()> 
             for turn in 0..stores.len() {
                 let store = &stores[(turn + round as usize) % stores.len()];
                 let load = || one(store, &Workload { keys, ..workload }, round, local.seconds);
-                let run = if drops_cache { without_cache(store.folder(), load) } else { load() }?;
+                let run = match drops_cache {
+                    true => without_cache(store.folder(), load)?,
+                    false => fill_cache(store.folder()).and_then(|()| load())?,
+                };
                 println!("{}", table::run_line(&run));
                 ensure!(run.errors == 0, "{} failed requests or lost keys", store.system.title());
                 runs.push(run);
@@ -139,7 +143,8 @@ pub(crate) fn run(Options { local, memory_mib, times }: &Options) -> Result<()> 
 
 /// Runs `load` while the data files below `folder` are dropped from the page cache again and again.
 fn without_cache(folder: &Path, load: impl FnOnce() -> Result<Run> + Send) -> Result<Run> {
-    ensure!(drop_cache(folder)? > 0, "{} has no files of RocksDB", folder.display());
+    ensure!(!data_files(folder)?.is_empty(), "{} has no files of RocksDB", folder.display());
+    drop_cache(folder)?;
     scope(|scope| {
         let loading = scope.spawn(load);
         while !loading.is_finished() {
@@ -150,19 +155,25 @@ fn without_cache(folder: &Path, load: impl FnOnce() -> Result<Run> + Send) -> Re
     })
 }
 
-/// Returns how many files there were. Logs stay in the cache: they are small, and nobody reads them.
-fn drop_cache(folder: &Path) -> Result<usize> {
-    let mut files = 0;
+fn drop_cache(folder: &Path) -> Result<()> {
+    data_files(folder)?.iter().try_for_each(|file| Ok(fadvise(file, 0, None, Advice::DontNeed)?))
+}
+
+/// Some kernels take back pages that were idle for a minute, although memory is free.
+fn fill_cache(folder: &Path) -> Result<()> {
+    data_files(folder)?.iter_mut().try_for_each(|file| Ok(copy(file, &mut sink()).map(drop)?))
+}
+
+/// The files of RocksDB below `folder`. Logs do not count: they are small, and nobody reads them.
+fn data_files(folder: &Path) -> Result<Vec<File>> {
+    let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))? {
         let path = entry?.path();
         if path.extension().is_some_and(|end| end == "sst" || end == "blob") {
             // A compaction may have removed the file.
-            if let Ok(file) = File::open(&path) {
-                fadvise(&file, 0, None, Advice::DontNeed)?;
-                files += 1;
-            }
+            files.extend(File::open(&path));
         } else if path.is_dir() {
-            files += drop_cache(&path)?;
+            files.extend(data_files(&path)?);
         }
     }
     Ok(files)

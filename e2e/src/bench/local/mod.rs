@@ -5,7 +5,9 @@
 //! Each workload is run on each store once per round, beginning with another store each time. What the servers used of
 //! processor and disk meanwhile is read from the kernel.
 
+pub(crate) mod cache;
 mod disk;
+mod elections;
 pub(crate) mod elements;
 pub(crate) mod embedded;
 pub(crate) mod floor;
@@ -21,6 +23,7 @@ pub(crate) mod scaling;
 mod store;
 mod system;
 mod table;
+pub(crate) mod whole_keys;
 mod workload;
 
 use std::collections::BTreeMap;

@@ -47,6 +47,9 @@ pub(super) struct Programs {
     /// The memory of a node of Flin and of Kvrocks, in place of their defaults.
     #[arg(skip)]
     pub(super) memory_mib: Option<u32>,
+    /// Further flags of each node of Flin.
+    #[arg(skip)]
+    pub(super) node_flags: Vec<String>,
 }
 
 impl Programs {
@@ -119,9 +122,8 @@ impl Programs {
                 let mut command = Command::new(beside("flin-node")?);
                 command.args(["dev", "--nodes", &system.nodes().to_string(), "--base-port"]);
                 command.arg(ports.client(0).to_string()).arg("--data").arg(folder.join("nodes"));
-                if let Some(mib) = self.memory_mib {
-                    command.args(["--", &format!("--memory-bytes={mib}MiB")]);
-                }
+                command.arg("--").args(&self.node_flags);
+                command.args(self.memory_mib.map(|mib| format!("--memory-bytes={mib}MiB")));
                 Ok(vec![command])
             }
             System::RedisAlways => Ok(vec![self.redis(ports.client(0), folder, "always")]),

@@ -64,7 +64,7 @@ pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Valu
     let all: [(&str, &dyn Fn() -> String); 12] = [
         ("Server", &|| lines(server(port, topology))),
         ("Clients", &|| lines(clients(port))),
-        ("Memory", &|| lines(memory(options))),
+        ("Memory", &|| lines(memory(port))),
         ("Persistence", &|| lines(persistence(options, topology))),
         ("Stats", &|| lines(stats(port))),
         ("Replication", &|| lines(replication(options))),
@@ -126,32 +126,37 @@ fn clients(port: &Port) -> Fields {
     ]
 }
 
-/// The resident memory of the process. Data are on disk, and `maxmemory` is their limit.
-fn memory(options: &RespOptions) -> Fields {
+/// In a cache, `used_memory` is the live data of the cluster, of which `maxmemory` is the limit. Otherwise it is the resident memory
+/// of the process.
+fn memory(port: &Port) -> Fields {
+    let options = &port.options;
     let status = ["/proc/self/status", "/proc/meminfo"]
         .map(|path| std::fs::read_to_string(path).unwrap_or_default())
         .concat();
     let kib = |name| status.split_once(name)?.1.split_whitespace().next()?.parse::<u64>().ok();
-    let [used, peak, total] =
+    let [resident, peak, total] =
         ["VmRSS:", "VmHWM:", "MemTotal:"].map(|name| kib(name).unwrap_or(0) << 10);
     let setting = |name, default: &str| {
         let found = options.settings.iter().find(|(other, _)| other == name);
         found.map_or(default, |(_, value)| value).to_owned()
     };
     let human = |bytes: u64| format!("{:.2}M", bytes as f64 / f64::from(1 << 20));
+    let limit = setting("maxmemory", "0");
+    let used = if limit == "0" { resident } else { port.services.router().data_bytes() };
+    let peak = peak.max(used);
     vec![
         ("used_memory", used.to_string()),
         ("used_memory_human", human(used)),
-        ("used_memory_rss", used.to_string()),
+        ("used_memory_rss", resident.to_string()),
         ("used_memory_peak", peak.to_string()),
         ("used_memory_peak_human", human(peak)),
         ("used_memory_peak_perc", format!("{:.2}%", 100.0 * used as f64 / peak.max(1) as f64)),
         ("total_system_memory", total.to_string()),
         ("total_system_memory_human", human(total)),
-        // Redis defines it as `used_memory_rss` by `used_memory`, which are the same here.
+        // The allocator wastes next to nothing, and data on disk say nothing about it.
         ("mem_fragmentation_ratio", "1.00".into()),
         ("mem_clients_normal", options.memory.reserved_bytes().to_string()),
-        ("maxmemory", setting("maxmemory", "0")),
+        ("maxmemory", limit),
         ("maxmemory_policy", setting("maxmemory-policy", "noeviction")),
     ]
 }

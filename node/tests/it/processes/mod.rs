@@ -3,6 +3,7 @@
 mod administration;
 mod all_nodes;
 mod backup;
+mod cache;
 mod cli;
 mod clocks;
 pub mod cluster;
@@ -14,6 +15,7 @@ mod followers;
 mod forwarded_transactions;
 mod forwarding;
 mod groups;
+mod large_values;
 mod liveness;
 mod monitor;
 mod overload;

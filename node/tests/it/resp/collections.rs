@@ -291,6 +291,21 @@ async fn a_sort_that_cannot_store_its_values_keeps_its_destination() {
     assert_eq!(wire.ask("LLEN out").await, ":2");
 }
 
+#[tokio::test]
+async fn a_small_sorted_set_is_scanned_in_one_page_and_in_its_order() {
+    let (_cluster, port) = proxy().await;
+    let mut wire = Wire::connect(port.address).await;
+    let members = Vec::from_iter((0..128).map(|number| format!("{number:060}")));
+    for (score, member) in members.iter().enumerate() {
+        wire.ask(&format!("ZADD ranks {score} {member}")).await;
+    }
+
+    let all = wire.ask("ZRANGE ranks 0 -1 WITHSCORES").await;
+    assert_eq!(wire.ask("ZSCAN ranks 0 COUNT 5").await, format!("[\"0\" {all}]"));
+    wire.ask("ZADD ranks 128 more").await;
+    assert!(!wire.ask("ZSCAN ranks 0 COUNT 5").await.starts_with("[\"0\" "));
+}
+
 /// Clients of two nodes, neither of which hears what the other is told.
 async fn two_ports() -> ([Wire; 2], [Port; 2]) {
     let (cluster, two) = follower(Layout::ONE_GROUP).await;

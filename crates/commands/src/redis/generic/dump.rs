@@ -2,15 +2,18 @@
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal};
+use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal, VALUE_BYTES_MAX};
 use flin_rdb::commands::{Request, ValueReader, ValueSource, ValueWriter};
-use flin_rdb::{Element, Error, ValueEncoder, read_payload};
-use flin_resp::Value;
+use flin_rdb::{Element, Error, ValueEncoder, read_payload, read_string_payload};
+use flin_resp::{PAYLOAD_BYTES_MAX, Value};
 
 use crate::arguments::integer;
 use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::{call, kind_of, rename_events};
 use crate::{Args, Result, Stop, Tx};
+
+/// So many bytes of a payload count as one element.
+const PAYLOAD_ELEMENT_BYTES: usize = 16;
 
 pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
@@ -21,11 +24,39 @@ pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
         return Ok(constant("ERR queues and topics cannot be dumped"));
     }
 
+    if kind == Kind::String
+        && let length = tx.string_length(key)?
+        && length > VALUE_BYTES_MAX
+    {
+        return dump_long_string(tx, key, length);
+    }
+
     let has_expiring_fields = tx.transaction()?.has_expiring_fields(key)?;
     let (now_ms, encoder) = (tx.transaction()?.now().0, ValueEncoder::default());
     let mut dump = Dump { tx, now_ms, has_expiring_fields, encoder, bytes: 0 };
     ValueReader::read(&mut dump, Database::split(key).1, kind.as_str())?;
     Ok(dump.encoder.into_payload().map_or(Value::Null, Value::Bulk))
+}
+
+/// It is compressed if it has mostly zeros, or would not fit otherwise.
+fn dump_long_string(tx: &mut Tx, key: &Bytes, length: usize) -> Result {
+    let string = tx.build_string(length, |tx, range| tx.string_part(key, &range))?;
+    if string.stored_bytes() > REPLY_BYTES_MAX {
+        return Err(Refusal::ReplyTooLarge.into());
+    }
+
+    let payload = if length > REPLY_BYTES_MAX || string.stored_bytes() < length / 2 {
+        string.into_payload()
+    } else {
+        let mut encoder = ValueEncoder::default();
+        encoder.push(Element::String(string.into_bytes()));
+        encoder.into_payload().unwrap_or_default()
+    };
+    if payload.len() > PAYLOAD_BYTES_MAX {
+        Err(Refusal::ReplyTooLarge.into())
+    } else {
+        Ok(Value::Bulk(payload))
+    }
 }
 
 /// A call of DUMP.
@@ -86,16 +117,19 @@ pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
     if kind_of(tx, key)?.is_some() && !replaces {
         return Ok(constant("BUSYKEY Target key name already exists."));
     }
-    let elements = read_payload(payload, REPLY_BYTES_MAX).map_err(|error| match error {
-        Error::Checksum | Error::Version(_) => {
-            constant("ERR DUMP payload version or checksum are wrong")
-        }
-        _ => constant("ERR Bad data format"),
-    })?;
+    tx.expect_elements(payload.len() / PAYLOAD_ELEMENT_BYTES)?;
+    let string = read_string_payload(payload, REPLY_BYTES_MAX).map_err(unreadable)?;
+    let elements = match string {
+        Some(_) => Vec::new(),
+        None => read_payload(payload, REPLY_BYTES_MAX).map_err(unreadable)?,
+    };
 
     let name = Database::split(key).1;
     let stored = rename_events(tx, &[(key, "restore")], |tx| {
-        store(tx, &name, elements)?;
+        match string {
+            Some(string) => tx.store_string(key, string)?,
+            None => store(tx, &name, elements)?,
+        }
         if ms > 0 {
             call(tx, expire, &name, [ttl.clone()])?;
         }
@@ -105,6 +139,15 @@ pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
         // The value is beyond a limit, and the old one is already deleted.
         Err(Stop::Reply(error)) => Err(Stop::Rollback(error)),
         result => result,
+    }
+}
+
+fn unreadable(error: Error) -> Value {
+    match error {
+        Error::Checksum | Error::Version(_) => {
+            constant("ERR DUMP payload version or checksum are wrong")
+        }
+        _ => constant("ERR Bad data format"),
     }
 }
 

@@ -34,6 +34,7 @@ impl Tx<'_, '_> {
 
     /// Replaces whatever `key` holds by these different members, and returns their number.
     pub(crate) fn store_sorted_set(&mut self, key: &Bytes, members: Vec<(Bytes, Score)>) -> Result {
+        self.expect_elements(members.len())?;
         let (count, condition) = (members.len() as i64, AddCondition::default());
         self.write(Write::Delete { keys: vec![key.clone()] })?;
         self.write_sorted_set(key, SortedSetWrite::Add { members, condition })?;

@@ -169,6 +169,7 @@ impl<'a> Input<'a> {
     }
 
     fn all(&self, tx: &mut Tx) -> Result<Scores> {
+        tx.expect_elements(self.size)?;
         if self.is_sorted {
             let members = scored_members(tx.read_sorted_set(self.key, SortedSetRead::ALL)?);
             return Ok(members.into_iter().map(|(member, score)| (member, score.get())).collect());

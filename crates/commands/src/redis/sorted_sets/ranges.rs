@@ -57,6 +57,10 @@ pub(super) fn zrangestore(tx: &mut Tx, args: &mut Args) -> Result {
     let (read, _) = parse(args, None, false)?;
 
     tx.begin()?;
+    if let SortedSetRead::Range { range, limit, .. } = &read {
+        let count = tx.read_sorted_set(source, SortedSetRead::Count { range: range.clone() })?;
+        tx.expect_elements(count.to_integer().unwrap_or(0).unsigned_abs().min(*limit) as usize)?;
+    }
     let members = scored_members(tx.read_sorted_set(source, read)?);
     tx.store_sorted_set(destination, members)
 }

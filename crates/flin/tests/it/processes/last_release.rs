@@ -8,25 +8,32 @@ use flin::Flin;
 /// The last release whose library keeps all values in RocksDB.
 const VERSION: &str = "0.3.0";
 
+/// The node ends before it uses these addresses.
+const BOOTSTRAP: &str = r#"{
+    "clusterId": "5f1c0000-0000-4000-8000-00000000f11e", "partitions": 1, "replicationFactor": 1, "phase": "Formed",
+    "members": [{"name": "a", "nodeId": 1, "peerAddress": "127.0.0.1:1", "clientAddress": "127.0.0.1:2", "zone": ""}]
+}"#;
+
 /// What its node says about a directory. Its library checks the format with the same function.
 fn refusal_of(directory: &Path) -> String {
     let releases = std::env::var_os("RELEASES_DIR").map(PathBuf::from).unwrap_or_default();
     let node = releases.join(VERSION).join("flin-node");
     assert!(node.is_file(), "SKIPPED: {VERSION} is missing; `cargo xtask test` builds it");
-    let output = Command::new(node).arg("--data-dir").arg(directory).output().unwrap();
+    let bootstrap = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&bootstrap, BOOTSTRAP).unwrap();
+
+    let mut command = Command::new(node);
+    command.args(["server", "--node-name=a", "--allow-no-auth", "--data-dir"]).arg(directory);
+    let output = command.arg("--bootstrap-file").arg(bootstrap.path()).output().unwrap();
     assert!(!output.status.success());
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
 #[test]
-fn older_version_refuses_the_format_from_the_first_write_on() {
+fn older_version_refuses_a_directory_with_values_in_its_log() {
     let directory = tempfile::tempdir().unwrap();
-    drop(Flin::open(directory.path()).unwrap());
-    let before = refusal_of(directory.path());
-    assert!(before.contains("has the data of an embedded database"), "{before}");
-
     Flin::open(directory.path()).unwrap().set("key", [7; 5_000]).unwrap();
-    let after = refusal_of(directory.path());
-    assert!(after.contains("has format 4, this version reads up to 3"), "{after}");
+    let refusal = refusal_of(directory.path());
+    assert!(refusal.contains("has format 4, this version reads up to 3"), "{refusal}");
     assert_eq!(Flin::open(directory.path()).unwrap().get("key").unwrap().unwrap(), vec![7; 5_000]);
 }

@@ -76,7 +76,7 @@ impl Router {
             return JobProgress::default();
         };
 
-        let done = self.groups.partitions.read(job, count, &ReadAccess::Positions(positions));
+        let done = self.groups.partitions.read(job, count, &ReadAccess::Positions(positions)).await;
         let (progress, mut shared) = (done.progress(), lock(&self.follower_reads));
         for position in 0..progress.done {
             let history = shared.partitions.entry(job.partition(position)).or_default();

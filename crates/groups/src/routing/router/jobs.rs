@@ -93,7 +93,12 @@ impl Router {
 
     /// What lets a task of this node block its thread.
     pub fn blocking(&self) -> Blocking {
-        self.groups.partitions.reader().map_or(Blocking::DIRECT, |reader| reader.blocking)
+        self.groups.partitions.reader().map_or(Blocking::DIRECT, |reader| reader.disk.blocking)
+    }
+
+    /// See [`ClusterView::data_bytes`](crate::routing::cluster_view::ClusterView::data_bytes).
+    pub fn data_bytes(&self) -> u64 {
+        self.cluster_view.data_bytes()
     }
 
     /// Whether `node` is known to take [`Run::Part`].

@@ -52,12 +52,12 @@ impl Router {
         access: ReadAccess,
     ) -> Result<JobProgress, RequestError> {
         let (replicas, partition) = (&self.groups.partitions, job.partition(0));
-        let done = replicas.read(job, count, &access);
+        let done = replicas.read(job, count, &access).await;
         let ReadsDone::NotAllowed = done else { return Ok(done.progress()) };
         let Some(role) = replicas.role(partition) else { return Ok(done.progress()) };
 
         Box::pin(self.confirm(partition, &access)).await?;
-        Ok(replicas.read(job, count, &ReadAccess::Confirmed(role)).progress())
+        Ok(replicas.read(job, count, &ReadAccess::Confirmed(role)).await.progress())
     }
 
     /// Returns once the replica of `partition` is as recent as `access` would have proved.

@@ -214,8 +214,9 @@ impl TestNode {
     pub fn cache_of(policy: &str, bytes: u64) -> Self {
         Self::configured(NodeId(1), 1, |deps| {
             let options = TableOptions { dirty_bytes: 1 << 16, cache_bytes: 1 << 20 };
-            deps.engine = Arc::new(Table::new(MemoryEngine::new(), options));
-            deps.eviction = EvictionPolicy::new(policy, bytes);
+            deps.engine =
+                Arc::new(Table::new(MemoryEngine::new(), options).with_last_uses(1 << 20));
+            deps.eviction = Some(EvictionPolicy::new(policy, bytes));
         })
     }
 

@@ -2,30 +2,33 @@
 
 use std::ops::Range;
 
-use redis::{Cmd, Pipeline};
+use redis::{Cmd, Connection, Pipeline, RedisResult};
+
+/// So many elements are added or removed at a time.
+const BATCH: u64 = 1_000;
 
 /// A data type. The elements of its keys are consecutive numbers.
-pub(super) struct Collection {
-    pub(super) name: &'static str,
+pub(crate) struct Collection {
+    pub(crate) name: &'static str,
     /// The command that counts the elements.
-    pub(super) length: &'static str,
+    pub(crate) length: &'static str,
     /// Adds the elements with these numbers after the others.
-    pub(super) add: fn(&mut Pipeline, &Key, Range<u64>),
+    pub(crate) add: fn(&mut Pipeline, &Key, Range<u64>),
     /// Removes the oldest elements, which have these numbers.
-    pub(super) remove: fn(&mut Pipeline, &Key, Range<u64>),
+    pub(crate) remove: fn(&mut Pipeline, &Key, Range<u64>),
     /// What the commands need besides the elements. It is sent once, to the full key.
-    pub(super) setup: Option<&'static str>,
+    pub(crate) setup: Option<&'static str>,
     /// Each of these sequences leaves the key with the elements that it had. See [`Key::command`] for the words in lower case.
-    pub(super) sequences: &'static [&'static [&'static str]],
+    pub(crate) sequences: &'static [&'static [&'static str]],
 }
 
 /// A key, and the numbers of its elements.
-pub(super) struct Key {
-    pub(super) name: String,
-    pub(super) elements: Range<u64>,
+pub(crate) struct Key {
+    pub(crate) name: String,
+    pub(crate) elements: Range<u64>,
 }
 
-pub(super) const COLLECTIONS: [Collection; 6] = [
+pub(crate) const COLLECTIONS: [Collection; 6] = [
     Collection {
         name: "hash",
         length: "HLEN",
@@ -141,13 +144,37 @@ pub(super) const COLLECTIONS: [Collection; 6] = [
     },
 ];
 
+impl Collection {
+    /// Makes a key with so many elements.
+    pub(crate) fn fill(
+        &self,
+        connection: &mut Connection,
+        name: String,
+        size: u64,
+    ) -> RedisResult<Key> {
+        // No entry of a stream has the id 0.
+        let key = Key { name, elements: 1..size + 1 };
+        for numbers in batches(key.elements.clone()) {
+            let mut requests = redis::pipe();
+            (self.add)(&mut requests, &key, numbers);
+            requests.exec(connection)?;
+        }
+        Ok(key)
+    }
+}
+
+pub(crate) fn batches(numbers: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    let end = numbers.end;
+    numbers.step_by(BATCH as usize).map(move |start| start..end.min(start + BATCH))
+}
+
 impl Key {
-    pub(super) fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.elements.end - self.elements.start
     }
 
     /// The command that `template` stands for, on the element at `index`. `reply` is the reply to the command before it.
-    pub(super) fn command(&self, template: &str, index: u64, reply: &str) -> Cmd {
+    pub(crate) fn command(&self, template: &str, index: u64, reply: &str) -> Cmd {
         let mut command = Cmd::new();
         for word in template.split(' ') {
             match word {

@@ -4,7 +4,7 @@
 //! One connection sends one request at a time. It takes turns between the stores and the sizes for each sample, so a machine
 //! that changes its speed slows all of them.
 
-mod collection;
+pub(super) mod collection;
 mod table;
 
 use std::ops::Range;
@@ -15,7 +15,7 @@ use clap::{Args, value_parser};
 use rand::seq::SliceRandom as _;
 use redis::{Connection, Value};
 
-use self::collection::{COLLECTIONS, Collection, Key};
+use self::collection::{COLLECTIONS, Collection, Key, batches};
 use self::table::{Report, Row, Times};
 use super::store::Store;
 use super::system::System;
@@ -25,8 +25,6 @@ use crate::bench::write;
 
 /// The elements of the small key.
 const SMALL: u64 = 1_000;
-/// So many elements are added or removed at a time.
-const BATCH: u64 = 1_000;
 /// How often a command is timed on each key, for each round that is asked for.
 const SAMPLES_PER_ROUND: u32 = 15;
 
@@ -145,14 +143,9 @@ struct Subject<'a> {
 
 impl<'a> Subject<'a> {
     fn fill(collection: &'a Collection, store: &Store, size: u64) -> Result<Self> {
-        // No entry of a stream has the id 0.
-        let key = Key { name: format!("{} of {size}", collection.name), elements: 1..size + 1 };
         let mut connection = store.connect()?;
-        for numbers in batches(key.elements.clone()) {
-            let mut requests = redis::pipe();
-            (collection.add)(&mut requests, &key, numbers);
-            requests.exec(&mut connection)?;
-        }
+        let key =
+            collection.fill(&mut connection, format!("{} of {size}", collection.name), size)?;
         if let Some(setup) = collection.setup {
             key.command(setup, 0, "").exec(&mut connection)?;
         }
@@ -200,9 +193,4 @@ impl<'a> Subject<'a> {
         ensure!(length >= key.len(), "only {length} elements are left in the {}", key.name);
         Ok(())
     }
-}
-
-fn batches(numbers: Range<u64>) -> impl Iterator<Item = Range<u64>> {
-    let end = numbers.end;
-    numbers.step_by(BATCH as usize).map(move |start| start..end.min(start + BATCH))
 }

@@ -5,7 +5,6 @@
 
 mod admin;
 mod data;
-mod elections;
 mod nodes;
 mod report;
 mod steps;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::elections;
+use crate::bench::local::elections;
 use crate::bench::local::process::memory_kib;
 use crate::bench::local::store::free_ports;
 use crate::bench::local::system::Ports;

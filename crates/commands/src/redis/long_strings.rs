@@ -1,0 +1,71 @@
+//! Reads and writes whole strings of any length, for `BITOP`, `DUMP` and `RESTORE`. One operation takes only a part of a long one.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use flin_data::operation::{
+    BitField, BitFieldAction, Overflow, Read, Reply, StringWrite, TRANSACTION_BYTES_MAX,
+    VALUE_BYTES_MAX, Write,
+};
+use flin_data::transaction::Abort;
+use flin_rdb::SparseString;
+
+use crate::{Result, Tx};
+
+/// So many bytes are read at a time.
+const WINDOW_BYTES: usize = 1 << 20;
+/// They are about as much work as one element of a collection.
+const ELEMENT_BYTES: usize = 256;
+
+impl Tx<'_, '_> {
+    /// 0 for an absent key.
+    pub(super) fn string_length(&mut self, key: &Bytes) -> Result<usize> {
+        Ok(self.read(Read::Length { key: key.clone() })?.to_integer().unwrap_or(0) as usize)
+    }
+
+    /// A `range` of a string, which is not empty. The result is shorter where the string ends.
+    pub(super) fn string_part(&mut self, key: &Bytes, range: &Range<usize>) -> Result<Bytes> {
+        let (start, end) = (range.start as i64, range.end as i64 - 1);
+        let reply = self.read(Read::GetRange { key: key.clone(), start, end })?;
+        Ok(if let Reply::Bytes(part) = reply { part } else { Bytes::new() })
+    }
+
+    /// Builds a string of this `length`. `part` returns each of its ranges.
+    pub(super) fn build_string<P: AsRef<[u8]>>(
+        &mut self,
+        length: usize,
+        mut part: impl FnMut(&mut Self, Range<usize>) -> Result<P>,
+    ) -> Result<SparseString> {
+        self.expect_elements(length / ELEMENT_BYTES)?;
+        let mut string = SparseString::default();
+        for start in (0..length).step_by(WINDOW_BYTES) {
+            string.push(part(self, start..length.min(start + WINDOW_BYTES))?.as_ref());
+            if string.stored_bytes() > TRANSACTION_BYTES_MAX {
+                return Err(Abort::TooLarge.into());
+            }
+        }
+        Ok(string)
+    }
+
+    /// Replaces whatever `key` holds.
+    pub(super) fn store_string(&mut self, key: &Bytes, string: SparseString) -> Result<()> {
+        if string.length() <= VALUE_BYTES_MAX {
+            return self.write(Write::set(key.clone(), string.into_bytes())).map(drop);
+        }
+
+        // Its last bit gives it its length. Unlike a part, that also works below feature level 4.
+        let last_bit = BitField::bit((string.length() * 8 - 1) as u32);
+        let write =
+            StringWrite::BitFields(vec![(last_bit, BitFieldAction::Set(0, Overflow::Wrap))]);
+        self.write(Write::Delete { keys: vec![key.clone()] })?;
+        self.write_or_roll_back(Write::String { key: key.clone(), write })?;
+        for (offset, value) in string.into_parts() {
+            self.write_or_roll_back(Write::SetRange {
+                key: key.clone(),
+                offset: offset as i64,
+                value,
+            })?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,220 @@
+//! The keys of a Raft group that a full cache evicts next.
+//!
+//! As in Redis, they are the best of a sample, so no order of all keys has to be kept. A sample has the keys of one range of hashes,
+//! from all partitions of the group. The next one begins where the last has ended, like the hand of a clock. Keys that expire
+//! soonest come from the expiry indexes instead, and so do those with a time to live if there are few of them.
+
+use std::ops::ControlFlow;
+use std::{iter, mem};
+
+use bytes::Bytes;
+use flin_data::keys::{EngineKey, hash_of, indexes};
+use flin_storage::engine::{Edit, Engine, Result};
+use flin_storage::ids::{PartitionId, Timestamp};
+
+use super::sample::{self, HASHES, LedPartition};
+use crate::eviction_policy::EvictionOrder;
+
+/// So many keys are looked at for each that is evicted.
+const SAMPLED_PER_EVICTION: usize = 6;
+/// The keys of a sample: so many for each partition, which costs a seek, within these limits.
+const SAMPLED_PER_PARTITION: usize = 32;
+const SAMPLED_MIN: usize = 1_024;
+const SAMPLED_MAX: usize = 8_192;
+/// The most memory of a sample, which only long keys reach.
+const SAMPLE_BYTES_MAX: usize = 2 << 20;
+
+#[derive(Default)]
+pub(super) struct Candidates {
+    /// The best one is last.
+    best: Vec<Candidate>,
+    /// The hash at which the next sample begins.
+    hand: u64,
+    /// How far the hand has moved since it last found a key.
+    searched: u64,
+    /// Keys that expire earlier are among the best, or evicted. A scan would pass their tombstones.
+    expiries_from: Timestamp,
+}
+
+struct Candidate {
+    /// The least goes first: the expiry or the last use, and a random number.
+    rank: (u64, u64),
+    partition: PartitionId,
+    key: Bytes,
+}
+
+/// Where and how candidates are looked for.
+pub(super) struct Search<'a> {
+    pub(super) engine: &'a dyn Engine,
+    pub(super) partitions: Vec<LedPartition<'a>>,
+    pub(super) order: EvictionOrder,
+    pub(super) all_keys: bool,
+    pub(super) seed: u64,
+}
+
+#[derive(Default)]
+struct Sample {
+    keys: Vec<Candidate>,
+    bytes: usize,
+    /// A partition has more keys than the sample, which expire after this time but perhaps before those of other partitions.
+    complete_until: Option<u64>,
+}
+
+impl Candidates {
+    /// The next key. One that was used since it was sampled is passed over.
+    pub(super) fn pop(&mut self, search: &Search<'_>) -> Option<(PartitionId, Bytes)> {
+        let is_unused = |Candidate { rank, partition, key }: &Candidate| {
+            search.order != EvictionOrder::LeastRecentlyUsed
+                || search.last_use(*partition, key) <= rank.0
+        };
+        let next = iter::from_fn(|| self.best.pop()).find(is_unused)?;
+        Some((next.partition, next.key))
+    }
+
+    /// Takes the keys of an entry that expire too soon for the next sample.
+    pub(super) fn note(&mut self, edits: &[Edit]) {
+        if self.expiries_from == Timestamp::default() {
+            return;
+        }
+        for edit in edits {
+            if let Edit::Record { key, value, .. } = edit
+                && let Some(expires) = indexes::expiry_of(&indexes::entry_of(value.as_deref()))
+                && expires < self.expiries_from
+                && let Some((partition, EngineKey::Data(key))) = EngineKey::parse(key)
+            {
+                let (rank, key) = ((expires.0, 0), Bytes::copy_from_slice(key));
+                let at = self.best.partition_point(|candidate| candidate.rank > rank);
+                self.best.insert(at, Candidate { rank, partition, key });
+            }
+        }
+        let bytes: usize = self.best.iter().map(Candidate::bytes).sum();
+        if self.best.len() > SAMPLED_MAX || bytes > SAMPLE_BYTES_MAX {
+            self.forget(true);
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.best.is_empty()
+    }
+
+    /// Forgets what later keys may have made wrong: which expire soonest, and unless a search `goes_on`, where it has found none.
+    pub(super) fn forget(&mut self, goes_on: bool) {
+        if !goes_on {
+            self.searched = 0;
+        }
+        if mem::take(&mut self.expiries_from) != Timestamp::default() {
+            self.best.clear();
+        }
+    }
+
+    /// Takes the next sample. Returns false if the group is known to have no key to evict.
+    pub(super) fn refill(&mut self, search: &Search<'_>) -> Result<bool> {
+        let count =
+            (SAMPLED_PER_PARTITION * search.partitions.len()).clamp(SAMPLED_MIN, SAMPLED_MAX);
+        let mut sample = match search.order {
+            EvictionOrder::SoonestExpiry => Sample::default(),
+            _ => self.sample_by_hash(search, count)?,
+        };
+        if !search.all_keys && sample.keys.len() < count / SAMPLED_PER_PARTITION {
+            sample = search.sample_by_expiry(self.expiries_from, count)?;
+            if sample.keys.is_empty() && mem::take(&mut self.expiries_from) != Timestamp::default()
+            {
+                sample = search.sample_by_expiry(self.expiries_from, count)?;
+            }
+        }
+
+        let Sample { mut keys, complete_until, .. } = sample;
+        keys.sort_unstable_by_key(|candidate| candidate.rank);
+        keys.truncate(keys.len().div_ceil(SAMPLED_PER_EVICTION));
+        keys.retain(|candidate| complete_until.is_none_or(|last| candidate.rank.0 <= last));
+        keys.reverse();
+        self.best = keys;
+        if let Some(worst) = self.best.first() {
+            self.searched = 0;
+            if search.order == EvictionOrder::SoonestExpiry {
+                self.expiries_from = Timestamp(worst.rank.0);
+            }
+        }
+        Ok(!self.best.is_empty() || (search.all_keys && self.searched < HASHES))
+    }
+
+    /// The evictable ones among about `count` keys at the hand.
+    fn sample_by_hash(&mut self, search: &Search<'_>, count: usize) -> Result<Sample> {
+        let width = (HASHES / search.keys() * count as u64).min(HASHES);
+        // A short rest would be a small sample, whose best key may be in use.
+        let start = self.hand.min(HASHES - width);
+        self.hand = (start + width) % HASHES;
+        self.searched = self.searched.saturating_add(width);
+
+        let mut sample = Sample::default();
+        for &led in &search.partitions {
+            sample::by_hash(search.engine, led, start..start + width, |key, entry| {
+                match entry.is_some_and(|entry| entry.is_evictable(key, search.all_keys)) {
+                    true => sample.add(search.candidate(led.0, key, Timestamp::default())),
+                    false => ControlFlow::Continue(()),
+                }
+            })?;
+        }
+        Ok(sample)
+    }
+}
+
+impl Search<'_> {
+    /// About `count` keys: those of each partition that expire first, `from` that time on.
+    fn sample_by_expiry(&self, from: Timestamp, count: usize) -> Result<Sample> {
+        let mut sample = Sample::default();
+        for &led in &self.partitions {
+            let share = led.1.keys * count as u64 / self.keys();
+            let end = sample.keys.len() + SAMPLED_PER_EVICTION + share as usize;
+            sample::by_expiry(self.engine, led, from, |key, expires| {
+                let flow = sample.add(self.candidate(led.0, key, expires));
+                if flow.is_continue() && sample.keys.len() < end {
+                    return flow;
+                }
+                if self.order == EvictionOrder::SoonestExpiry {
+                    sample.complete_until =
+                        sample.complete_until.into_iter().chain([expires.0]).min();
+                }
+                ControlFlow::Break(())
+            })?;
+        }
+        Ok(sample)
+    }
+
+    /// The number of all keys, but at least one.
+    fn keys(&self) -> u64 {
+        self.partitions.iter().map(|(_, state)| state.keys).sum::<u64>().max(1)
+    }
+
+    fn candidate(&self, partition: PartitionId, key: &[u8], expires: Timestamp) -> Candidate {
+        let first = match self.order {
+            EvictionOrder::SoonestExpiry => expires.0,
+            EvictionOrder::LeastRecentlyUsed => self.last_use(partition, key),
+            EvictionOrder::Random => 0,
+        };
+        let rank = (first, hash_of(&(hash_of(key) ^ self.seed).to_le_bytes()));
+        Candidate { rank, partition, key: Bytes::copy_from_slice(key) }
+    }
+
+    fn last_use(&self, partition: PartitionId, key: &[u8]) -> u64 {
+        self.engine.last_use(&EngineKey::Data(key).to_bytes(partition))
+    }
+}
+
+impl Candidate {
+    fn bytes(&self) -> usize {
+        size_of::<Candidate>() + self.key.len()
+    }
+}
+
+impl Sample {
+    fn add(&mut self, candidate: Candidate) -> ControlFlow<()> {
+        self.bytes += candidate.bytes();
+        self.keys.push(candidate);
+        if self.bytes < SAMPLE_BYTES_MAX {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    }
+}

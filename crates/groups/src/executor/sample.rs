@@ -1,0 +1,83 @@
+//! Samples of a partition's keys from its indexes. A scan of those reads no value, and does not count as a use of the keys.
+
+use std::ops::{ControlFlow, Range};
+
+use bytes::Bytes;
+use flin_data::database::Database;
+use flin_data::keys::{EngineKey, HASH_BITS, PartitionState, Record, expiry_range, hash_range};
+use flin_storage::engine::{Engine, Result};
+use flin_storage::ids::{PartitionId, Timestamp};
+
+/// The end of the range of hashes.
+pub(super) const HASHES: u64 = 1 << HASH_BITS;
+
+/// The most records, and bytes of them, that an estimate reads.
+const ESTIMATE_RECORDS: usize = 64;
+const ESTIMATE_BYTES: usize = 1 << 20;
+
+/// A partition that is led here.
+pub(super) type LedPartition<'a> = (PartitionId, &'a PartitionState);
+
+/// Visits the keys of clients that have these `hashes`, each with its entry in the index. Names and values have no influence on
+/// the choice.
+pub(super) fn by_hash(
+    engine: &dyn Engine,
+    (partition, state): LedPartition<'_>,
+    hashes: Range<u64>,
+    mut visit: impl FnMut(&[u8], Option<Record>) -> ControlFlow<()>,
+) -> Result<()> {
+    for database in Database::selected(None).into_iter().filter(|it| state.keys_in(*it) > 0) {
+        let (from, mut to) = hash_range(partition, database, hashes.start);
+        if hashes.end < HASHES {
+            to = hash_range(partition, database, hashes.end).0.into();
+        }
+        engine.scan(&from, &to, &mut |row, entry| match EngineKey::parse(row) {
+            Some((_, EngineKey::Hash(_, key))) => {
+                visit(key, Record::parse(&Bytes::copy_from_slice(entry)))
+            }
+            _ => ControlFlow::Continue(()),
+        })?;
+    }
+    Ok(())
+}
+
+/// Visits the keys that expire at `from` or later, the soonest first.
+pub(super) fn by_expiry(
+    engine: &dyn Engine,
+    (partition, state): LedPartition<'_>,
+    from: Timestamp,
+    mut visit: impl FnMut(&[u8], Timestamp) -> ControlFlow<()>,
+) -> Result<()> {
+    let (from, to) = expiry_range(partition, from.max(state.due_from), Timestamp(u64::MAX));
+    engine.scan(&from, &to, &mut |row, _| match EngineKey::parse(row) {
+        Some((_, EngineKey::Expiry(expires, key))) => visit(key, expires),
+        _ => ControlFlow::Continue(()),
+    })
+}
+
+/// The bytes of a partition, if its keys are like a sample on average. Only for keys from before feature level 3.
+pub(super) fn estimate_bytes(engine: &dyn Engine, led: LedPartition<'_>) -> Result<u64> {
+    let mut rows = Vec::new();
+    by_hash(engine, led, 0..HASHES, |key, _| {
+        rows.push((key.len() as u64, EngineKey::Data(key).to_bytes(led.0)));
+        if rows.len() < ESTIMATE_RECORDS {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })?;
+
+    let (mut records, mut bytes, mut read_bytes) = (0, 0_u64, 0);
+    for (key_bytes, row) in rows {
+        engine.scan(&row, &[&row[..], b"\0"].concat(), &mut |_, value| {
+            let record = Record::parse(&Bytes::copy_from_slice(value));
+            bytes += key_bytes + record.map_or(0, |record| record.data_bytes());
+            (records, read_bytes) = (records + 1, read_bytes + value.len());
+            ControlFlow::Break(())
+        })?;
+        if read_bytes >= ESTIMATE_BYTES {
+            break;
+        }
+    }
+    Ok(bytes.saturating_mul(led.1.keys).checked_div(records).unwrap_or(0))
+}

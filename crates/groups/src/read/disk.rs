@@ -1,0 +1,126 @@
+//! Decides on which thread a read waits for the disk.
+//!
+//! A change of thread costs more than a read from the page cache or from a fast local disk. So reads that miss stay on their event
+//! loop while they are quick. Once they are slow, the loop would wait while the disk could serve many at once. Records are then loaded
+//! by *readers*, and all other reads leave the loop with a permit.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use flin_data::operation::VALUE_BYTES_MAX;
+use flin_storage::blocking::Blocking;
+use flin_storage::engine::Engine;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::spawn_blocking;
+
+use crate::clock::Clock;
+use crate::prefetch::Prefetch;
+
+/// A read is quick if it takes less for each key. What it takes beyond that is a debt, which quicker reads pay off.
+const QUICK_US: u64 = 100;
+/// The disk is slow above half of this debt.
+const DEBT_US_MAX: u64 = 40_000;
+/// How many threads load records at a time.
+const READERS: usize = 16;
+
+/// The disk of a node, as its reads see it.
+pub(crate) struct Disk {
+    engine: Arc<dyn Engine>,
+    clock: Arc<dyn Clock>,
+    pub(crate) blocking: Blocking,
+    debt_us: AtomicU64,
+    readers: Mutex<Readers>,
+    /// One for each read that has left its loop.
+    permits: Semaphore,
+}
+
+/// A reader goes on with the next load that waits, so under load it sleeps only for the disk.
+#[derive(Default)]
+struct Readers {
+    running: usize,
+    /// The keys, how many of them are missing, and who waits for them.
+    loads: VecDeque<(Prefetch, usize, oneshot::Sender<()>)>,
+}
+
+impl Disk {
+    /// A value may have the greatest size allowed, and is in memory twice before it counts as an unsent reply. So there are as many
+    /// permits as `answer_bytes_max` has room for.
+    pub(crate) fn new(
+        engine: Arc<dyn Engine>,
+        clock: Arc<dyn Clock>,
+        blocking: Blocking,
+        answer_bytes_max: u64,
+    ) -> Self {
+        let permits = (answer_bytes_max / (2 * VALUE_BYTES_MAX as u64)).clamp(2, 64) as usize;
+        let (readers, permits) = (Mutex::default(), Semaphore::new(permits));
+        Disk { engine, clock, blocking, debt_us: AtomicU64::new(0), readers, permits }
+    }
+
+    pub(crate) fn is_quick(&self) -> bool {
+        self.debt_us.load(Relaxed) <= DEBT_US_MAX / 2
+    }
+
+    /// Calls `read`, which looks up so many `keys`, and learns from its time.
+    pub(super) fn timed<T>(&self, keys: usize, read: impl FnOnce() -> T) -> T {
+        let (began_us, result) = (self.clock.monotonic_us(), read());
+        let (debt_us, allowed_us) = (self.debt_us.load(Relaxed), keys as u64 * QUICK_US);
+        // Readers also wait for the processor. A few of them that wait long must not keep the loops from a quick disk.
+        let counted_us_max = if self.is_quick() { u64::MAX } else { 2 * allowed_us };
+        let took_us = (self.clock.monotonic_us() - began_us).min(counted_us_max);
+        let new_us = (debt_us + took_us).saturating_sub(allowed_us).min(DEBT_US_MAX);
+        if new_us != debt_us {
+            self.debt_us.store(new_us, Relaxed);
+        }
+        result
+    }
+
+    /// Loads so many `missing` records among `keys` into the cache, on this thread. An error is left to the reads themselves.
+    pub(super) fn preload(&self, keys: &Prefetch, missing: usize) {
+        let _ = self.timed(missing, || self.engine.preload(&mut keys.preloaded()));
+    }
+
+    /// The same on the thread of a reader, if some are missing.
+    pub(crate) async fn preload_on_reader(self: &Arc<Self>, keys: Prefetch) {
+        let missing = keys.preloaded().filter(|key| self.engine.peek(key).is_none()).count();
+        if missing == 0 {
+            return;
+        }
+        let (loaded, is_loaded) = oneshot::channel();
+        let begins = {
+            let mut readers = self.readers();
+            readers.loads.push_back((keys, missing, loaded));
+            let begins = readers.running < READERS;
+            readers.running += usize::from(begins);
+            begins
+        };
+        if begins {
+            let disk = self.clone();
+            spawn_blocking(move || disk.run_reader());
+        }
+        let _ = is_loaded.await;
+    }
+
+    fn run_reader(&self) {
+        let next = || {
+            let mut readers = self.readers();
+            let load = readers.loads.pop_front();
+            readers.running -= usize::from(load.is_none());
+            load
+        };
+        while let Some((keys, missing, loaded)) = next() {
+            self.preload(&keys, missing);
+            let _ = loaded.send(());
+        }
+    }
+
+    fn readers(&self) -> MutexGuard<'_, Readers> {
+        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Calls `read`, which may take long, while another thread goes on with the event loop.
+    pub(crate) async fn leave_loop<T>(&self, read: impl FnOnce() -> T) -> T {
+        let _permit = self.permits.acquire().await;
+        self.blocking.run(read)
+    }
+}

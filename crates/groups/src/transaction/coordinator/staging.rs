@@ -1,0 +1,99 @@
+//! Sends the elements of large values ahead of their transaction. [`PagedCopy`] has the protocol.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use flin_data::slot::partition_of_key;
+use flin_data::transaction::{Abort, Commit, Page, PagedCopy, Status, TransactionWrite};
+use flin_storage::ids::PartitionId;
+
+use super::{Attempt, Coordinator, Failure, not_done};
+use crate::routing::requests::Requests;
+use crate::transaction::participants::for_all;
+
+impl<R: Requests> Coordinator<R> {
+    /// Locks `keys`, and stages everything that `commit` needs, with one page in each entry.
+    pub(super) async fn stage(
+        &self,
+        attempt: &mut Attempt,
+        keys: &BTreeSet<Bytes>,
+        commit: &mut Commit,
+        deadline_ms: u64,
+    ) -> Result<(), Failure> {
+        // Earlier locks may have run out, or be of other keys. If these are refused, those still have to be released.
+        let locked_first = attempt.locked.clone();
+        let locked = self.lock(attempt, keys, deadline_ms).await;
+        attempt.locked.extend(&locked_first);
+        locked?;
+        self.send_page(attempt, None).await?;
+        // What has changed before the locks would be found only after the last page.
+        for (partition, prepare) in &commit.prepares {
+            self.validate(*partition, prepare).await?;
+        }
+
+        if let Some(copy) = commit.copy.take() {
+            self.copy_pages(attempt, copy).await?;
+        }
+        while let Some(result) = commit.results.pop() {
+            let to = result.to.clone();
+            for page in result {
+                self.send_page(attempt, Some((&to, page))).await?;
+            }
+        }
+        self.pass_fences(&locked_first, commit).await
+    }
+
+    /// Stages the elements of a copy, with one page in memory at a time.
+    async fn copy_pages(&self, attempt: &Attempt, mut copy: PagedCopy) -> Result<(), Failure> {
+        let replicas = self.replicas(attempt);
+        while let Some(fetch) = copy.next_fetch() {
+            let rows = replicas.rows(&copy.from, fetch).await;
+            let page = rows.and_then(|rows| copy.next_page(rows));
+            let page = page.map_err(|abort| Failure::of_read(abort, &replicas))?;
+            self.send_page(attempt, Some((&copy.to, page))).await?;
+        }
+        Ok(())
+    }
+
+    /// Stages a page of a key. The other partitions get an empty one, which keeps their locks.
+    async fn send_page(
+        &self,
+        attempt: &Attempt,
+        page: Option<(&Bytes, Page)>,
+    ) -> Result<(), Failure> {
+        let locked = Vec::from_iter(attempt.locked.iter().copied());
+        let mut steps = for_all(&locked, &TransactionWrite::Stage(Page::default()));
+        let step = |(key, page): (&Bytes, _)| {
+            (partition_of_key(key, attempt.partitions), TransactionWrite::Stage(page))
+        };
+        steps.extend(page.map(step));
+
+        let statuses = self.participants.send_with_retries(attempt.id, steps, |_| true).await;
+        for status in statuses.into_values() {
+            if status.map_err(not_done)? != Status::Locked {
+                return Err(Failure::Aborted(Abort::Conflict));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the transaction pass the fences that were raised since it has read its keys.
+    ///
+    /// Those fences are meant for others: nobody inquires about a transaction, or orders a flush after it, before it has sent
+    /// a `Prepare`. What they have changed is found by its marks. Those of messages are sure only in the partitions that were
+    /// `locked_first`.
+    async fn pass_fences(
+        &self,
+        locked_first: &BTreeSet<PartitionId>,
+        commit: &mut Commit,
+    ) -> Result<(), Failure> {
+        let is_sure =
+            |it: &PartitionId| locked_first.contains(it) || !commit.with_messages.contains(it);
+        let partitions = Vec::from_iter(commit.prepares.keys().copied().filter(is_sure));
+        let indexes = self.applied_indexes(&partitions).await.map_err(not_done)?;
+        for (partition, index) in partitions.into_iter().zip(indexes) {
+            commit.prepares.entry(partition).and_modify(|share| share.read_index = index);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,187 @@
+//! On which thread a read waits for the disk, and how often it asks the engine.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{mem, thread};
+
+use bytes::Bytes;
+use flin_data::operation::{Read, Reply, Write};
+use flin_engine::table::{Table, TableOptions};
+use flin_fakes::MemoryEngine;
+use flin_groups::Input;
+use flin_groups::clock::{Clock, Sleep};
+use flin_groups::routing::requests::Requests;
+use flin_storage::blocking::Blocking;
+use flin_storage::engine::{
+    DiskBytes, Engine, KeyRange, ReadView, Reader, Result, Stage, Visit, WriteBatch,
+};
+use flin_storage::ids::{NodeId, Timestamp};
+
+use crate::ask;
+use crate::test_cluster::PARTITION;
+use crate::test_cluster::node::TestNode;
+
+/// A disk whose lookups take time, and the clock that shows it.
+#[derive(Default)]
+struct Disk {
+    rows: MemoryEngine,
+    lookup_us: AtomicU64,
+    spent_us: AtomicU64,
+    /// The number of keys of each lookup, and its thread.
+    lookups: Mutex<Vec<(usize, thread::ThreadId)>>,
+}
+
+struct SlowEngine(Arc<Disk>);
+struct DiskClock(Arc<Disk>, Arc<dyn Clock>);
+
+impl Clock for DiskClock {
+    fn now(&self) -> Timestamp {
+        self.1.now()
+    }
+
+    fn monotonic_us(&self) -> u64 {
+        self.1.monotonic_us() + self.0.spent_us.load(Relaxed)
+    }
+
+    /// Leases last.
+    fn boot_us(&self) -> u64 {
+        self.1.boot_us()
+    }
+
+    fn sleep(&self, duration: Duration) -> Sleep {
+        self.1.sleep(duration)
+    }
+}
+
+impl Reader for SlowEngine {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        Ok(self.get_many(&[key])?.remove(0))
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.0.rows.scan(from, to, visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.0.rows.scan_back(from, to, visit)
+    }
+}
+
+impl Engine for SlowEngine {
+    fn get_many(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
+        let Disk { rows, lookup_us, spent_us, lookups } = &*self.0;
+        spent_us.fetch_add(lookup_us.load(Relaxed), Relaxed);
+        lookups.lock().expect("no panic").push((keys.len(), thread::current().id()));
+        rows.get_many(keys)
+    }
+
+    fn has_large_values(&self) -> bool {
+        false
+    }
+
+    fn write(&self, batch: WriteBatch) -> Result<()> {
+        self.0.rows.write(batch)
+    }
+
+    fn flush(&self) -> Result<()> {
+        self.0.rows.flush()
+    }
+
+    fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.0.rows.get_persisted(key)
+    }
+
+    fn with_snapshot(&self, read: ReadView<'_>) -> Result<()> {
+        self.0.rows.with_snapshot(read)
+    }
+
+    fn with_memory(&self, _: ReadView<'_>) -> Result<bool> {
+        Ok(false)
+    }
+
+    fn reclaim(&self, _: &[u8], _: &[u8]) {}
+
+    fn disk_bytes(&self, range: &KeyRange) -> DiskBytes {
+        self.0.rows.disk_bytes(range)
+    }
+
+    fn stage(&self, name: &str) -> Result<Box<dyn Stage + Send>> {
+        self.0.rows.stage(name)
+    }
+
+    fn install(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
+        self.0.rows.install(name, ranges)
+    }
+
+    fn discard_stage(&self, name: &str) -> Result<()> {
+        self.0.rows.discard_stage(name)
+    }
+}
+
+/// A leader with a lease.
+fn node_on(disk: &Arc<Disk>, blocking: Blocking) -> TestNode {
+    let mut node = TestNode::configured(NodeId(1), 1, |deps| {
+        let options = TableOptions { dirty_bytes: 1 << 20, cache_bytes: 1 << 20 };
+        deps.engine = Arc::new(Table::new(SlowEngine(disk.clone()), options));
+        deps.clock = Arc::new(DiskClock(disk.clone(), deps.clock.clone()));
+        deps.blocking = blocking;
+    });
+    node.tell(Input::Cluster(node.state().into()));
+    node.learn_state();
+    node.run_seconds(3);
+    node.read_now("lease");
+    node.turn();
+    node
+}
+
+/// Reads so many keys that were never read. Returns the keys of each lookup, and whether it was on this thread.
+async fn lookups(node: &TestNode, disk: &Disk, count: usize) -> Vec<(usize, bool)> {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    disk.lookups.lock().expect("no panic").clear();
+    let keys = (0..count).map(|_| NEXT.fetch_add(1, Relaxed).to_string().into()).collect();
+    let replies = node.router().read(PARTITION, vec![Read::GetMany { keys }]).await;
+    assert_eq!(replies, Ok(vec![Reply::Array(vec![Reply::Nil; count])]));
+
+    let lookups = mem::take(&mut *disk.lookups.lock().expect("no panic"));
+    lookups.into_iter().map(|(keys, thread)| (keys, thread == thread::current().id())).collect()
+}
+
+#[tokio::test]
+async fn miss_is_looked_up_once_on_its_thread_while_the_disk_is_quick_and_else_by_a_reader() {
+    let disk = Arc::new(Disk::default());
+    let node = node_on(&disk, Blocking(|_| panic!("no read of records leaves its loop")));
+    assert_eq!(lookups(&node, &disk, 1).await, [(1, true)]);
+    assert_eq!(lookups(&node, &disk, 20).await, [(20, true)]);
+
+    disk.lookup_us.store(30_000, Relaxed);
+    assert_eq!(lookups(&node, &disk, 1).await, [(1, true)]);
+    assert_eq!(lookups(&node, &disk, 1).await, [(1, false)]);
+
+    disk.lookup_us.store(20, Relaxed);
+    for _ in 0..130 {
+        lookups(&node, &disk, 1).await;
+    }
+    assert_eq!(lookups(&node, &disk, 1).await, [(1, true)]);
+}
+
+#[tokio::test]
+async fn long_read_leaves_its_loop_although_the_disk_is_quick() {
+    static LEFT: AtomicU64 = AtomicU64::new(0);
+    let leave = |work: &mut dyn FnMut()| {
+        LEFT.fetch_add(1, Relaxed);
+        work();
+    };
+    let mut node = node_on(&Arc::default(), Blocking(leave));
+    let keys = Vec::from_iter((0..5).map(|number| Bytes::from(number.to_string())));
+    for key in &keys {
+        assert_eq!(ask(&mut node, Write::set(key.clone(), vec![7; 1 << 20])), Ok(Reply::Ok));
+    }
+
+    for (count, left) in [(2, 0), (5, 1)] {
+        LEFT.store(0, Relaxed);
+        let read = Read::GetMany { keys: keys[..count].to_vec() };
+        let replies = node.router().read(PARTITION, vec![read]).await.unwrap();
+        assert_eq!((replies[0].value_bytes(), LEFT.load(Relaxed)), (count << 20, left));
+    }
+}

@@ -1,0 +1,103 @@
+//! A string of up to 512 MiB without its zeros in memory. Long strings are nearly always bitmaps.
+
+use std::iter;
+
+use bytes::{BufMut, Bytes};
+
+use crate::encode::output::{put_length, put_trailer};
+use crate::format::{COMPRESSED_STRING, VERSION_REDIS_5, tag};
+
+/// A block is left out if it has only zeros.
+const BLOCK_BYTES: usize = 4 << 10;
+static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+
+/// The longest run of literals in LZF, and the shortest and longest reference in its long form.
+const LITERALS_MAX: usize = 32;
+const REPEATED_MIN: usize = 9;
+const REPEATED_MAX: usize = REPEATED_MIN + 255;
+
+/// A string that is built from its beginning to its end.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct SparseString {
+    length: usize,
+    /// Each with its offset. None crosses the boundary of a block.
+    parts: Vec<(usize, Bytes)>,
+    stored_bytes: usize,
+}
+
+impl SparseString {
+    /// Appends `bytes`.
+    pub fn push(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let part;
+            (part, bytes) =
+                bytes.split_at(bytes.len().min(BLOCK_BYTES - self.length % BLOCK_BYTES));
+            if *part != ZEROS[..part.len()] {
+                self.parts.push((self.length, Bytes::copy_from_slice(part)));
+                self.stored_bytes += part.len();
+            }
+            self.length += part.len();
+        }
+    }
+
+    /// Its length.
+    pub fn length(&self) -> usize {
+        self.length
+    }
+
+    /// The bytes of its parts.
+    pub fn stored_bytes(&self) -> usize {
+        self.stored_bytes
+    }
+
+    /// The parts between the zeros, each with its offset.
+    pub fn into_parts(self) -> Vec<(usize, Bytes)> {
+        self.parts
+    }
+
+    /// The whole string.
+    pub fn into_bytes(self) -> Bytes {
+        let mut whole = vec![0; self.length];
+        for (offset, part) in self.parts {
+            whole[offset..][..part.len()].copy_from_slice(&part);
+        }
+        whole.into()
+    }
+
+    /// The payload for `RESTORE`. Its zeros are compressed with LZF, to 12 KiB for each MiB.
+    pub fn into_payload(self) -> Bytes {
+        let (mut compressed, mut end) = (Vec::new(), 0);
+        for (offset, part) in self.parts.into_iter().chain(iter::once((self.length, Bytes::new())))
+        {
+            put_zeros(offset - end, &mut compressed);
+            put_literals(&part, &mut compressed);
+            end = offset + part.len();
+        }
+
+        let mut out = vec![tag::STRING, COMPRESSED_STRING];
+        put_length(compressed.len() as u64, &mut out);
+        put_length(self.length as u64, &mut out);
+        out.append(&mut compressed);
+        put_trailer(VERSION_REDIS_5, &mut out);
+        out.into()
+    }
+}
+
+fn put_literals(bytes: &[u8], out: &mut Vec<u8>) {
+    for run in bytes.chunks(LITERALS_MAX) {
+        out.put_u8(run.len() as u8 - 1);
+        out.put_slice(run);
+    }
+}
+
+/// One zero, and then references to the byte before.
+fn put_zeros(count: usize, out: &mut Vec<u8>) {
+    put_literals(&ZEROS[..count.min(1)], out);
+    let mut rest = count.saturating_sub(1);
+    while rest >= REPEATED_MIN {
+        let repeated = rest.min(REPEATED_MAX);
+        out.put_slice(&[0xE0, (repeated - REPEATED_MIN) as u8, 0]);
+        rest -= repeated;
+    }
+    put_literals(&ZEROS[..rest], out);
+}

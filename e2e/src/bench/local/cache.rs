@@ -1,0 +1,166 @@
+//! The hit rate of `allkeys-lru` in one node of Flin, in Redis, and in an exact LRU, on one trace and with the same bytes stored.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use anyhow::{Result, ensure};
+use rand::distr::Distribution as _;
+use rand::distr::weighted::WeightedIndex;
+use rand::rngs::SmallRng;
+use rand::{Rng as _, SeedableRng as _};
+use redis::Connection;
+use serde::{Deserialize, Serialize};
+
+use super::Options;
+use super::store::Store;
+use super::system::System;
+use crate::bench::document::{Part, STRINGS};
+use crate::bench::environment::Host;
+use crate::bench::write;
+
+/// Its part of the page.
+const PART: Part = Part("cargo xtask bench --cache");
+
+const KEYS: usize = 100_000;
+const LIMIT_BYTES: usize = 128 << 20;
+/// As in YCSB.
+const ZIPF_EXPONENT: f64 = 0.99;
+/// The values have between so many bytes, with as many in each power of ten.
+const VALUE_BYTES: [f64; 2] = [100.0, 100_000.0];
+/// So many requests are sent at a time.
+const BATCH: usize = 16;
+/// The requests of a phase. All but the last warm the caches up.
+const PHASE_REQUESTS: usize = 80_000;
+const PHASES: usize = 3;
+
+/// Everything that one run found: the JSON of `--out`.
+#[derive(Debug, Serialize, Deserialize)]
+struct Report {
+    #[serde(flatten)]
+    host: Host,
+    flin: String,
+    redis: String,
+    /// For Flin, Redis and the exact LRU: the hits of the last phase, and the bytes of keys and values after it.
+    caches: [(usize, usize); 3],
+}
+
+#[derive(Default)]
+struct ExactLru {
+    last_uses: BTreeMap<usize, usize>,
+    by_last_use: BTreeMap<usize, usize>,
+    now: usize,
+    bytes: usize,
+}
+
+impl ExactLru {
+    fn note_use(&mut self, key: usize, sizes: &[usize]) {
+        self.now += 1;
+        match self.last_uses.insert(key, self.now) {
+            Some(earlier) => _ = self.by_last_use.remove(&earlier),
+            None => self.bytes += name(key).len() + sizes[key],
+        }
+        self.by_last_use.insert(self.now, key);
+        while self.bytes > LIMIT_BYTES
+            && let Some((_, oldest)) = self.by_last_use.pop_first()
+        {
+            self.last_uses.remove(&oldest);
+            self.bytes -= name(oldest).len() + sizes[oldest];
+        }
+    }
+}
+
+/// Measures, prints the table and writes the files.
+///
+/// # Errors
+/// When a request fails.
+pub(crate) fn run(local: &Options) -> Result<()> {
+    local.prepare()?;
+    ensure!(local.only.is_none(), "this benchmark has no parts to choose from");
+    let mut programs = local.programs.clone();
+    programs.node_flags =
+        vec![format!("--evict-above-bytes={LIMIT_BYTES}"), "--eviction-policy=allkeys-lru".into()];
+    let start = |system| Store::start(system, &local.data, &programs);
+    let stores = [start(System::FlinOne)?, start(System::RedisEverySecond)?];
+    let (mut flin, mut redis) = (stores[0].connect()?, stores[1].connect()?);
+
+    let (random, [least, most]) = (&mut SmallRng::seed_from_u64(1), VALUE_BYTES);
+    let sizes =
+        Vec::from_iter((0..KEYS).map(|_| (least * (most / least).powf(random.random())) as usize));
+    let zipf = WeightedIndex::new((1..=KEYS).map(|rank| (rank as f64).powf(-ZIPF_EXPONENT)))?;
+    let (mut exact, mut maxmemory, mut caches) = (ExactLru::default(), LIMIT_BYTES, [(0, 0); 3]);
+    for _ in 0..PHASES {
+        let settings =
+            ("appendonly", "no", "maxmemory-policy", "allkeys-lru", "maxmemory", maxmemory);
+        redis::cmd("CONFIG").arg("SET").arg(settings).exec(&mut redis)?;
+        let mut hits = [0; 3];
+        for _ in 0..PHASE_REQUESTS / BATCH {
+            let keys = Vec::from_iter((0..BATCH).map(|_| zipf.sample(random)));
+            hits[0] += get_or_set(&mut flin, &keys, &sizes)?;
+            hits[1] += get_or_set(&mut redis, &keys, &sizes)?;
+            hits[2] += keys.iter().filter(|key| exact.last_uses.contains_key(key)).count();
+            keys.iter().for_each(|key| exact.note_use(*key, &sizes));
+        }
+
+        let bytes =
+            [stored_bytes(&mut flin, &sizes)?, stored_bytes(&mut redis, &sizes)?, exact.bytes];
+        caches = [0, 1, 2].map(|cache| (hits[cache], bytes[cache]));
+        // Redis also counts what its allocator wastes.
+        maxmemory = maxmemory * bytes[0] / bytes[1];
+    }
+
+    let (flin, redis) = (
+        env!("CARGO_PKG_VERSION").to_owned(),
+        programs.versions()?.remove("Redis").unwrap_or_default(),
+    );
+    let report = Report { host: Host::read()?, flin, redis, caches };
+    stores.into_iter().try_for_each(Store::stop)?;
+    write(&report, local.out.as_deref(), (&*local.page, PART), &figures(&report))
+}
+
+fn name(key: usize) -> String {
+    format!("page:{key}")
+}
+
+/// Reads `keys`, sets the missing ones, and returns the number of the others.
+fn get_or_set(connection: &mut Connection, keys: &[usize], sizes: &[usize]) -> Result<usize> {
+    let (mut gets, mut sets) = (redis::pipe(), redis::pipe());
+    keys.iter().for_each(|key| _ = gets.get(name(*key)));
+    let values: Vec<Option<Vec<u8>>> = gets.query(connection)?;
+    for (key, _) in keys.iter().zip(&values).filter(|(_, value)| value.is_none()) {
+        sets.set(name(*key), vec![b'x'; sizes[*key]]);
+    }
+    if !sets.is_empty() {
+        sets.exec(connection)?;
+    }
+    Ok(values.iter().flatten().count())
+}
+
+/// It lists the keys, which counts as no use of them.
+fn stored_bytes(connection: &mut Connection, sizes: &[usize]) -> Result<usize> {
+    let names: Vec<String> = redis::cmd("KEYS").arg("page:*").query(connection)?;
+    names.iter().map(|name| Ok(name.len() + sizes[name["page:".len()..].parse::<usize>()?])).sum()
+}
+
+fn figures(Report { host, flin, redis, caches }: &Report) -> String {
+    let mut text = format!(
+        "{}; Flin {flin}, Redis {redis}.\n\n| cache | hits of {PHASE_REQUESTS} requests | MiB stored |\n|---|---:|---:|\n",
+        host.summary()
+    );
+    for (title, (hits, bytes)) in ["Flin, one node", "Redis", "exact LRU"].iter().zip(caches) {
+        let (percent, mib) =
+            (100.0 * *hits as f64 / PHASE_REQUESTS as f64, *bytes as f64 / f64::from(1 << 20));
+        writeln!(text, "| {title} | {percent:.1}% | {mib:.1} |").expect(STRINGS);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bench::document::tests::page_shows;
+
+    #[test]
+    fn committed_page_shows_the_committed_hit_rates() {
+        page_shows("cache.json", PART, figures);
+    }
+}

@@ -1,0 +1,251 @@
+//! Whether a command on a whole large key holds up others: each one that removes, stores or copies a key runs on three nodes of Flin
+//! and on Redis, beside a client that increments another key.
+
+use std::fmt::Write as _;
+use std::fs::read_to_string;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use redis::{Connection, Value};
+use serde::{Deserialize, Serialize};
+
+use super::elections;
+use super::elements::collection::COLLECTIONS;
+use super::store::Store;
+use super::system::System;
+use crate::bench::document::{Part, STRINGS};
+use crate::bench::environment::Host;
+use crate::bench::write;
+
+/// Its part of the page.
+const PART: Part = Part("cargo xtask bench --whole-keys");
+
+/// The longest wait that is always allowed.
+const ALLOWED_MS: u64 = 100;
+/// The other client pauses so long between two requests, and goes on for so long after the reply to the command.
+const PAUSE: Duration = Duration::from_millis(1);
+const AFTERMATH: Duration = Duration::from_millis(300);
+/// One `XTRIM` of Flin removes at most so many entries.
+const TRIMMED_MAX: i64 = 100_000;
+/// Values of this size push everything else out of the table in memory.
+const PADDING_BYTES: usize = 16 << 20;
+
+/// For each data type the commands, in their order. Each works on what the ones before it have left, beginning with `a`. The keys
+/// `a` and `b` are in different partitions. `all` is the number of elements, and `payload` the last reply to `DUMP`.
+const SEQUENCES: [(&str, &str); 6] = [
+    (
+        "set",
+        "COPY a b; DEL a; SUNIONSTORE a b; UNLINK b; SINTERSTORE b a a; SET a text; SDIFFSTORE a b none; PEXPIRE b 1; \
+      DUMP a; RESTORE b 0 payload; RENAME b a; SORT a STORE b; SPOP a all",
+    ),
+    (
+        "sorted set",
+        "ZUNIONSTORE b 1 a; ZREMRANGEBYRANK a 0 -1; ZINTERSTORE a 1 b; ZREMRANGEBYSCORE b -inf +inf; \
+      ZDIFFSTORE b 2 a none; ZRANGESTORE a b 0 -1; GEOSEARCHSTORE b a FROMMEMBER 1 BYRADIUS 100 km; ZPOPMIN a all; DEL b",
+    ),
+    ("hash", "COPY a b; RENAME b a; MOVE a 1; FLUSHALL"),
+    ("list", "COPY a b; LTRIM a 1 0; COPY b a; LPOP a all; DEL b"),
+    ("stream", "COPY a b; XTRIM a MAXLEN 0; DEL b"),
+    (
+        "string",
+        "SETBIT a 200000000 1; BITOP NOT b a; COPY b a REPLACE; DUMP b; RESTORE a 0 payload REPLACE; DEL a",
+    ),
+];
+
+/// Options of `bench-whole-keys`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    local: super::Options,
+    /// The elements of each key.
+    #[arg(long, default_value_t = 1_000_000)]
+    elements: u64,
+}
+
+/// Everything that one run found: the JSON of `--out`.
+#[derive(Debug, Serialize, Deserialize)]
+struct Report {
+    #[serde(flatten)]
+    host: Host,
+    flin: String,
+    redis: String,
+    elements: u64,
+    elections: usize,
+    rows: Vec<Row>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Row {
+    kind: String,
+    command: String,
+    /// Flin, right after the keys were written.
+    fresh: Times,
+    /// Flin, with the keys in RocksDB.
+    flushed: Times,
+    redis: Times,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Times {
+    command_ms: u64,
+    /// The longest wait of the other client.
+    wait_ms: u64,
+}
+
+/// Measures, prints the table and writes the files.
+///
+/// # Errors
+/// When a command is refused, or the stores count differently.
+pub(crate) fn run(Options { local, elements }: &Options) -> Result<()> {
+    local.prepare()?;
+    let mut programs = local.programs.clone();
+    programs.node_flags = vec![format!("--log-level={}", elections::LOG_LEVEL)];
+    let start = |system| Store::start(system, &local.data, &programs);
+    let (flin, redis) = (start(System::FlinThree)?, start(System::RedisEverySecond)?);
+
+    let mut rows = Vec::new();
+    let is_wanted = |kind: &str| local.only.as_ref().is_none_or(|only| only == kind);
+    for (kind, sequence) in SEQUENCES.into_iter().filter(|(kind, _)| is_wanted(kind)) {
+        let commands = Vec::from_iter(sequence.split(';').map(str::trim));
+        let measure = |store, flushes| measure(store, (kind, *elements), &commands, flushes);
+        let (fresh, flushed) = (measure(&flin, false)?, measure(&flin, true)?);
+        for (at, (redis, count)) in measure(&redis, false)?.into_iter().enumerate() {
+            let (kind, command) = (kind.to_owned(), commands[at].to_owned());
+            let count = if command.starts_with("XTRIM") { count.min(TRIMMED_MAX) } else { count };
+            ensure!(
+                [fresh[at].1, flushed[at].1] == [count; 2],
+                "`{command}` counts unlike in Redis"
+            );
+            rows.push(Row { kind, command, fresh: fresh[at].0, flushed: flushed[at].0, redis });
+        }
+    }
+    ensure!(!rows.is_empty(), "there is no such data type");
+
+    let log_of = |node| read_to_string(flin.folder().join(format!("nodes/node-{node}.log")));
+    let logs = (0..3).map(log_of).collect::<Result<Vec<_>, _>>().context("read the logs")?;
+    ensure!(logs.iter().all(|log| elections::shows_roles(log)), "a node does not log its roles");
+    let report = Report {
+        host: Host::read()?,
+        flin: env!("CARGO_PKG_VERSION").to_owned(),
+        redis: programs.versions()?.remove("Redis").unwrap_or_default(),
+        elements: *elements,
+        elections: logs.iter().map(|log| elections::unplanned(log).len()).sum(),
+        rows,
+    };
+    [flin, redis].into_iter().try_for_each(Store::stop)?;
+    if local.only.is_some() {
+        println!("\n{}", figures(&report));
+        return Ok(());
+    }
+    write(&report, local.out.as_deref(), (&*local.page, PART), &figures(&report))
+}
+
+/// The times of each command, and the number or the length that it has returned.
+fn measure(
+    store: &Store,
+    (kind, elements): (&str, u64),
+    commands: &[&str],
+    flushes: bool,
+) -> Result<Vec<(Times, i64)>> {
+    let (mut connection, mut other) = (store.connect()?, store.connect()?);
+    connection.set_read_timeout(None)?;
+    redis::cmd("FLUSHALL").exec(&mut connection)?;
+    let collection = COLLECTIONS.iter().find(|it| it.name == kind).context("a data type")?;
+    collection.fill(&mut connection, "a".to_owned(), elements)?;
+
+    let (mut results, mut payload) = (Vec::new(), Vec::new());
+    for words in commands {
+        if flushes {
+            store.fill("padding:", (PADDING_BYTES >> 14) as u32, 1 << 14)?;
+            store.await_idle()?;
+        }
+        let mut command = redis::Cmd::new();
+        for word in words.split(' ') {
+            match word {
+                "all" => command.arg(elements),
+                "payload" => command.arg(&payload),
+                word => command.arg(word),
+            };
+        }
+
+        let (times, reply) = beside_counter(&mut other, || Ok(command.query(&mut connection)?))
+            .with_context(|| format!("`{words}` on {}", store.system.title()))?;
+        println!("{kind}, {}: `{words}`: {times:?}", store.system.title());
+        results.push(match reply {
+            Value::Int(count) => (times, count),
+            Value::Array(items) => (times, items.len() as i64),
+            Value::BulkString(bytes) => {
+                payload = bytes;
+                (times, 0)
+            }
+            _ => (times, 0),
+        });
+    }
+    Ok(results)
+}
+
+fn beside_counter(
+    other: &mut Connection,
+    command: impl FnOnce() -> Result<Value>,
+) -> Result<(Times, Value)> {
+    let is_over = AtomicBool::new(false);
+    scope(|scope| {
+        let counter = scope.spawn(|| {
+            let mut longest = Duration::ZERO;
+            while !is_over.load(Relaxed) {
+                let began = Instant::now();
+                redis::cmd("INCR").arg("counter").exec(other)?;
+                longest = longest.max(began.elapsed());
+                sleep(PAUSE);
+            }
+            anyhow::Ok(longest)
+        });
+        let (began, reply) = (Instant::now(), command());
+        let command_ms = began.elapsed().as_millis() as u64;
+        sleep(AFTERMATH);
+        is_over.store(true, Relaxed);
+
+        let wait_ms = counter.join().expect("no panic")?.as_millis() as u64;
+        Ok((Times { command_ms, wait_ms }, reply?))
+    })
+}
+
+fn figures(Report { host, flin, redis, elements, elections, rows }: &Report) -> String {
+    let is_late = |row: &Row, times: Times| times.wait_ms > row.redis.wait_ms.max(ALLOWED_MS);
+    let late =
+        rows.iter().filter(|row| is_late(row, row.fresh) || is_late(row, row.flushed)).count();
+    let mut text = format!(
+        "{}; Flin {flin}, Redis {redis}.\n\n\
+         Keys of {elements} elements. Commands above the goal: {late} of {}. Elections: {elections}.\n\n\
+         | type | command | wait, fresh | wait, flushed | wait in Redis | time in Flin | time in Redis |\n\
+         |---|---|---:|---:|---:|---:|---:|\n",
+        host.summary(),
+        rows.len(),
+    );
+    for row @ Row { kind, command, fresh, flushed, redis } in rows {
+        let [fresh_wait, flushed_wait] =
+            [*fresh, *flushed].map(|times| match is_late(row, times) {
+                true => format!("**{}**", times.wait_ms),
+                false => times.wait_ms.to_string(),
+            });
+        let name = command.split(' ').next().unwrap_or_default();
+        let (flin_ms, Times { command_ms, wait_ms }) =
+            (fresh.command_ms.max(flushed.command_ms), redis);
+        writeln!(text, "| {kind} | `{name}` | {fresh_wait} | {flushed_wait} | {wait_ms} | {flin_ms} | {command_ms} |").expect(STRINGS);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bench::document::tests::page_shows;
+
+    #[test]
+    fn committed_page_shows_the_committed_waits() {
+        page_shows("whole-keys.json", PART, figures);
+    }
+}

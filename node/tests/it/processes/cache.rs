@@ -1,0 +1,88 @@
+//! A cluster with a limit, as the clients of a cache see it.
+
+use std::time::{Duration, Instant};
+
+use redis::AsyncCommands;
+use redis::aio::MultiplexedConnection;
+
+use super::cluster::{Cluster, TIMEOUT};
+
+const LIMIT_BYTES: u64 = 4 << 20;
+const OOM: &str = "command not allowed when used memory > 'maxmemory'.";
+
+async fn cache(nodes: usize, policy: &'static str) -> (Cluster, MultiplexedConnection) {
+    let settings = [("evict-above-bytes", "4MiB"), ("eviction-policy", policy)];
+    let cluster = Cluster::start(nodes, 8, &settings).await;
+    let redis = cluster.redis(0).await;
+    (cluster, redis)
+}
+
+/// Sets a hundred keys of 10 kB, which have five minutes to live.
+async fn set_pages(redis: &mut MultiplexedConnection, round: usize) {
+    let mut pages = redis::pipe();
+    for number in 0..100 {
+        pages.set_ex(format!("page:{round}:{number}"), [b'x'; 10_000].as_slice(), 300);
+    }
+    pages.exec_async(redis).await.unwrap();
+}
+
+async fn await_used(redis: &mut MultiplexedConnection, is_right: impl Fn(u64) -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let info: redis::InfoDict = redis::cmd("INFO").query_async(redis).await.unwrap();
+        let used = info.get("used_memory").unwrap();
+        assert_eq!(info.get("maxmemory"), Some(LIMIT_BYTES));
+        if is_right(used) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{used} bytes are used");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn is_at_limit(used: u64) -> bool {
+    (LIMIT_BYTES * 9 / 10..=LIMIT_BYTES).contains(&used)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_of_one_partition_outlast_those_that_expire_sooner_in_all_others() {
+    let (_cluster, mut redis) = cache(1, "volatile-ttl").await;
+    await_used(&mut redis, |used| used < 10_000).await;
+    let sessions = Vec::from_iter((0..100).map(|number| format!("{{session}}:{number}")));
+    for session in &sessions {
+        let () = redis.set_ex(session, [b's'; 10_000].as_slice(), 86_400).await.unwrap();
+    }
+
+    for round in 0..12 {
+        set_pages(&mut redis, round).await;
+    }
+    await_used(&mut redis, is_at_limit).await;
+    assert_eq!(redis.exists(sessions).await, Ok(100));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_groups_make_room_for_a_list_that_cannot_be_evicted_until_all_is_full() {
+    let (_cluster, mut redis) = cache(5, "volatile-lru").await;
+    let job = [b'j'; 100_000].as_slice();
+    for _ in 0..30 {
+        let () = redis.rpush("jobs", job).await.unwrap();
+    }
+    for round in 0..8 {
+        set_pages(&mut redis, round).await;
+    }
+    await_used(&mut redis, is_at_limit).await;
+    assert_eq!(redis.llen("jobs").await, Ok(30));
+
+    let mut length = 30;
+    let refusal = loop {
+        match redis.rpush("jobs", job).await {
+            Ok(longer) => length = longer,
+            Err(error) => break error,
+        }
+        assert!(length < 1_000, "the list grows beyond the limit");
+    };
+    assert_eq!((refusal.code(), refusal.detail()), (Some("OOM"), Some(OOM)));
+    assert!(length > 40, "{length} jobs are less than the limit");
+    let () = redis.ltrim("jobs", 0, 9).await.unwrap();
+    assert_eq!(redis.rpush("jobs", job).await, Ok(11));
+}

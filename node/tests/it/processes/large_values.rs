@@ -1,0 +1,81 @@
+//! Commands that make or use a value of many pages, through a follower and its leader.
+
+use redis::aio::MultiplexedConnection;
+use redis::{FromRedisValue, ToRedisArgs};
+
+use super::cluster::Cluster;
+
+async fn ask<T: FromRedisValue>(
+    redis: &mut MultiplexedConnection,
+    words: &str,
+    last: impl ToRedisArgs,
+) -> T {
+    let mut command = redis::Cmd::new();
+    command.arg(Vec::from_iter(words.split(' '))).arg(last);
+    command.query_async(redis).await.unwrap_or_else(|error| panic!("{words}: {error}"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn whatever_setbit_makes_can_be_combined_appended_to_dumped_and_restored() {
+    let cluster = Cluster::start(3, 8, &[]).await;
+    for (node, bytes) in [(0, 25_000_000_u64), (1, (512 << 20) - 1)] {
+        let (redis, last_bit) = (&mut cluster.redis(node).await, 8 * bytes - 1);
+        let () = ask(redis, "DEL a b", "restored").await;
+        for (key, bit) in [("a", 7), ("a", last_bit), ("b", 40_000), ("b", last_bit)] {
+            let () = ask(redis, &format!("SETBIT {key} {bit}"), 1).await;
+        }
+
+        assert_eq!(ask::<u64>(redis, "BITOP XOR a a", "b").await, bytes);
+        assert_eq!(ask::<u64>(redis, "APPEND a", "\x01").await, bytes + 1);
+        let payload: Vec<u8> = ask(redis, "DUMP", "a").await;
+        let () = ask(redis, "RESTORE restored 0", payload).await;
+        assert_eq!(ask::<u64>(redis, "STRLEN", "restored").await, bytes + 1);
+        assert_eq!(ask::<u64>(redis, "BITCOUNT", "restored").await, 3);
+        assert_eq!(ask::<u64>(redis, "BITPOS restored 1", 1).await, 40_000);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn payload_longer_than_any_other_argument_is_restored() {
+    let cluster = Cluster::start(1, 8, &[]).await;
+    let (redis, bytes) = (&mut cluster.redis(0).await, 40_000_000_u64);
+    let () = ask(redis, &format!("SETBIT zeros {}", 8 * bytes - 1), 0).await;
+    assert_eq!(ask::<u64>(redis, "BITOP NOT ones", "zeros").await, bytes);
+
+    let payload: Vec<u8> = ask(redis, "DUMP", "ones").await;
+    assert!(payload.len() as u64 > bytes);
+    let () = ask(redis, "RESTORE restored 0", payload).await;
+    assert_eq!(ask::<u64>(redis, "BITCOUNT", "restored").await, 8 * bytes);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_result_appears_at_once_also_within_a_transaction() {
+    const MEMBERS: u64 = 20_000;
+    let cluster = Cluster::start(3, 8, &[]).await;
+    let mut redis = [cluster.redis(0).await, cluster.redis(1).await];
+    let [redis, watcher] = &mut redis;
+    let () = ask(redis, "SADD source", Vec::from_iter(0..MEMBERS)).await;
+    let () = ask(redis, "SADD set", "old").await;
+
+    let mut store = redis::pipe();
+    store.atomic().cmd("SUNIONSTORE").arg(["set", "source"].as_slice());
+    store.cmd("ZUNIONSTORE").arg(("sorted", 1, "source"));
+    store.cmd("SORT").arg(("source", "STORE", "list")).del("source");
+    let mut sizes = redis::pipe();
+    sizes.atomic().scard("set").zcard("sorted").llen("list").exists("source");
+    let watch = async {
+        let mut seen = [1, 0, 0, 1];
+        while seen == [1, 0, 0, 1] {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+            seen = sizes.query_async::<[u64; 4]>(watcher).await.unwrap();
+        }
+        seen
+    };
+    let stored = async { store.query_async::<[u64; 4]>(redis).await.unwrap() };
+    assert_eq!(
+        tokio::join!(stored, watch),
+        ([MEMBERS, MEMBERS, MEMBERS, 1], [MEMBERS, MEMBERS, MEMBERS, 0])
+    );
+    assert_eq!(ask::<u64>(watcher, "SINTERCARD 1", "set").await, MEMBERS);
+    assert_eq!(ask::<u64>(watcher, "LINDEX list", -1).await, MEMBERS - 1);
+}
