@@ -112,9 +112,13 @@ pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Resul
     Ok(folder)
 }
 
-/// Brings the node and the operator of each release into the cluster, and extracts its chart, for scenarios that upgrade.
-pub(crate) fn load_images(workspace: &Workspace, step: &Step) -> Result<()> {
-    let releases = list(workspace)?;
+/// Extracts the chart of each release, and brings the node and the operator of those from `format_min` on into the cluster.
+pub(crate) fn load_images(workspace: &Workspace, step: &Step, format_min: u32) -> Result<()> {
+    let mut releases = list(workspace)?;
+    for release in &releases {
+        extract_source(workspace, step, release, &release.folder(workspace).join("source"))?;
+    }
+    releases.retain(|release| release.format >= format_min);
     // No scenario runs the `flin` of a release.
     let programs = [NODE.alone(), OPERATOR];
     ensure_programs(workspace, step, &releases, &programs.map(|program| program.name))?;
@@ -122,7 +126,6 @@ pub(crate) fn load_images(workspace: &Workspace, step: &Step) -> Result<()> {
     let mut loaded = Vec::new();
     for release in &releases {
         let folder = release.folder(workspace);
-        extract_source(workspace, step, release, &folder.join("source"))?;
         for program in programs {
             let image = program.image_of(&release.version);
             let key = images::ensure(workspace, step, program, &folder, &image)?;
