@@ -84,7 +84,8 @@ impl Flin {
         })
     }
 
-    /// Returns the number of keys. The database keeps count, but may have to sync and check the latest writes first.
+    /// Returns the number of keys. The database keeps count, but may have to sync and check the latest writes first,
+    /// and after many overwrites in a large database scan all keys.
     pub fn count(&self) -> Result<u64> {
         Ok(number(&self.database.count()?).unsigned_abs())
     }

@@ -46,7 +46,7 @@ impl Options {
         Options { durability, ..self }
     }
 
-    /// Sets the memory for caches. Recent writes take up to 160 MiB more, and the collector of a large database 64 MiB.
+    /// Sets the memory for caches. Recent writes take up to 160 MiB more.
     pub fn cache_bytes(self, cache_bytes: usize) -> Self {
         Options { cache_bytes, ..self }
     }

@@ -249,6 +249,11 @@ pub trait Engine: Reader + Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// Whether it is about to slow down all writers. A write that can wait should do so then.
+    fn is_behind(&self) -> bool {
+        false
+    }
+
     /// Returns once everything written before the call is on stable storage.
     fn flush(&self) -> Result<()>;
 

@@ -1,27 +1,52 @@
-//! The size of RocksDB's block cache.
+//! The size of RocksDB's block cache, and what gets into it.
 //!
 //! A read that misses the cache should cost one block of data. That holds only while the indexes and filters of all files are in
 //! the cache, and those grow with the data: by about 10 MiB for each GiB. So the cache grows with them, as far as it gets a loan.
+//!
+//! Blocks of data that are read once would still push them out. The table caches records itself, so only a sample of their lookups
+//! fills this cache. Blocks that are read often get in all the same.
 
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use rocksdb::{Cache, DB};
+use flin_data::keys::is_user_record;
+use rocksdb::{Cache, DB, ReadOptions};
+
+use super::blob_gc::property;
+
+/// One in so many lookups of records fills the cache.
+const LOOKUPS_PER_FILL: usize = 16;
+/// About the bytes of a file for each byte of its index. Compressed files have more blocks, and so fewer.
+const FILE_BYTES_PER_INDEX_BYTE: u64 = 96;
 
 pub(super) struct BlockCache {
     pub(super) cache: Cache,
     own_bytes: usize,
+    lookups: AtomicUsize,
+    filling: ReadOptions,
+    bypassing: ReadOptions,
 }
 
 impl BlockCache {
     pub(super) fn new(own_bytes: usize) -> Self {
-        BlockCache { cache: Cache::new_lru_cache(own_bytes), own_bytes }
+        let (filling, mut bypassing) = (ReadOptions::default(), ReadOptions::default());
+        bypassing.fill_cache(false);
+        let cache = Cache::new_lru_cache(own_bytes);
+        BlockCache { cache, own_bytes, lookups: AtomicUsize::new(0), filling, bypassing }
+    }
+
+    /// The options for the next lookup, which is of `key` and perhaps of others like it.
+    pub(super) fn options_for(&self, key: &[u8]) -> &ReadOptions {
+        let is_sampled = || self.lookups.fetch_add(1, Relaxed).is_multiple_of(LOOKUPS_PER_FILL);
+        if !is_user_record(key) || is_sampled() { &self.filling } else { &self.bypassing }
     }
 
     /// Makes room for the indexes and filters beside half of its own size, with a loan of at most `bytes_max`. Returns the loan.
     pub(super) fn grow_for_metadata(&self, db: &DB, bytes_max: usize) -> usize {
-        let properties = db.property_value("rocksdb.aggregated-table-properties");
-        let needed = metadata_bytes(&properties.ok().flatten().unwrap_or_default());
-        let loan = needed.saturating_sub(self.own_bytes / 2).min(bytes_max);
+        // For their exact size RocksDB would open every file, while it holds the lock that snapshots need.
+        let indexes = property(db, "rocksdb.live-sst-files-size") / FILE_BYTES_PER_INDEX_BYTE;
+        let filters = property(db, "rocksdb.estimate-num-keys") * 3 / 2;
+        let loan = ((indexes + filters) as usize).saturating_sub(self.own_bytes / 2).min(bytes_max);
         self.cache.clone().set_capacity(self.own_bytes + loan);
         loan
     }
@@ -33,18 +58,11 @@ impl fmt::Debug for BlockCache {
     }
 }
 
-/// The sizes of indexes and filters among `properties`, which look like `data block size=7; filter block size=3`.
-fn metadata_bytes(properties: &str) -> usize {
-    let pairs = properties.split("; ").filter_map(|pair| pair.rsplit_once('='));
-    let is_metadata =
-        |name: &str| name.starts_with("index block size") || name == "filter block size";
-    let sizes = pairs.filter(|(name, _)| is_metadata(name));
-    sizes.filter_map(|(_, bytes)| bytes.parse::<usize>().ok()).sum()
-}
-
 #[cfg(test)]
 mod tests {
-    use flin_storage::engine::{Edit, Engine, WriteBatch};
+    use flin_data::keys::EngineKey;
+    use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
+    use flin_storage::ids::PartitionId;
 
     use crate::rocks::{RocksEngine, RocksOptions};
 
@@ -59,7 +77,20 @@ mod tests {
         engine.write(WriteBatch { edits: (0..8_000).map(put).collect() }).unwrap();
         engine.flush().unwrap();
         // The filter alone has ten bits for each key.
-        assert!((20_000..100_000).contains(&engine.borrow_cache(usize::MAX)));
+        assert!((10_000..20_000).contains(&engine.borrow_cache(usize::MAX)));
         assert_eq!(engine.borrow_cache(5_000), 5_000);
+    }
+
+    #[test]
+    fn few_blocks_of_records_that_are_read_once_get_into_the_cache() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(dir.path(), RocksOptions::default()).unwrap();
+        let key = |number: u32| EngineKey::Data(&number.to_be_bytes()).to_bytes(PartitionId(0));
+        let put = |number| Edit::Put { key: key(number), value: vec![7; 5_000].into() };
+        engine.write(WriteBatch { edits: (0..800).map(put).collect() }).unwrap();
+        engine.flush().unwrap();
+
+        assert!((0..800).all(|number| engine.get(&key(number)).unwrap().is_some()));
+        assert!((250_000..500_000).contains(&engine.block_cache.cache.get_usage()));
     }
 }

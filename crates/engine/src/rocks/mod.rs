@@ -276,7 +276,7 @@ fn without_wal() -> WriteOptions {
 
 impl Reader for RocksEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.unless_replaced(key, || get(self.db.get(key)))
+        self.unless_replaced(key, || get(self.db.get_opt(key, self.block_cache.options_for(key))))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
@@ -349,10 +349,11 @@ impl Engine for RocksEngine {
 
     fn get_many(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
         // For one key `MultiGet` is the slower call.
-        if keys.len() == 1 || keys.iter().any(|key| self.replacements.hides(key)) {
+        if keys.len() <= 1 || keys.iter().any(|key| self.replacements.hides(key)) {
             return keys.iter().map(|key| self.get(key)).collect();
         }
-        let found = keys.iter().zip(self.db.multi_get(keys));
+        let options = self.block_cache.options_for(keys[0]);
+        let found = keys.iter().zip(self.db.multi_get_opt(keys, options));
         found.map(|(key, value)| self.unless_replaced(key, || get(value))).collect()
     }
 

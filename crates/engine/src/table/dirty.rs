@@ -277,6 +277,12 @@ impl Content {
         records.filter_map(|it| Some((it.hash, it.last().value()?)))
     }
 
+    /// The keys of the records in `range`, deleted ones too.
+    pub(super) fn record_keys(&self, range: &Range<Bytes>) -> impl Iterator<Item = &[u8]> {
+        let keys = self.order.records(range).into_iter().map(|position| self.key_at(position));
+        keys.filter(|key| range.start[..] <= **key && **key < range.end[..])
+    }
+
     fn key_at(&self, position: u32) -> &[u8] {
         self.histories[position as usize].newest.row.key()
     }

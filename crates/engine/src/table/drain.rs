@@ -6,6 +6,7 @@ use flin_storage::engine::{Engine, IndexEntry, Result, RowEdit, Rows};
 use flin_storage::ids::PartitionId;
 
 use super::dirty::Content;
+use super::order::{head_of, sort_by_heads};
 use super::overcount::{OVERCOUNT_KEY, overcount_after};
 use super::row::Sequence;
 
@@ -96,18 +97,6 @@ impl<'a> DrainedRows<'a> {
     }
 }
 
-/// Sorts items with the heads of their keys. Most comparisons end within those or the next heads, without a look at the memory of
-/// the keys.
-fn sort_by_heads<'k, T>(items: &mut [(u128, T)], key: impl Fn(&T) -> &'k [u8]) {
-    items.sort_unstable_by_key(|(head, _)| *head);
-    for same in items.chunk_by_mut(|a, b| a.0 == b.0).filter(|same| same.len() > 1) {
-        for (head, item) in &mut *same {
-            *head = head_of(key(item).get(size_of::<u128>()..).unwrap_or_default());
-        }
-        same.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| key(&a.1).cmp(key(&b.1))));
-    }
-}
-
 impl Rows for DrainedRows<'_> {
     fn size(&self) -> (usize, usize) {
         (self.rows.len() + self.index_rows.len(), self.bytes + self.index_bytes.len())
@@ -141,12 +130,4 @@ impl IndexRow {
 fn is_lost(key: &[u8]) -> bool {
     is_active(Bug::DrainWithoutAppliedIndex)
         && matches!(EngineKey::parse(key), Some((_, EngineKey::Meta)))
-}
-
-/// The first 16 bytes of a key, filled with zeros if it is shorter. Heads have the order of their keys.
-fn head_of(key: &[u8]) -> u128 {
-    let mut head = [0; 16];
-    let length = key.len().min(head.len());
-    head[..length].copy_from_slice(&key[..length]);
-    u128::from_be_bytes(head)
 }

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use flin_data::keys::{PartitionState, is_user_record, may_hold_user_records};
+use flin_data::keys::{PartitionState, may_hold_user_records};
 use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::PartitionId;
-use flin_storage::merge::Direction;
 
 use super::dirty::{DirtyRows, History, Writer};
 use super::index::{Index, KeyHash, PREFETCHED_KEYS};
@@ -112,11 +111,18 @@ impl Generations {
 
     /// The keys of the dirty records in `range`, deleted ones too: they may have left rows of their indexes to delete.
     fn records_in(&self, range: &Range<Bytes>) -> Vec<Bytes> {
-        let range = (&range.start[..], &range.end[..]);
-        let rows = self.newest_first();
-        let rows =
-            rows.flat_map(|rows| rows.changes(range, Direction::Ascending, Sequence::LATEST));
-        rows.map(|(key, _)| key).filter(|key| is_user_record(key)).collect()
+        let mut keys = Vec::new();
+        for rows in self.newest_first() {
+            keys.extend(rows.read().record_keys(range).map(Bytes::copy_from_slice));
+        }
+        keys
+    }
+
+    /// Whether writers will soon [pause](Generations::pause) if the active rows go on growing.
+    pub(super) fn is_behind(&self, bytes_max: usize) -> bool {
+        self.sealed_at.is_some()
+            && self.sealed.is_some()
+            && self.active.read().size_bytes() >= bytes_max / 4
     }
 
     /// How long a writer waits that has made the active rows grow `from` that size. While the engine is slow, writes are spread

@@ -20,7 +20,7 @@ const HAND_STEP: usize = 0x9E37_79B1;
 
 /// How many keys are prefetched together. Their shards are locked meanwhile.
 pub(super) const PREFETCHED_KEYS: usize = 32;
-/// For fewer keys the locks cost more than the waits.
+/// For fewer keys the locks cost more than the waits, and a common lookup on the disk gains nothing.
 const PREFETCHED_KEYS_MIN: usize = 4;
 
 /// The hash of an engine key. It is computed once for each edit, and kept with the row.

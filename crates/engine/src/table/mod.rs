@@ -67,7 +67,7 @@ use flin_storage::ids::PartitionId;
 use self::index::PREFETCHED_KEYS;
 use self::key_filter::KeyFilter;
 use self::last_uses::LastUses;
-pub use self::overcount::{exact_state, overcount};
+pub use self::overcount::exact_state;
 use self::row::Row;
 use self::shared::{BeforeDrain, Shared};
 use self::snapshot::Snapshot;
@@ -158,6 +158,12 @@ impl<E: Engine> Table<E> {
     ) -> Self {
         self.shared.before_drain.get_or_init(|| BeforeDrain(Box::new(prepare)));
         self
+    }
+
+    /// Whether the filter knows that the engine has no expiry and no elements for `key`. That is a hint, which a drain can outdate.
+    pub fn has_plain_record_or_none(&self, key: &[u8]) -> bool {
+        let Shared { key_filter, index, .. } = &*self.shared;
+        key_filter.get().is_some_and(|filter| filter.has_no_other_rows(index.hash(key)))
     }
 
     /// Says that `key` was just written for no user, so its record shall not take the place of another in the cache.
@@ -311,6 +317,10 @@ impl<E: Engine> Engine for Table<E> {
             self.seal_if_full();
         }
         Ok(())
+    }
+
+    fn is_behind(&self) -> bool {
+        self.shared.dirty().is_behind(self.dirty_bytes_max)
     }
 
     fn flush(&self) -> Result<()> {

@@ -2,51 +2,119 @@
 //!
 //! A drain looks them up in the order of their keys, which costs a fraction of single lookups. It stores their number with its rows.
 //! So in every state of the engine, the keys of the partition less this number are exact.
+//!
+//! If a scan of all records would cost less than the lookups, the drain stores that the number is unknown. The scan is left to
+//! whoever asks for it next.
 
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
 use flin_data::keys::{PartitionState, Space, space_range};
-use flin_storage::engine::{Engine, IndexEntry, Reader, Result};
+use flin_storage::engine::{Edit, Engine, IndexEntry, Reader, Result, WriteBatch};
 use flin_storage::ids::PartitionId;
 
+use super::Table;
 use super::dirty::{Content, History};
 use super::index::PREFETCHED_KEYS;
 use super::row::Sequence;
 
 pub(super) const OVERCOUNT_KEY: &[u8] = b"\0\0O";
+const UNKNOWN: u64 = u64::MAX;
 
-/// Their number in a [lasting snapshot](Engine::with_lasting_snapshot).
-///
-/// # Errors
-/// Those of the engine.
-pub fn overcount(view: &dyn Reader) -> Result<u64> {
-    Ok(view
-        .get(OVERCOUNT_KEY)?
-        .and_then(|row| row.first_chunk().copied())
-        .map_or(0, u64::from_be_bytes))
-}
+/// A lookup costs about as much as a scan of so many records.
+const SCANNED_PER_LOOKUP: u64 = 32;
 
-/// The record of `partition` in such a snapshot, with the exact number of its keys.
+/// The record of `partition` in a [lasting snapshot](Engine::with_lasting_snapshot), with the exact number of its keys. That may
+/// take a scan of all records.
 ///
 /// # Errors
 /// Those of the engine.
 pub fn exact_state(view: &dyn Reader, partition: PartitionId) -> Result<Option<PartitionState>> {
-    let (state, overcount) = (PartitionState::load(view, partition)?, overcount(view)?);
+    let overcount = overcount(view, partition)?;
+    let state = PartitionState::load(view, partition)?;
     Ok(state.map(|state| PartitionState { keys: state.keys - overcount, ..state }))
 }
 
-/// Their number once the engine has these `rows`, whose histories are `sorted`; `None` if it stays the same.
+fn overcount(view: &dyn Reader, partition: PartitionId) -> Result<u64> {
+    let stored = stored(view)?;
+    if stored != UNKNOWN {
+        return Ok(stored);
+    }
+
+    let ((from, to), mut records) = (space_range(partition, Space::Data), 0);
+    view.scan(&from, &to, &mut |_, _| {
+        records += 1;
+        ControlFlow::Continue(())
+    })?;
+    Ok(counted(view, partition)?.saturating_sub(records))
+}
+
+fn stored(view: &dyn Reader) -> Result<u64> {
+    let row = view.get(OVERCOUNT_KEY)?;
+    Ok(row.and_then(|row| row.first_chunk().copied()).map_or(0, u64::from_be_bytes))
+}
+
+fn counted(view: &dyn Reader, partition: PartitionId) -> Result<u64> {
+    Ok(PartitionState::load(view, partition)?.map_or(0, |state| state.keys))
+}
+
+impl<E: Engine> Table<E> {
+    /// Whether the rows that were drained may have counted a key twice.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub fn may_overcount(&self) -> Result<bool> {
+        Ok(stored(&self.shared.engine)? > 0)
+    }
+
+    /// Does the scan of [`exact_state`] if that is needed, and keeps its result unless other rows are drained meanwhile.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub fn recount(&self, partition: PartitionId) -> Result<()> {
+        let shared = &*self.shared;
+        self.drain()?;
+        let (drains, mut found) = (shared.drains(), 0_u64);
+        if stored(&shared.engine)? != UNKNOWN {
+            return Ok(());
+        }
+        let mut scan = |view: &dyn Reader| overcount(view, partition).map(|count| found = count);
+        shared.engine.with_lasting_snapshot(&mut scan)?;
+
+        let _no_drain = shared.begin_drain();
+        if shared.drains() != drains {
+            return Ok(());
+        }
+        let value = Bytes::copy_from_slice(&found.to_be_bytes());
+        let edits = vec![Edit::Put { key: OVERCOUNT_KEY.into(), value }];
+        shared.engine.write(WriteBatch { edits })
+    }
+}
+
+/// What to store once the engine has these `rows`, whose histories are `sorted`; `None` if it stays the same.
 pub(super) fn overcount_after<'a>(
     engine: &dyn Engine,
     (partition, rows): (PartitionId, &Content),
     sorted: impl Iterator<Item = &'a History>,
 ) -> Result<Option<u64>> {
+    let before = stored(engine)?;
     // The partition has begun to count anew, and none of its keys is in the engine.
     if rows.hides(&space_range(partition, Space::Data).0, Sequence::LATEST) {
-        return Ok((overcount(engine)? > 0).then_some(0));
+        return Ok((before > 0).then_some(0));
     }
+
     let blind = sorted.filter(|history| history.indexed == Some(IndexEntry::UNKNOWN));
+    let keys = Vec::from_iter(blind.map(|history| history.last().key()));
+    if before == UNKNOWN || keys.is_empty() {
+        return Ok(None);
+    }
+    if keys.len() as u64 * SCANNED_PER_LOOKUP > counted(engine, partition)?.saturating_sub(before) {
+        return Ok(Some(UNKNOWN));
+    }
+
     let mut existing = 0;
-    for keys in Vec::from_iter(blind.map(|history| history.last().key())).chunks(PREFETCHED_KEYS) {
+    for keys in keys.chunks(PREFETCHED_KEYS) {
         existing += engine.get_many(keys)?.iter().flatten().count() as u64;
     }
-    Ok(if existing > 0 { Some(overcount(engine)? + existing) } else { None })
+    Ok((existing > 0).then_some(before + existing))
 }

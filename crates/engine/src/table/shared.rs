@@ -106,6 +106,11 @@ impl<E: Engine> Shared<E> {
         self.draining.lock().expect(POISONED)
     }
 
+    /// How many drains have ended.
+    pub(super) fn drains(&self) -> u64 {
+        *self.drains.lock().expect(POISONED)
+    }
+
     pub(super) fn check(&self) -> Result<()> {
         let failed = |why: &String| Err(EngineError::new("write to the engine", why.clone()));
         self.failure.get().map_or(Ok(()), failed)

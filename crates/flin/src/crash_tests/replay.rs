@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use flin_data::keys::Space;
 use flin_data::operation::{
     ExpireCondition, ExpireTime, QueueSetting, QueueWrite, Refusal, Reply, StreamWrite, Write,
@@ -128,7 +128,7 @@ fn database_that_was_emptied_after_blind_writes_takes_a_restore() {
     let machine = Machine::default();
     let database = machine.open(Relaxed).unwrap();
     (0..3).for_each(|_| drop(database.put(set("key", "")).unwrap()));
-    assert_eq!(flin_engine::table::overcount(&machine.engine).unwrap(), 2);
+    assert!(database.engine.may_overcount().unwrap());
     database.reset_count_if_empty().unwrap();
     assert_eq!(database.put(Batch::of(b"key", None, None)).unwrap(), Reply::Int(1));
 
@@ -138,4 +138,26 @@ fn database_that_was_emptied_after_blind_writes_takes_a_restore() {
         .unwrap();
     assert!(matches!(database.put(set("key", "")), Err(Error::Refused(Refusal::Restoring))));
     assert_eq!(database.count().unwrap(), Reply::Int(0));
+}
+
+#[test]
+fn count_is_exact_whether_blind_writes_are_looked_up_or_left_to_a_scan() {
+    let machine = Machine::default();
+    let database = machine.open(Relaxed).unwrap();
+    let set_all = |numbers: std::ops::Range<u32>| {
+        let mut batch = Batch::new();
+        numbers.for_each(|number| _ = batch.set(number.to_string(), ""));
+        database.put(batch).unwrap();
+        database.checkpoint().unwrap();
+    };
+    let stored = || machine.engine.get(b"\0\0O").unwrap().map(|mut row| row.get_u64());
+
+    set_all(0..100);
+    set_all(98..101);
+    assert_eq!((stored(), database.count().unwrap()), (Some(2), Reply::Int(101)));
+    set_all(50..110);
+    set_all(109..111);
+    assert_eq!((stored(), database.count().unwrap()), (Some(u64::MAX), Reply::Int(111)));
+    set_all(0..1);
+    assert_eq!((stored(), database.count().unwrap()), (Some(55), Reply::Int(111)));
 }

@@ -139,6 +139,9 @@ impl<D: ValueDisk> Database<D> {
             })
         };
 
+        if writes.len() > 1 {
+            self.engine.prefetch(&mut writes.iter().map(|write| &write.key[..]));
+        }
         let (mut rows, mut reply) =
             (WriteBatch { edits: Vec::with_capacity(writes.len()) }, Reply::Nil);
         for KeyWrite { key, value } in writes {

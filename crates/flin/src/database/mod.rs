@@ -17,7 +17,7 @@ use flin_data::operation::Write;
 use flin_data::read::has_due;
 use flin_engine::data_dir::EmbeddedDir;
 use flin_engine::disk::RealDisk;
-use flin_engine::table::{Table, overcount};
+use flin_engine::table::Table;
 use flin_storage::engine::{Edit, Engine, EngineError, Reader, WriteBatch};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, ReplicaId};
 use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError};
@@ -121,7 +121,7 @@ impl<D: ValueDisk> Database<D> {
             checkpointing: Mutex::default(),
             durability,
             cached_keys_max,
-            may_overcount: (overcount(&table)? > 0).into(),
+            may_overcount: table.may_overcount()?.into(),
             clock,
             space: Space::default(),
             engine: table,

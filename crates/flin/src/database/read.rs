@@ -77,9 +77,9 @@ impl<D: ValueDisk> Database<D> {
         if !self.may_overcount.load(Ordering::SeqCst) {
             return Ok(counted);
         }
+        self.engine.recount(PARTITION)?;
         self.with_lasting_snapshot(|view| {
-            let state = exact_state(view, PARTITION)?.unwrap_or_else(PartitionState::initial);
-            read_at(view, state, self.clock.now(), &Read::Count)
+            read_at(view, counted_state(view)?, self.clock.now(), &Read::Count)
         })
     }
 
@@ -110,6 +110,11 @@ impl<D: ValueDisk> Database<D> {
             }
         }
     }
+}
+
+/// The record of the partition in a lasting snapshot, with the exact number of keys.
+pub(super) fn counted_state(view: &Resolver<'_>) -> Result<PartitionState> {
+    Ok(exact_state(view.stored, PARTITION)?.unwrap_or_else(PartitionState::initial))
 }
 
 /// Reads at the time `now`. Keys that have expired by then are missing, even if they were not removed yet.

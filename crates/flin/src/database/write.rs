@@ -10,12 +10,12 @@ use bytes::Bytes;
 use flin_data::command::Command;
 use flin_data::keys::{RecordHeader, ValuePointer, user_key_of_data};
 use flin_data::operation::{Expiry, Read, Refusal, Reply, Write};
-use flin_engine::table::overcount;
 use flin_storage::engine::{Engine, Reader};
 use flin_storage::ids::{FeatureLevel, LogIndex};
 use flin_storage::log::{Entry, EntryKind, INITIAL_TERM, Log, LogEdit};
 
 use super::apply::{LoggedBatch, LoggedWrite};
+use super::read::counted_state;
 use super::{Database, GROUP, Writer};
 use crate::batch::{Batch, KeyWrite, bytes};
 use crate::error::{Error, Result};
@@ -73,10 +73,11 @@ impl<D: ValueDisk> Database<D> {
         if batch.writes.iter().any(|write| write.value.is_some()) {
             self.space.admit(batch.command.size_bytes(), &self.values)?;
         }
+        // Such a write needs no disk. A look into the index here would take its locks from the thread that writes.
         let is_blind = |write: &KeyWrite| {
             write.value.is_some()
                 && matches!(condition, Condition::Always)
-                && self.engine.allows_blind_write(&write.key)
+                && self.engine.has_plain_record_or_none(&write.key)
         };
         self.engine
             .preload(&mut batch.writes.iter().filter(|it| !is_blind(it)).map(|it| &it.key[..]))?;
@@ -119,8 +120,7 @@ impl<D: ValueDisk> Database<D> {
     /// Lets the state machine know if the database is empty although it has counted some keys twice. A restore needs that.
     pub fn reset_count_if_empty(&self) -> Result<()> {
         self.with_writer(|writer| {
-            let counted = writer.state.keys;
-            if counted > 0 && counted == self.with_lasting_snapshot(|view| Ok(overcount(view)?))? {
+            if writer.state.keys > 0 && self.with_lasting_snapshot(counted_state)?.keys == 0 {
                 self.commit(writer, Request::Operation(Write::Flush))?;
             }
             Ok(())
