@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use flin_data::event::{Changes, ChangesRequest};
 use flin_data::operation::{QueueWrite, Read, Reply, WaitFor, Write};
+use flin_data::transaction::TransactionWrite;
 use flin_meta::{Change, ClusterState};
 use flin_replica::Message;
 use flin_storage::ids::{GroupId, LogIndex, NodeId, PartitionId};
@@ -27,6 +28,10 @@ use crate::wait::queue::WaitQueues;
 
 /// Inputs that may wait for the worker; beyond it requests are refused and raft messages dropped.
 pub const INPUTS_MAX: usize = 16_384;
+
+/// How long a staged page gives way to other writes: far less than the locks of its transaction last.
+const PAGE_WAIT_MS_MAX: u64 = 500;
+const PAGE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// One thing for the worker to do.
 #[expect(missing_docs, reason = "the names of the fields say it all")]
@@ -139,10 +144,22 @@ impl Groups {
                 return Ok(vec![Reply::Array(Vec::new())]);
             }
         }
+        if writes.iter().any(is_page) {
+            Box::pin(self.await_engine()).await;
+        }
         if self.needs_handoff(partition, &writes) {
             return Box::pin(self.write_with_handoff(partition, &writes)).await;
         }
         self.run(partition, Operations::Writes(writes)).await
+    }
+
+    /// Waits while the engine is behind. Pages come faster than it drains them, and in the executor all writes would wait with them.
+    async fn await_engine(&self) {
+        let Some(reader) = self.partitions.reader() else { return };
+        let deadline_ms = reader.clock.monotonic_ms() + PAGE_WAIT_MS_MAX;
+        while reader.engine.is_behind() && reader.clock.monotonic_ms() < deadline_ms {
+            reader.clock.sleep(PAGE_POLL_INTERVAL).await;
+        }
     }
 
     /// Hands a request to the executor of the replica that serves its partition.
@@ -268,4 +285,9 @@ pub(crate) fn stopped(is_write: bool) -> RequestError {
     } else {
         RequestError::TryLater("the node is overloaded, or has stopped".into())
     }
+}
+
+/// Whether `write` stages elements of a large value.
+fn is_page(write: &Write) -> bool {
+    matches!(write, Write::Transaction { write: TransactionWrite::Stage(page), .. } if !page.elements.is_empty())
 }

@@ -162,8 +162,9 @@ impl Cluster {
             workspace.transaction(self).write(write).unwrap();
         }
         workspace
-            .into_prepares()
+            .into_commit()
             .unwrap()
+            .prepares
             .into_values()
             .map(|share| TransactionWrite::Prepare(share.into()))
             .collect()

@@ -179,7 +179,7 @@ fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
         let page = copy.next_page(cluster.fetch(&copy.from, fetch).unwrap()).unwrap();
         writes.extend([page, Page::default()].map(TransactionWrite::Stage));
     }
-    for share in workspace.into_prepares().unwrap().into_values() {
+    for share in workspace.into_commit().unwrap().prepares.into_values() {
         writes.push(TransactionWrite::Prepare(share.into()));
     }
     let committed = writes.len();

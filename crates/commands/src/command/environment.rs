@@ -22,7 +22,7 @@ pub trait Environment {
     /// Whether the request may become a transaction here. It is asked at most once.
     fn may_begin(&self) -> bool;
 
-    /// Whether a script that uses very many keys may begin again as [`Scheduling::Bulk`].
+    /// Whether a script that uses very many keys, or a large pop, may begin again as [`Scheduling::Bulk`].
     fn allows_bulk(&self) -> bool;
 
     /// The kind of the client's port.

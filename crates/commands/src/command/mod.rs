@@ -2,6 +2,7 @@
 
 pub mod arguments;
 pub(crate) mod environment;
+mod large_pops;
 pub mod procedure;
 pub(crate) mod row;
 pub(crate) mod syntax;

@@ -32,7 +32,7 @@ use crate::lookups::Lookups;
 const LEASE_ATTEMPTS_MAX: usize = 16;
 
 /// More elements would outlast a time slice.
-const SHARED_ELEMENTS_MAX: usize = 8_000;
+pub(super) const SHARED_ELEMENTS_MAX: usize = 8_000;
 
 /// The result of a function, or of one of its steps.
 pub type Result<T = Value, E = Stop> = std::result::Result<T, E>;
@@ -74,6 +74,8 @@ pub struct Outcome {
     pub is_transaction: bool,
     /// Whether one of the effects publishes a message.
     pub has_published: bool,
+    /// Whether it pops a whole large collection, which takes a few seconds at most.
+    pub is_large_pop: bool,
 }
 
 /// Why a function ends early.
@@ -305,7 +307,10 @@ impl<'a, 't> Tx<'a, 't> {
                 }
                 Ok(nothing)
             }
-            write => Ok(self.transaction()?.write(write)?),
+            write => {
+                self.schedule_pop(&write)?;
+                Ok(self.transaction()?.write(write)?)
+            }
         }
     }
 

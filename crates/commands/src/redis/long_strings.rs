@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    BitField, BitFieldAction, Overflow, Read, Reply, StringWrite, TRANSACTION_BYTES_MAX,
-    VALUE_BYTES_MAX, Write,
+    BitField, BitFieldAction, Overflow, Read, Refusal, Reply, STRING_BYTES_MAX, StringWrite,
+    TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX, Write,
 };
 use flin_data::transaction::Abort;
 use flin_rdb::SparseString;
@@ -51,6 +51,11 @@ impl Tx<'_, '_> {
     pub(super) fn store_string(&mut self, key: &Bytes, string: SparseString) -> Result<()> {
         if string.length() <= VALUE_BYTES_MAX {
             return self.write(Write::set(key.clone(), string.into_bytes())).map(drop);
+        }
+
+        // `BITFIELD` can make a string a few bytes longer, as in Redis.
+        if string.length() > STRING_BYTES_MAX {
+            return Err(Refusal::StringTooLong.into());
         }
 
         // Its last bit gives it its length. Unlike a part, that also works below feature level 4.

@@ -16,6 +16,8 @@ use flin_storage::merge::Direction;
 
 /// About the memory that a changed element takes besides its bytes.
 const CHANGE_BYTES: usize = 96;
+/// So many elements are worth a range tombstone, which slows down later reads a little.
+const RANGE_ELEMENTS_MIN: usize = 2_048;
 
 /// The collection at a key. [`Collection::finish`] writes its record.
 pub(crate) struct Collection<'o> {
@@ -156,6 +158,29 @@ impl Collection<'_> {
         }
         self.subtract_bytes(element.len() + value_bytes);
         self.change(element, None);
+    }
+
+    /// Removes the first elements from `start` on, which is the same in all calls. Each comes with its bytes and those of its value.
+    pub fn remove_first<T: Copy>(
+        &mut self,
+        start: Bytes,
+        first: &[(T, usize)],
+        element: impl Fn(T) -> Bytes,
+    ) {
+        // A `Prepare` names each element.
+        if first.len() < RANGE_ELEMENTS_MIN || self.entry.ledger.is_workspace {
+            for (element, bytes) in first.iter().map(|(it, bytes)| (element(*it), bytes)) {
+                let value_bytes = bytes - element.len();
+                self.remove_existing(element, value_bytes);
+            }
+            return;
+        }
+
+        let end = [&element(first[first.len() - 1].0)[..], b"\0"].concat();
+        self.entry.element_changes_mut().remove_range(start..end.into());
+        self.extent.count = self.extent.count.saturating_sub(first.len() as u64);
+        self.subtract_bytes(first.iter().map(|(_, bytes)| bytes).sum());
+        self.is_changed = true;
     }
 
     /// Removes every element.

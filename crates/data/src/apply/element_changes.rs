@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::ops::{Bound, ControlFlow};
+use std::ops::{Bound, ControlFlow, Range};
 
 use bytes::Bytes;
 
@@ -25,6 +25,8 @@ pub(crate) struct ElementChanges {
     left: Vec<ElementChanges>,
     /// Whether the engine's elements are removed.
     cleared: bool,
+    /// Those of them that are removed as one range.
+    removed: Option<Range<Bytes>>,
     /// Elements that the run has put (`Some`) or removed (`None`).
     changed: BTreeMap<Bytes, Option<Bytes>>,
 }
@@ -68,7 +70,8 @@ impl ElementChanges {
         key: &'a [u8],
     ) -> MergedElements<'a> {
         let (namespace, has_stored) = (self.namespace.as_deref().unwrap_or(key), self.has_stored());
-        MergedElements { reader, partition, namespace, has_stored, changed: &self.changed }
+        let (removed, changed) = (self.removed.as_ref(), &self.changed);
+        MergedElements { reader, partition, namespace, has_stored, removed, changed }
     }
 
     fn has_stored(&self) -> bool {
@@ -96,8 +99,16 @@ impl ElementChanges {
         self.changed.insert(element, value).flatten().map_or(0, |old| old.len())
     }
 
-    /// The elements that are put or removed.
+    /// Removes the elements in `range`, which has the same start in all calls.
+    pub fn remove_range(&mut self, range: Range<Bytes>) {
+        self.changed.retain(|element, _| !range.contains(element));
+        let end = self.removed.take().map(|earlier| earlier.end).unwrap_or_default().max(range.end);
+        self.removed = Some(range.start..end);
+    }
+
+    /// The elements that are put or removed, in a workspace.
     pub fn into_changed(self) -> Vec<(Bytes, Option<Bytes>)> {
+        assert!(self.removed.is_none(), "a workspace removes no range");
         self.changed.into_iter().collect()
     }
 
@@ -115,6 +126,10 @@ impl ElementChanges {
             out.edits.push(Edit::delete_range(element_range(partition, namespace)));
         } else if self.cleared && self.stored > 0 {
             delete_all(namespace, reader, partition, out)?;
+        } else if let Some(range) = self.removed.filter(|_| has_stored) {
+            let [from, to] = [range.start, range.end]
+                .map(|element| EngineKey::Element(namespace, &element).to_bytes(partition));
+            out.edits.push(Edit::DeleteRange { from, to });
         }
         let changed = self.changed.into_iter().filter(|(_, value)| has_stored || value.is_some());
         let edits = changed.map(|(element, value)| {
@@ -146,6 +161,7 @@ pub(crate) struct MergedElements<'a> {
     namespace: &'a [u8],
     /// Whether the engine has elements there that are not removed as a whole.
     has_stored: bool,
+    removed: Option<&'a Range<Bytes>>,
     changed: &'a BTreeMap<Bytes, Option<Bytes>>,
 }
 
@@ -158,13 +174,24 @@ impl<'a> MergedElements<'a> {
         count: u64,
     ) -> Self {
         static NONE: BTreeMap<Bytes, Option<Bytes>> = BTreeMap::new();
-        MergedElements { reader, partition, namespace, has_stored: count > 0, changed: &NONE }
+        MergedElements {
+            reader,
+            partition,
+            namespace,
+            has_stored: count > 0,
+            removed: None,
+            changed: &NONE,
+        }
+    }
+
+    fn is_removed(&self, element: &[u8]) -> bool {
+        self.removed.is_some_and(|range| range.start[..] <= *element && *element < range.end[..])
     }
 
     pub fn get(&self, element: &[u8]) -> Result<Option<Bytes>> {
         match self.changed.get(element) {
             Some(changed) => Ok(changed.clone()),
-            None if !self.has_stored => Ok(None),
+            None if !self.has_stored || self.is_removed(element) => Ok(None),
             None => self
                 .reader
                 .get(&EngineKey::Element(self.namespace, element).to_bytes(self.partition)),
@@ -192,7 +219,12 @@ impl<'a> MergedElements<'a> {
             let end = || Bytes::from(element_range(self.partition, self.namespace).1);
             let (from, to) = (engine_key(from), to.map_or_else(end, engine_key));
             direction.scan(self.reader, &from, &to, &mut |key, value| {
-                visit(element_of(key, self.namespace), value)
+                let element = element_of(key, self.namespace);
+                if self.is_removed(element) {
+                    ControlFlow::Continue(())
+                } else {
+                    visit(element, value)
+                }
             })
         };
         if self.changed.is_empty() {

@@ -150,6 +150,12 @@ impl SequenceMut for PositionalList<Collection<'_>> {
     }
 
     fn discard(&mut self, count: u64, end: End) -> Result<()> {
+        // A rotation pops the only value, and goes on from its position.
+        if count > 1 && count >= self.length() {
+            self.clear();
+            return Ok(());
+        }
+
         let mut lengths = Vec::new();
         self.visit(self.at_end(end, count), &mut |index, value| {
             lengths.push((index, value.len()));

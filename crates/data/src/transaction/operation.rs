@@ -41,9 +41,9 @@ pub enum TransactionWrite {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
     /// How many come before them.
-    pub(crate) offset: u64,
+    pub offset: u64,
     /// Each with its value.
-    pub(crate) elements: Vec<(Bytes, Bytes)>,
+    pub elements: Vec<(Bytes, Bytes)>,
 }
 
 /// Stands in a [`Prepare`] for the mark 0 of a watched key.

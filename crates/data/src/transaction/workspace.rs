@@ -1,6 +1,6 @@
 //! A transaction while it runs on its coordinator, where nobody else sees it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -45,8 +45,8 @@ pub struct Workspace {
     /// See [`Workspace::with_pages_of`].
     page_elements: Option<u32>,
     paged_copy: Option<PagedCopy>,
-    /// Whether it has made a new value of more than one page.
-    has_large_result: bool,
+    /// The keys that it has given a new value of more than one page.
+    large_results: BTreeSet<Bytes>,
 }
 
 /// What a coordinator needs to commit a transaction.
@@ -68,7 +68,7 @@ struct Share {
     read_set: ReadSet,
     /// The keys that were used.
     buffered: WriteBuffer,
-    /// The absent keys whose marks it has read.
+    /// The absent keys whose marks it has read, or for which it has given ids.
     watched: KeyMap<u64>,
     ids_given: u64,
     grows: bool,
@@ -87,7 +87,7 @@ impl Workspace {
             expected: KeyMap::default(),
             page_elements: None,
             paged_copy: None,
-            has_large_result: false,
+            large_results: BTreeSet::new(),
         }
     }
 
@@ -143,14 +143,6 @@ impl Workspace {
         self.shares.values().flat_map(|share| share.buffered.names())
     }
 
-    /// What each participant has to prepare, for a transaction without large results.
-    ///
-    /// # Errors
-    /// Those of [`Workspace::into_commit`].
-    pub fn into_prepares(self) -> Result<BTreeMap<PartitionId, Prepare>, Abort> {
-        Workspace { page_elements: None, ..self }.into_commit().map(|commit| commit.prepares)
-    }
-
     /// Ends the transaction.
     ///
     /// # Errors
@@ -169,9 +161,7 @@ impl Workspace {
         let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
         let prepare = |(partition, Share { read_set, buffered, watched, ids_given, grows })| {
             let mark = |key: &Bytes| {
-                // A queue that came and went meanwhile may have given the same ids.
-                let gave_ids = read_set.absent_marks.get(key).filter(|_| ids_given > 0);
-                let absent = watched.get(key).or(gave_ids).map_or(0, |it| NEVER_REMOVED.max(*it));
+                let absent = watched.get(key).map_or(0, |it| NEVER_REMOVED.max(*it));
                 (key.clone(), read_set.records[key].as_ref().map_or(absent, Record::mark))
             };
             let mut prepare = Prepare {
@@ -285,7 +275,7 @@ impl Scope for Workspace {
     }
 
     fn has_paged_copy(&self) -> bool {
-        self.paged_copy.is_some() || self.has_large_result
+        self.paged_copy.is_some() || !self.large_results.is_empty()
     }
 }
 
@@ -428,11 +418,24 @@ impl Workspace {
         // Only from here on: the partition itself reports what has expired.
         context.buffer.event_log.is_enabled = event_log.is_enabled;
         let result = loaded.and_then(|()| work(&mut context)).map_err(|_| reader.abort.get());
-        if let Some(page_elements) = self.page_elements.filter(|_| grows) {
-            let mut new = keys.iter().filter_map(|key| context.buffer.new_record(key));
-            self.has_large_result |= new.any(|record| is_staged(record, page_elements));
+        let may_differ = grows || !self.large_results.is_empty();
+        if let Some(page_elements) = self.page_elements.filter(|_| may_differ) {
+            for key in keys {
+                match context.buffer.new_record(key).is_some_and(|it| is_staged(it, page_elements))
+                {
+                    true => self.large_results.insert(key.clone()),
+                    false => self.large_results.remove(key),
+                };
+            }
         }
 
+        if run.command.ids_given > share.ids_given {
+            // A queue that came and went meanwhile may have given the same ids.
+            let marks = &share.read_set.absent_marks;
+            share
+                .watched
+                .extend(keys.iter().filter_map(|key| Some((key.clone(), *marks.get(key)?))));
+        }
         event_log.events.append(&mut events.events);
         share.ids_given = run.command.ids_given;
         self.bytes += share.bytes();

@@ -77,7 +77,7 @@ fn coordinator_whose_clock_is_ahead_neither_misses_nor_removes_a_live_key() {
     let mut workspace = Workspace::new(1, Timestamp(NOW + 90_000));
     let found = workspace.transaction(&partition).read(Read::Get { key: "session".into() });
     assert_eq!(found, Ok(Reply::Bytes("v".into())));
-    let prepares = workspace.into_prepares().expect("it is small");
+    let prepares = workspace.into_commit().expect("it is small").prepares;
     assert!(prepares.values().all(|prepare| prepare.changes.is_empty()));
 }
 

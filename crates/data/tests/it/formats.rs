@@ -206,7 +206,7 @@ fn transact(partition: &mut Partition, writes: &[Write]) -> Vec<Reply> {
         write => transaction.write(write.clone()),
     });
     let replies = replies.collect::<Result<_, _>>().expect("nothing aborts");
-    for prepare in workspace.into_prepares().expect("it is small").into_values() {
+    for prepare in workspace.into_commit().expect("it is small").prepares.into_values() {
         let nonce = partition.state.applied.0;
         assert_eq!(
             step(partition, nonce, TransactionWrite::Prepare(prepare.into())),

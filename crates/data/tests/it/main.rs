@@ -13,6 +13,7 @@ mod formats;
 mod golden;
 mod inspection;
 mod kept;
+mod large_trims;
 mod limits;
 mod members;
 mod model;

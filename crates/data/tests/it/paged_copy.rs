@@ -91,7 +91,7 @@ fn lock(partition: &mut Partition) {
 }
 
 fn only_share(workspace: Workspace) -> Prepare {
-    workspace.into_prepares().expect("it is small").pop_first().expect("it has keys").1
+    workspace.into_commit().expect("it is small").prepares.pop_first().expect("it has keys").1
 }
 
 fn next_page(partition: &Partition, copy: &mut PagedCopy) -> Option<Result<Page, Abort>> {
@@ -314,6 +314,16 @@ fn computed_value_in_pages_equals_the_same_in_one_prepare() {
         assert_eq!((whole.0, whole.1, paged.1), (paged.0, false, true));
         assert!(paged.2 < whole.2, "the elements are not in the `Prepare`");
     }
+}
+
+#[test]
+fn large_value_that_is_deleted_again_needs_no_pages() {
+    let (partition, mut workspace) = (with_list(), workspace());
+    let mut transaction = workspace.transaction(&partition);
+    transaction.write(push("new", 20)).unwrap();
+    assert!(transaction.has_paged_copy());
+    transaction.write(Write::Delete { keys: vec!["new".into()] }).unwrap();
+    assert!(!transaction.has_paged_copy());
 }
 
 #[test]

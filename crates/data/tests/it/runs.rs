@@ -58,7 +58,7 @@ impl Step {
         let mut workspace = Workspace::new(1, Timestamp(NOW));
         let mut running = workspace.transaction(partition);
         writes.into_iter().try_for_each(|write| running.write(write).map(drop)).ok()?;
-        let (_, mut prepare) = workspace.into_prepares().ok()?.pop_first()?;
+        let (_, mut prepare) = workspace.into_commit().ok()?.prepares.pop_first()?;
         prepare.participants.extend((!is_alone).then_some(PartitionId(1)));
         Some(transaction(nonce, TransactionWrite::Prepare(prepare.into())))
     }

@@ -43,7 +43,7 @@ pub fn run(partition: &Partition, writes: Vec<Write>) -> (Vec<Reply>, Transactio
         writes.into_iter().map(|write| transaction.write(write).expect("a valid reply")).collect();
     transaction.read(get("read")).expect("a valid reply");
     let (_, mut prepare) =
-        workspace.into_prepares().expect("it is small").pop_first().expect("it has a key");
+        workspace.into_commit().expect("it is small").prepares.pop_first().expect("it has a key");
     prepare.participants.push(PartitionId(1));
     (replies, TransactionWrite::Prepare(prepare.into()))
 }

@@ -95,7 +95,7 @@ fn key_that_came_and_went_in_a_transaction_fails_only_prepares_that_watch_it() {
         let mut workspace = Workspace::new(1, Timestamp(NOW));
         let reply = workspace.transaction(&partition).read(read.clone());
         assert_eq!(reply, Ok(partition.read(NOW, read)));
-        let (_, prepare) = workspace.into_prepares().unwrap().pop_first().unwrap();
+        let (_, prepare) = workspace.into_commit().unwrap().prepares.pop_first().unwrap();
         let (reads, expected) = prepare.checks();
         assert_eq!(partition.read(NOW, &reads[0]), expected[0]);
 
@@ -132,6 +132,19 @@ fn push_in_a_transaction_is_aborted_if_its_queue_came_and_went_with_the_same_ids
         }
         assert_eq!(step(&mut partition, 1, prepare), status);
     }
+}
+
+#[test]
+fn push_in_a_transaction_does_not_watch_its_other_absent_keys() {
+    let (messages, to_shard) = (vec![Message::default()], false);
+    let write = QueueWrite::Push { messages, priority: 0, delay_ms: 0, ttl_ms: None, to_shard };
+    let mut partition = Partition::of_format_3();
+    step(&mut partition, 0, COMMIT);
+    let (_, prepare) = run(&partition, vec![set(), Write::Queue { key: "queue".into(), write }]);
+
+    partition.write(NOW, set());
+    partition.write(NOW, delete("k"));
+    assert_eq!(step(&mut partition, 1, prepare), Status::Prepared);
 }
 
 /// A transaction can copy such a key into a partition whose leader has not learnt of level 3 yet.

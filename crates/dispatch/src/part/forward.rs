@@ -37,7 +37,7 @@ const MESSAGE_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
 /// A leader begins no further step after so long. The next step may be a slow script, which needs
 /// the rest of the time that the sender waits.
 const SERVING_US_GOAL: u64 = 500_000;
-/// A longer request might not fit into a message with the others. Only `RESTORE` can be that long.
+/// A longer request might not fit into a message with the others. A `RESTORE` or an `EXEC` can be that long.
 const REQUEST_BYTES_MAX: usize = 48 << 20;
 
 /// Replies of so many bytes are returned however short memory is.

@@ -245,11 +245,11 @@ impl PartRequest {
                 Ok(self.set_output(answer, outcome))
             }
             Ok(_) | Err(Stop::HandBack) => Err(submission.hand_back()),
-            // It would run alone next, for longer than its sender waits. Only scripts have a time limit.
+            // It would run alone next, for longer than its sender waits. Only scripts and pops have a time limit.
             Err(Stop::Interrupted(Interrupt::Slow))
                 if submission.is_forwarded()
                     && scheduling != Scheduling::Executor
-                    && !self.content.has_script() =>
+                    && !(self.content.has_script() || outcome.is_large_pop) =>
             {
                 Err(submission.hand_back())
             }

@@ -33,6 +33,8 @@ pub(super) struct Eviction {
     pub(super) candidates: Candidates,
     /// Whether a search has found that no key may be evicted. It is repeated at each sweep.
     cannot_evict: bool,
+    /// The size of the group when requests last got a turn, and whether that was within the target.
+    last_turn: Option<(u64, bool)>,
     /// Whether a search has found no key, or only evicted ones, while some entries were not committed.
     awaits_commit: bool,
     /// Whether the next entry has to evict even if no request waits.
@@ -48,6 +50,8 @@ pub(super) enum Evicted {
     Enough,
     /// One entry takes no more.
     ForNow,
+    /// The same, and the last requests have added more than was evicted since. The next ones wait, or they would outrun it.
+    Behind,
     /// A search sees only committed keys. Requests have to wait for the commit, or they could add keys faster than it is repeated.
     UntilCommit,
 }
@@ -120,11 +124,16 @@ impl Eviction {
         let mut bytes =
             machine.partitions.keys().map(|it| self.bytes_of(*it, entry.size_of(*it))).sum();
         if bytes <= target_bytes {
+            self.last_turn = Some((bytes, true));
             return Ok(Evicted::Enough);
         }
 
+        // The requests that have crossed the target may have added keys that can be evicted.
+        let (bytes_before, (turn_bytes, was_within)) =
+            (bytes, self.last_turn.unwrap_or((bytes, false)));
+        self.cannot_evict &= !was_within;
         let search = self.search(executor, machine).filter(|_| !self.cannot_evict);
-        let evicted = match &search {
+        let mut evicted = match &search {
             None => Evicted::Enough,
             Some(_) if awaits_commit => Evicted::UntilCommit,
             Some(search) => {
@@ -133,6 +142,11 @@ impl Eviction {
         };
         (self.is_due, self.awaits_commit) =
             (evicted == Evicted::ForNow, evicted == Evicted::UntilCommit);
+        if evicted == Evicted::ForNow && turn_bytes < bytes && bytes < bytes_before {
+            evicted = Evicted::Behind;
+        }
+        let has_turn = matches!(evicted, Evicted::Enough | Evicted::ForNow);
+        self.last_turn = Some((if has_turn { bytes } else { turn_bytes }, false));
         // No write is refused for an estimate.
         self.is_full = (search.is_none() || self.cannot_evict)
             && bytes > bytes_max

@@ -200,8 +200,10 @@ impl Execution<'_> {
     fn fill(&mut self) -> Result<bool, Fatal> {
         if !mem::take(&mut self.expiring.has_filled_entry) || self.waiting.is_empty() {
             self.remove_expired()?;
-            if self.evict()? == Evicted::UntilCommit {
-                return Ok(false);
+            match self.evict()? {
+                Evicted::UntilCommit => return Ok(false),
+                Evicted::Behind => return Ok(true),
+                Evicted::Enough | Evicted::ForNow => {}
             }
         }
 

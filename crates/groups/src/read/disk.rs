@@ -5,16 +5,18 @@
 //! by *readers*, and all other reads leave the loop with a permit.
 
 use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use flin_data::operation::VALUE_BYTES_MAX;
 use flin_storage::blocking::Blocking;
 use flin_storage::engine::Engine;
+use flin_storage::mutex::lock;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::spawn_blocking;
 
-use crate::clock::Clock;
+use crate::clock::{Clock, yield_now};
 use crate::prefetch::Prefetch;
 
 /// A read is quick if it takes less for each key. What it takes beyond that is a debt, which quicker reads pay off.
@@ -39,6 +41,8 @@ pub(crate) struct Disk {
 #[derive(Default)]
 struct Readers {
     running: usize,
+    /// Whether one of those has yet to take its first load.
+    is_starting: bool,
     /// The keys, how many of them are missing, and who waits for them.
     loads: VecDeque<(Prefetch, usize, oneshot::Sender<()>)>,
 }
@@ -87,35 +91,39 @@ impl Disk {
             return;
         }
         let (loaded, is_loaded) = oneshot::channel();
-        let begins = {
-            let mut readers = self.readers();
-            readers.loads.push_back((keys, missing, loaded));
-            let begins = readers.running < READERS;
-            readers.running += usize::from(begins);
-            begins
-        };
-        if begins {
-            let disk = self.clone();
-            spawn_blocking(move || disk.run_reader());
-        }
+        lock(&self.readers).loads.push_back((keys, missing, loaded));
+        // The running readers may take it while the loop serves its other clients.
+        yield_now().await;
+        self.start_reader();
         let _ = is_loaded.await;
     }
 
-    fn run_reader(&self) {
+    /// Starts one if a load waits, and none is starting. While the processors are busy that takes long, and the running ones take the
+    /// loads meanwhile.
+    fn start_reader(self: &Arc<Self>) {
+        let mut readers = lock(&self.readers);
+        if !readers.loads.is_empty() && !readers.is_starting && readers.running < READERS {
+            (readers.running, readers.is_starting) = (readers.running + 1, true);
+            drop(readers);
+            let disk = self.clone();
+            spawn_blocking(move || disk.run_reader());
+        }
+    }
+
+    fn run_reader(self: &Arc<Self>) {
+        lock(&self.readers).is_starting = false;
         let next = || {
-            let mut readers = self.readers();
+            let mut readers = lock(&self.readers);
             let load = readers.loads.pop_front();
             readers.running -= usize::from(load.is_none());
             load
         };
         while let Some((keys, missing, loaded)) = next() {
-            self.preload(&keys, missing);
+            self.start_reader();
+            // A reader that ended here would count as running for good.
+            let _ = catch_unwind(AssertUnwindSafe(|| self.preload(&keys, missing)));
             let _ = loaded.send(());
         }
-    }
-
-    fn readers(&self) -> MutexGuard<'_, Readers> {
-        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Calls `read`, which may take long, while another thread goes on with the event loop.

@@ -46,6 +46,8 @@ pub(crate) enum ReadAccess {
 pub(crate) enum Thread {
     /// Others wait for it.
     EventLoop,
+    /// The same, after a reader has loaded the records that the cache takes.
+    AfterReader,
     /// It has [left the loop](super::disk::Disk::leave_loop).
     Own,
 }
@@ -140,7 +142,7 @@ impl Partitions {
         if !disk.is_quick() {
             let keys = Prefetch::of(job, count.min(KEYS_MAX));
             disk.preload_on_reader(keys).await;
-            let done = self.read_on(Thread::EventLoop, job, count, access);
+            let done = self.read_on(Thread::AfterReader, job, count, access);
             let ReadsDone::Slow = done else { return done };
         }
         disk.leave_loop(|| self.read_on(Thread::Own, job, count, access)).await
@@ -261,10 +263,16 @@ impl Reading<'_, '_> {
     /// Runs a request that names so many `keys`.
     fn on_cheapest_view(&mut self, keys: usize) -> Result<usize, Miss> {
         let Step { reader, thread, .. } = *self.step;
-        if keys == 1
-            && let Ok(result) = self.run(&RecordReader(reader), 1)
-        {
-            return result.map_err(Miss::from);
+        if keys == 1 {
+            let record = RecordReader::new(reader);
+            match self.run(&record, 1) {
+                Ok(result) => return result.map_err(Miss::from),
+                // A search of the blocks in memory would cost half as much as the reader's.
+                Err(_) if record.needs_reader() && thread == Thread::EventLoop => {
+                    return Err(Miss::Slow);
+                }
+                Err(_) => {}
+            }
         }
 
         let (LocalReader { engine, disk, .. }, mut result) = (reader, None);
@@ -274,13 +282,15 @@ impl Reading<'_, '_> {
             self.run(view, usize::MAX).map(|it| result = Some(it))
         };
         let is_complete = match thread {
-            Thread::EventLoop if keys > KEYS_MAX => false,
-            Thread::EventLoop if !disk.is_quick() => engine.with_memory(&mut run).unwrap_or(false),
+            Thread::EventLoop | Thread::AfterReader if keys > KEYS_MAX => false,
+            Thread::EventLoop | Thread::AfterReader if !disk.is_quick() => {
+                engine.with_memory(&mut run).unwrap_or(false)
+            }
             _ => disk.timed(keys.max(1), || engine.with_snapshot(&mut run)).is_ok(),
         };
         match result.filter(|_| is_complete) {
             Some(result) => result.map_err(Miss::from),
-            None if thread == Thread::EventLoop => Err(Miss::Slow),
+            None if thread != Thread::Own => Err(Miss::Slow),
             // If the engine fails, the executor stops the node.
             None => Err(Miss::NeedsExecutor),
         }

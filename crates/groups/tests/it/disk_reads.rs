@@ -1,12 +1,13 @@
-//! On which thread a read waits for the disk, and how often it asks the engine.
+//! On which thread a read waits for the disk, how often it asks the engine, and which writes wait for a slow one.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{mem, thread};
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
+use flin_data::transaction::{Page, TransactionId, TransactionWrite};
 use flin_engine::table::{Table, TableOptions};
 use flin_fakes::MemoryEngine;
 use flin_groups::Input;
@@ -20,7 +21,7 @@ use flin_storage::ids::{NodeId, Timestamp};
 
 use crate::ask;
 use crate::test_cluster::PARTITION;
-use crate::test_cluster::node::TestNode;
+use crate::test_cluster::node::{TestNode, poll};
 
 /// A disk whose lookups take time, and the clock that shows it.
 #[derive(Default)]
@@ -28,6 +29,7 @@ struct Disk {
     rows: MemoryEngine,
     lookup_us: AtomicU64,
     spent_us: AtomicU64,
+    is_behind: AtomicBool,
     /// The number of keys of each lookup, and its thread.
     lookups: Mutex<Vec<(usize, thread::ThreadId)>>,
 }
@@ -70,10 +72,14 @@ impl Reader for SlowEngine {
 
 impl Engine for SlowEngine {
     fn get_many(&self, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
-        let Disk { rows, lookup_us, spent_us, lookups } = &*self.0;
+        let Disk { rows, lookup_us, spent_us, lookups, .. } = &*self.0;
         spent_us.fetch_add(lookup_us.load(Relaxed), Relaxed);
         lookups.lock().expect("no panic").push((keys.len(), thread::current().id()));
         rows.get_many(keys)
+    }
+
+    fn is_behind(&self) -> bool {
+        self.0.is_behind.load(Relaxed)
     }
 
     fn has_large_values(&self) -> bool {
@@ -97,6 +103,8 @@ impl Engine for SlowEngine {
     }
 
     fn with_memory(&self, _: ReadView<'_>) -> Result<bool> {
+        // It costs half a lookup.
+        self.0.lookups.lock().expect("no panic").push((0, thread::current().id()));
         Ok(false)
     }
 
@@ -184,4 +192,26 @@ async fn long_read_leaves_its_loop_although_the_disk_is_quick() {
         let replies = node.router().read(PARTITION, vec![read]).await.unwrap();
         assert_eq!((replies[0].value_bytes(), LEFT.load(Relaxed)), (count << 20, left));
     }
+}
+
+#[test]
+fn staged_page_gives_way_to_other_writes_for_a_while_if_the_engine_is_behind() {
+    let disk = Arc::new(Disk::default());
+    let engine = Arc::new(SlowEngine(disk.clone()));
+    let mut node = TestNode::configured(NodeId(1), 1, |deps| deps.engine = engine.clone());
+    node.tell(Input::Cluster(node.state().into()));
+    node.run_seconds(3);
+    let page = Page { offset: 0, elements: vec![("element".into(), "value".into())] };
+    let id = TransactionId { started: Timestamp(0), nonce: 1 };
+    let stage = Write::Transaction { id, write: TransactionWrite::Stage(page) };
+    assert!(ask(&mut node, stage.clone()).is_ok());
+
+    disk.is_behind.store(true, Relaxed);
+    let mut staged = node.write(stage);
+    assert_eq!(ask(&mut node, Write::set("other", "1")), Ok(Reply::Ok));
+    assert_eq!(poll(&mut staged), None);
+    node.run_seconds(1);
+    assert_eq!(poll(&mut staged), None, "only now it goes to the executor");
+    node.run_seconds(1);
+    assert!(poll(&mut staged).is_some_and(|result| result.is_ok()));
 }

@@ -9,7 +9,8 @@ use flin_groups::eviction_policy::CACHE_IS_FULL;
 use flin_groups::routing::requests::RequestError;
 
 use crate::ask;
-use crate::test_cluster::node::TestNode;
+use crate::test_cluster::PARTITION;
+use crate::test_cluster::node::{TestNode, poll};
 
 const HOUR: Expiry = Expiry::In(3_600_000);
 
@@ -122,4 +123,32 @@ fn keys_that_cannot_be_evicted_do_not_grow_beyond_the_limit_among_others_that_ca
     }
     node.run_seconds(1);
     assert!((200..=202).contains(&left(&mut node, 0..800)));
+}
+
+#[test]
+fn large_writes_do_not_outrun_the_eviction_of_small_keys() {
+    let mut node = cache("allkeys-lru");
+    let groups = node.groups.clone();
+    let small = (10_000..30_000).map(|number| Write::set(number.to_string(), "small"));
+    let mut filled = Box::pin(groups.write(PARTITION, small.collect()));
+    while poll(&mut filled).is_none() {
+        node.turn();
+    }
+
+    for earlier in 0..3 {
+        let mut written = node.write(set(earlier, 60_000, Expiry::None));
+        while poll(&mut written).is_none() {
+            node.turn();
+        }
+        assert!(node.metrics.keys_evicted.get() >= u64::from(earlier) * 5_900);
+    }
+}
+
+#[test]
+fn cache_that_had_nothing_to_evict_evicts_the_keys_that_fill_it_again() {
+    let mut node = cache("volatile-lru");
+    fill(&mut node, 0..201, 1_000, Expiry::None);
+    assert_eq!(ask(&mut node, Write::set("more", "1")), full());
+    assert_eq!(left(&mut node, 0..3), 3);
+    fill(&mut node, 300..310, 1_000, HOUR);
 }

@@ -79,3 +79,37 @@ async fn large_result_appears_at_once_also_within_a_transaction() {
     assert_eq!(ask::<u64>(watcher, "SINTERCARD 1", "set").await, MEMBERS);
     assert_eq!(ask::<u64>(watcher, "LINDEX list", -1).await, MEMBERS - 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn whole_pops_of_large_collections_lose_nothing_beside_a_writer() {
+    const ELEMENTS: u64 = 20_000;
+    let cluster = Cluster::start(3, 8, &[]).await;
+    let kinds = [("RPUSH", "LPOP", 1), ("SADD", "SPOP", 1), ("ZADD", "ZPOPMIN", 2)];
+    for (node, (add, pop, words)) in (0..3).flat_map(|node| kinds.map(|kind| (node, kind))) {
+        let (redis, writer) = (&mut cluster.redis(node).await, &mut cluster.redis(0).await);
+        let (add, pop) = (format!("{add} key"), format!("{pop} key"));
+        let elements = (0..ELEMENTS).flat_map(|number| vec![number; words]);
+        let () = ask(redis, &add, Vec::from_iter(elements)).await;
+
+        let write = async {
+            for number in ELEMENTS..ELEMENTS + 50 {
+                let () = ask(writer, &add, vec![number; words]).await;
+            }
+        };
+        let ((), mut popped) = tokio::join!(write, ask::<Vec<u64>>(redis, &pop, 1_000_000));
+        popped.extend(ask::<Vec<u64>>(redis, &pop, 1_000_000).await);
+        popped.sort_unstable();
+        let expected = (0..ELEMENTS + 50).flat_map(|number| vec![number; words]);
+        assert!(popped.into_iter().eq(expected), "{pop} on node {node}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn string_that_bitfield_has_made_too_long_is_not_combined() {
+    let cluster = Cluster::start(1, 8, &[]).await;
+    let redis = &mut cluster.redis(0).await;
+    let () = ask(redis, "BITFIELD long SET u8 4294967295", 0).await;
+    let error = redis::cmd("BITOP").arg(("OR", "result", "long")).exec_async(redis).await;
+    assert!(error.unwrap_err().to_string().contains("string exceeds maximum allowed size"));
+    assert_eq!(ask::<u64>(redis, "EXISTS", "result").await, 0);
+}

@@ -92,7 +92,7 @@ impl Scripting {
         self.running.slow(true).first().map(|run| (run.began.elapsed(), run.request.clone()))
     }
 
-    fn monotonic_ms(&self) -> u64 {
+    pub(crate) fn monotonic_ms(&self) -> u64 {
         (self.monotonic_us)() / 1_000
     }
 }

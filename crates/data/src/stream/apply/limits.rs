@@ -108,12 +108,8 @@ impl Stream<'_> {
         state.first = first;
         state.entries = state.entries.saturating_sub(removed);
         state.bytes = state.bytes.saturating_sub(freed);
-        for (id, bytes) in oldest {
-            let element = entry(id);
-            let bytes = bytes - element.len();
-            self.elements.remove_existing(element, bytes);
-            self.remove_key(id)?;
-        }
+        self.elements.remove_first(entry(EntryId::default()), &oldest, entry);
+        oldest.into_iter().try_for_each(|(id, _)| self.remove_key(id))?;
         Ok(removed)
     }
 }

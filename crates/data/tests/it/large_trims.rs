@@ -1,0 +1,55 @@
+//! A trim of many entries removes them as one range, with the same result as small trims.
+
+use flin_data::command::Command;
+use flin_data::operation::{NewEntryId, Reply, StreamWrite, Trim, TrimStrategy, Write};
+use flin_data::transaction::Status;
+use flin_storage::ids::Timestamp;
+
+use crate::partition::Partition;
+use crate::transactions::{COMMIT, NOW, run, step};
+
+fn add(count: usize) -> Vec<Write> {
+    let (id, fields) = (NewEntryId::Now, vec!["field".into(), "value".into()]);
+    let write = StreamWrite::Add { id, fields, trim: None, if_present: false };
+    vec![Write::Stream { key: "k".into(), write }; count]
+}
+
+fn trim(length: u32) -> Write {
+    let trim = Trim { keep: TrimStrategy::Length(length.into()), roughly: false, most: 0 };
+    Write::Stream { key: "k".into(), write: StreamWrite::Trim(trim) }
+}
+
+fn command(writes: Vec<Write>) -> Command {
+    Command { stamp: Timestamp(NOW), writes }
+}
+
+fn with_entries(count: usize) -> Partition {
+    let mut partition = Partition::of_format_4();
+    partition.run([command(add(count))]);
+    partition
+}
+
+#[test]
+fn large_trims_in_one_run_leave_the_rows_of_small_ones() {
+    let rename = Write::Rename { key: "k".into(), to: "other".into() };
+    let [large, small] = [3_000, 500].map(|step| {
+        let trims = |from: u32, to: u32| Vec::from_iter((to..from).step_by(step).rev().map(trim));
+        let mut partition = with_entries(5_000);
+        // The second trim takes entries of the engine, and some of this run.
+        let writes = [trims(5_000, 2_000), add(1_500), trims(3_500, 500), vec![rename.clone()]];
+        partition.run(writes.map(command));
+        partition.store
+    });
+    assert!(large == small);
+    assert!((500..510).contains(&large.0.len()));
+}
+
+#[test]
+fn large_trim_in_a_workspace_removes_its_rows() {
+    let mut partition = with_entries(3_000);
+    let (replies, prepare) = run(&partition, vec![trim(1)]);
+    assert_eq!(replies, [Reply::Int(2_999)]);
+    assert_eq!(step(&mut partition, 1, prepare), Status::Prepared);
+    step(&mut partition, 1, COMMIT);
+    assert!(partition.store.0.len() < 20);
+}
