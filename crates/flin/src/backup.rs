@@ -8,6 +8,7 @@ use flin_data::operation::{Reply, Write};
 use flin_data::restore::RestoreWrite;
 use flin_storage::ids::FeatureLevel;
 
+use crate::batch::PARTITION;
 use crate::database::Database;
 use crate::error::{Error, Result};
 use crate::handle::Flin;
@@ -37,6 +38,8 @@ impl Flin {
     /// # Errors
     /// [`Error::TryLater`] if the folder cannot be written.
     pub fn backup(&self, backups: &Backups) -> Result<String> {
+        // The backup would count the keys with their values.
+        self.database.engine.recount(PARTITION)?;
         // A restore raises the format before it stores a row.
         let created = self.database.with_lasting_snapshot(|view| {
             let now = self.database.clock.now();

@@ -20,7 +20,7 @@ impl Tx<'_, '_> {
     pub(super) fn schedule_pop(&mut self, write: &Write) -> Result<()> {
         let Some((count, size)) = large_pop(write) else { return Ok(()) };
         let environment = self.environment()?;
-        // A longer transaction could not return to the executor.
+        // A transaction that has begun has its time slice.
         let is_single =
             environment.scheduling() == Scheduling::Executor && !self.outcome.is_transaction;
         if !is_single && !environment.allows_bulk() {

@@ -135,18 +135,19 @@ impl SequenceMut for PositionalList<Collection<'_>> {
     }
 
     fn pop(&mut self, count: u32, end: End, bytes_max: usize) -> Result<Vec<Bytes>> {
-        let (mut popped, mut bytes) = (Vec::new(), 0);
-        while popped.len() < count as usize && bytes <= bytes_max {
-            let Some(value) = self.rows.remove(self.element(self.at_end(end, 1).start))? else {
-                break;
-            };
-            if end == End::Front {
-                self.rows.extent.first = self.rows.extent.first.wrapping_add(1);
-            }
+        let (indexes, mut popped, mut bytes) = (self.at_end(end, count.into()), Vec::new(), 0);
+        let mut take = |value: &[u8]| {
             bytes += value.len();
-            popped.push(value);
+            popped.push(Bytes::copy_from_slice(value));
+            if bytes > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        if end == End::Back && indexes.start + 1 < indexes.end {
+            let (from, to) = (self.element(indexes.start), self.element(indexes.end));
+            self.rows.visit_back(&from, &to, &mut |_, value| take(value))?;
+        } else {
+            self.visit(indexes, &mut |_, value| take(value))?;
         }
-        Ok(popped)
+        self.discard(popped.len() as u64, end).map(|()| popped)
     }
 
     fn discard(&mut self, count: u64, end: End) -> Result<()> {

@@ -47,6 +47,7 @@ fn large_trims_in_one_run_leave_the_rows_of_small_ones() {
 #[test]
 fn large_trim_in_a_workspace_removes_its_rows() {
     let mut partition = with_entries(3_000);
+    step(&mut partition, 0, COMMIT);
     let (replies, prepare) = run(&partition, vec![trim(1)]);
     assert_eq!(replies, [Reply::Int(2_999)]);
     assert_eq!(step(&mut partition, 1, prepare), Status::Prepared);

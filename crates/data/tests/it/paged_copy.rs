@@ -91,7 +91,14 @@ fn lock(partition: &mut Partition) {
 }
 
 fn only_share(workspace: Workspace) -> Prepare {
-    workspace.into_commit().expect("it is small").prepares.pop_first().expect("it has keys").1
+    workspace
+        .with_pages_of(u32::MAX)
+        .into_commit()
+        .expect("it is small")
+        .prepares
+        .pop_first()
+        .expect("it has keys")
+        .1
 }
 
 fn next_page(partition: &Partition, copy: &mut PagedCopy) -> Option<Result<Page, Abort>> {
@@ -333,4 +340,26 @@ fn pages_are_refused_in_entries_of_the_second_level() {
     lock(&mut partition);
     assert_eq!(step(&mut partition, ID.nonce, pages[0].clone()), Status::Aborted);
     assert_eq!(keys(&partition), [""; 0]);
+}
+
+#[test]
+fn whole_pop_of_a_list_from_before_format_3_names_no_value_in_its_prepare() {
+    for end in [End::Front, End::Back] {
+        let mut partition = partition_with(FeatureLevel::SECOND, &[push("k", 200)]);
+        let pop = Write::List { key: "k".into(), write: ListWrite::Pop { count: 999, end } };
+        let mut workspace = workspace();
+        let popped = workspace.transaction(&partition).write(pop).unwrap();
+
+        let mut values =
+            Vec::from_iter((0..200).map(|it| Reply::Bytes(format!("{it:1500}").into())));
+        if end == End::Back {
+            values.reverse();
+        }
+        assert!(popped == Reply::Array(values));
+        let share = only_share(workspace);
+        assert!(share.size_bytes() < 200);
+        let prepare = TransactionWrite::Prepare(share.into());
+        assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);
+        assert_eq!(keys(&partition), ["target"]);
+    }
 }

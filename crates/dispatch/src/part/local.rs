@@ -40,7 +40,7 @@ impl Part {
     async fn run_slow(&mut self, count: usize) -> Result<(), StepError> {
         // The scripts of an `EXEC` would each get the time of one.
         let first = &mut self.requests[0];
-        if matches!(first.content, Content::Call(_))
+        if (matches!(first.content, Content::Call(_)) || !first.content.has_script())
             && !self.submission.services.failed_bulk.skips(first.content.kind())
         {
             first.bulk = Bulk::Possible;

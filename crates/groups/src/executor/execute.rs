@@ -202,8 +202,8 @@ impl Execution<'_> {
             self.remove_expired()?;
             match self.evict()? {
                 Evicted::UntilCommit => return Ok(false),
-                Evicted::Behind => return Ok(true),
-                Evicted::Enough | Evicted::ForNow => {}
+                Evicted::Behind if !self.has_waited_long() => return Ok(true),
+                Evicted::Behind | Evicted::Enough | Evicted::ForNow => {}
             }
         }
 
@@ -233,6 +233,13 @@ impl Execution<'_> {
             }
         }
         Ok(!self.waiting.is_empty() || !self.expiring.partitions.is_empty() || self.eviction.is_due)
+    }
+
+    /// Whether the next request has waited long enough for an eviction. One write, such as a `COPY`, can add gigabytes.
+    fn has_waited_long(&self) -> bool {
+        const EVICTION_WAIT_MS: u64 = 500;
+        let now_ms = self.executor.clock.monotonic_ms();
+        self.waiting.front().is_some_and(|it| now_ms >= it.since_ms + EVICTION_WAIT_MS)
     }
 
     /// Prefetches the records of the next requests. Returns how many these are, at least one.
