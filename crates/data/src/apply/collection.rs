@@ -8,7 +8,7 @@ use crate::apply::buffered_key::KeyEntry;
 use crate::apply::element_changes::MergedElements;
 use crate::apply::write_buffer::PartitionBuffer;
 use crate::codec::put_varint;
-use crate::collection::Elements;
+use crate::collection::{Elements, ReversibleElements};
 use crate::keys::{Extent, FieldExpiries, Kind, Layout, Record, unreadable_record};
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
@@ -191,11 +191,6 @@ impl Collection<'_> {
         self.is_changed = true;
     }
 
-    /// Visits the elements with `from <= element < to` in descending order.
-    pub fn visit_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.merged().visit(from, Some(to), Direction::Descending, visit)
-    }
-
     fn change(&mut self, element: Bytes, value: Option<Bytes>) {
         let bytes = CHANGE_BYTES + element.len() + value.as_ref().map_or(0, Bytes::len);
         let freed = self.entry.element_changes_mut().set(element, value);
@@ -263,6 +258,12 @@ impl Collection<'_> {
         if self.entry.record() != Some(&record) {
             self.entry.set(record);
         }
+    }
+}
+
+impl ReversibleElements for Collection<'_> {
+    fn visit_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.merged().visit(from, Some(to), Direction::Descending, visit)
     }
 }
 

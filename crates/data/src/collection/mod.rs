@@ -37,6 +37,12 @@ pub(crate) trait Elements {
     }
 }
 
+/// Elements that can also be read backwards.
+pub(crate) trait ReversibleElements: Elements {
+    /// Visits the elements with `from <= element < to` and their values in descending order.
+    fn visit_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()>;
+}
+
 /// A value that is persisted in a collection's record or in an element.
 pub(crate) trait Stored: Wire {
     fn encode(&self) -> Bytes {

@@ -1,13 +1,12 @@
 //! Lists of formats 1 and 2: one row for each value, at consecutive positions. Adding or taking a value at an end touches no other
 //! row; a change in the middle moves the values of the shorter side.
 
-use std::iter;
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
-use crate::collection::Elements;
+use crate::collection::ReversibleElements;
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::list::operation::End;
 use crate::list::sequence::{Sequence, SequenceMut, VisitValue, WriteResult};
@@ -16,11 +15,6 @@ use flin_storage::engine::{EngineError, Result};
 
 /// The position of the first value of a new list: there is as much room before it as behind.
 const FIRST_POSITION: u64 = 1 << 63;
-
-/// A search from the back reads chunks. Job queues look for the last value or one near it, so the first chunk is one value, and
-/// each further one is so many times as long.
-const CHUNK_GROWTH: u64 = 8;
-const CHUNK_VALUES_MAX: u64 = 1 << 15;
 
 /// A write converts a list of at most this size to format 3, and one up to the second size if it has moved much of it anyway.
 const CONVERTED_BYTES_MAX: u64 = 64 << 10;
@@ -32,7 +26,7 @@ pub(crate) struct PositionalList<E> {
     moved: u64,
 }
 
-impl<E: Elements> PositionalList<E> {
+impl<E: ReversibleElements> PositionalList<E> {
     pub fn new(rows: E) -> Self {
         PositionalList { rows, moved: 0 }
     }
@@ -49,13 +43,35 @@ impl<E: Elements> PositionalList<E> {
     }
 }
 
-impl<E: Elements> Sequence for PositionalList<E> {
+impl PositionalList<Collection<'_>> {
+    /// Removes `count` values at an end, whose `lengths` are given from that end on.
+    fn remove_at_end(&mut self, count: u64, end: End, lengths: impl Iterator<Item = usize>) {
+        if self.is_cleared_by(count) {
+            return self.clear();
+        }
+        let last = self.length().saturating_sub(1);
+        for (distance, bytes) in (0..).zip(lengths) {
+            let index = if end == End::Front { distance } else { last - distance };
+            self.rows.remove_existing(self.element(index), bytes);
+        }
+        if end == End::Front {
+            self.rows.extent.first = self.rows.extent.first.wrapping_add(count);
+        }
+    }
+
+    /// A rotation pops the only value, and goes on from its position.
+    fn is_cleared_by(&self, count: u64) -> bool {
+        count > 1 && count >= self.length()
+    }
+}
+
+impl<E: ReversibleElements> Sequence for PositionalList<E> {
     fn length(&self) -> u64 {
         self.rows.extent().count
     }
 
     /// It never looks beyond `indexes`, where an engine may hold the tombstones of all values that were ever popped.
-    fn visit(&self, mut indexes: Range<u64>, visit: VisitValue<'_>) -> Result<()> {
+    fn visit_from(&self, mut indexes: Range<u64>, from: End, visit: VisitValue<'_>) -> Result<()> {
         let missing = || EngineError::new("read a list", "some of its values are missing");
         if indexes.is_empty() {
             return Ok(());
@@ -65,38 +81,18 @@ impl<E: Elements> Sequence for PositionalList<E> {
             let _ = visit(indexes.start, &self.rows.get(&start)?.ok_or_else(missing)?);
             return Ok(());
         }
-        let mut is_done = false;
-        self.rows.visit_range(&start, Some(&end), &mut |_, value| {
-            is_done = visit(indexes.start, value).is_break() || indexes.start + 1 == indexes.end;
-            indexes.start += 1;
-            if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
-        if is_done { Ok(()) } else { Err(missing()) }
-    }
 
-    fn find(
-        &self,
-        value: &[u8],
-        indexes: Range<u64>,
-        from: End,
-        visit: &mut dyn FnMut(u64) -> ControlFlow<()>,
-    ) -> Result<()> {
-        if from == End::Front {
-            return self.visit(indexes, &mut |index, other| {
-                if other == value { visit(index) } else { ControlFlow::Continue(()) }
-            });
+        let mut is_done = false;
+        let next = &mut |_: &[u8], value: &[u8]| {
+            let index = if from == End::Front { indexes.next() } else { indexes.next_back() };
+            is_done = index.is_none_or(|it| visit(it, value).is_break()) || indexes.is_empty();
+            if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        match from {
+            End::Front => self.rows.visit_range(&start, Some(&end), next)?,
+            End::Back => self.rows.visit_back(&start, &end, next)?,
         }
-        for chunk in chunks(indexes) {
-            let mut found = Vec::new();
-            self.visit(chunk, &mut |index, other| {
-                found.extend((other == value).then_some(index));
-                ControlFlow::Continue(())
-            })?;
-            if found.into_iter().rev().try_for_each(&mut *visit).is_break() {
-                break;
-            }
-        }
-        Ok(())
+        if is_done { Ok(()) } else { Err(missing()) }
     }
 }
 
@@ -134,40 +130,20 @@ impl SequenceMut for PositionalList<Collection<'_>> {
         Ok(())
     }
 
-    fn pop(&mut self, count: u32, end: End, bytes_max: usize) -> Result<Vec<Bytes>> {
-        let (indexes, mut popped, mut bytes) = (self.at_end(end, count.into()), Vec::new(), 0);
-        let mut take = |value: &[u8]| {
-            bytes += value.len();
-            popped.push(Bytes::copy_from_slice(value));
-            if bytes > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        };
-        if end == End::Back && indexes.start + 1 < indexes.end {
-            let (from, to) = (self.element(indexes.start), self.element(indexes.end));
-            self.rows.visit_back(&from, &to, &mut |_, value| take(value))?;
-        } else {
-            self.visit(indexes, &mut |_, value| take(value))?;
+    fn discard(&mut self, count: u64, end: End) -> Result<()> {
+        let mut lengths = Vec::new();
+        if !self.is_cleared_by(count) {
+            self.visit_from(self.at_end(end, count), end, &mut |_, value| {
+                lengths.push(value.len());
+                ControlFlow::Continue(())
+            })?;
         }
-        self.discard(popped.len() as u64, end).map(|()| popped)
+        self.remove_at_end(count, end, lengths.into_iter());
+        Ok(())
     }
 
-    fn discard(&mut self, count: u64, end: End) -> Result<()> {
-        // A rotation pops the only value, and goes on from its position.
-        if count > 1 && count >= self.length() {
-            self.clear();
-            return Ok(());
-        }
-
-        let mut lengths = Vec::new();
-        self.visit(self.at_end(end, count), &mut |index, value| {
-            lengths.push((index, value.len()));
-            ControlFlow::Continue(())
-        })?;
-        for (index, bytes) in lengths {
-            self.rows.remove_existing(self.element(index), bytes);
-        }
-        if end == End::Front {
-            self.rows.extent.first = self.rows.extent.first.wrapping_add(count);
-        }
+    fn discard_values(&mut self, values: &[Bytes], end: End) -> Result<()> {
+        self.remove_at_end(values.len() as u64, end, values.iter().map(Bytes::len));
         Ok(())
     }
 
@@ -189,27 +165,5 @@ impl SequenceMut for PositionalList<Collection<'_>> {
 
     fn clear(&mut self) {
         self.rows.clear();
-    }
-}
-
-/// Divides `indexes`, the last chunk first.
-fn chunks(mut indexes: Range<u64>) -> impl Iterator<Item = Range<u64>> {
-    let mut values = 1;
-    iter::from_fn(move || {
-        let chunk = indexes.start.max(indexes.end.saturating_sub(values))..indexes.end;
-        (indexes.end, values) = (chunk.start, CHUNK_VALUES_MAX.min(values * CHUNK_GROWTH));
-        (!chunk.is_empty()).then_some(chunk)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn chunks_grow_towards_the_front() {
-        assert_eq!(Vec::from_iter(chunks(0..100)), [99..100, 91..99, 27..91, 0..27]);
-        assert_eq!(Vec::from_iter(chunks(80..100)), [99..100, 91..99, 80..91]);
-        assert_eq!(chunks(100..100).next(), None);
     }
 }

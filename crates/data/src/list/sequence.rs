@@ -18,17 +18,21 @@ pub(crate) type VisitValue<'a> = &'a mut dyn FnMut(u64, &[u8]) -> ControlFlow<()
 pub(crate) trait Sequence {
     fn length(&self) -> u64;
 
-    /// Visits the values at `indexes` in ascending order.
-    fn visit(&self, indexes: Range<u64>, visit: VisitValue<'_>) -> Result<()>;
+    /// Visits the values at `indexes`, the nearest to the end `from` first.
+    fn visit_from(&self, indexes: Range<u64>, from: End, visit: VisitValue<'_>) -> Result<()>;
 
-    /// Visits those of `indexes` that hold `value`, the nearest to the end `from` first.
+    /// Visits those of `indexes` that hold `value`, in the same order.
     fn find(
         &self,
         value: &[u8],
         indexes: Range<u64>,
         from: End,
         visit: &mut dyn FnMut(u64) -> ControlFlow<()>,
-    ) -> Result<()>;
+    ) -> Result<()> {
+        self.visit_from(indexes, from, &mut |index, other| {
+            if other == value { visit(index) } else { ControlFlow::Continue(()) }
+        })
+    }
 
     /// The indexes of at most `count` values at an end.
     fn at_end(&self, end: End, count: u64) -> Range<u64> {
@@ -51,13 +55,19 @@ pub(crate) trait Sequence {
 
     /// The values at `indexes`; `None` if they have more than `bytes_max` bytes.
     fn values(&self, indexes: Range<u64>, bytes_max: usize) -> Result<Option<Vec<Bytes>>> {
+        let values = self.values_from(indexes, End::Front, bytes_max)?;
+        Ok((values.iter().map(Bytes::len).sum::<usize>() <= bytes_max).then_some(values))
+    }
+
+    /// The values at `indexes` from one end on, and no further one once they have more than `bytes_max` bytes.
+    fn values_from(&self, indexes: Range<u64>, from: End, bytes_max: usize) -> Result<Vec<Bytes>> {
         let (mut values, mut bytes) = (Vec::new(), 0);
-        self.visit(indexes, &mut |_, value| {
+        self.visit_from(indexes, from, &mut |_, value| {
             bytes += value.len();
             values.push(Bytes::copy_from_slice(value));
             if bytes > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        Ok((bytes <= bytes_max).then_some(values))
+        Ok(values)
     }
 }
 
@@ -70,10 +80,18 @@ pub(crate) trait SequenceMut: Sequence {
     fn push(&mut self, values: Vec<Bytes>, end: End) -> Result<()>;
 
     /// Removes at most `count` values, and no further one once they have more than `bytes_max` bytes.
-    fn pop(&mut self, count: u32, end: End, bytes_max: usize) -> Result<Vec<Bytes>>;
+    fn pop(&mut self, count: u32, end: End, bytes_max: usize) -> Result<Vec<Bytes>> {
+        let popped = self.values_from(self.at_end(end, count.into()), end, bytes_max)?;
+        self.discard_values(&popped, end).map(|()| popped)
+    }
 
     /// Removes `count` values without returning them.
     fn discard(&mut self, count: u64, end: End) -> Result<()>;
+
+    /// The same for `values` that were read from that end.
+    fn discard_values(&mut self, values: &[Bytes], end: End) -> Result<()> {
+        self.discard(values.len() as u64, end)
+    }
 
     fn set(&mut self, index: u64, value: Bytes) -> Result<()>;
 

@@ -45,16 +45,6 @@ impl<E: Elements> ListTree<E> {
             .ok_or_else(corrupt)
     }
 
-    fn visit_from(&self, indexes: Range<u64>, from: End, visit: VisitValue<'_>) -> Result<()> {
-        if indexes.is_empty() {
-            return Ok(());
-        }
-        let direction =
-            if from == End::Front { Direction::Ascending } else { Direction::Descending };
-        self.visit_node((&self.root, self.height), 0..self.length, &indexes, direction, visit)
-            .map(drop)
-    }
-
     /// Visits the `wanted` values of a node that has the indexes `own`.
     fn visit_node(
         &self,
@@ -246,20 +236,14 @@ impl<E: Elements> Sequence for ListTree<E> {
         self.length
     }
 
-    fn visit(&self, indexes: Range<u64>, visit: VisitValue<'_>) -> Result<()> {
-        self.visit_from(indexes, End::Front, visit)
-    }
-
-    fn find(
-        &self,
-        value: &[u8],
-        indexes: Range<u64>,
-        from: End,
-        visit: &mut dyn FnMut(u64) -> ControlFlow<()>,
-    ) -> Result<()> {
-        self.visit_from(indexes, from, &mut |index, other| {
-            if other == value { visit(index) } else { ControlFlow::Continue(()) }
-        })
+    fn visit_from(&self, indexes: Range<u64>, from: End, visit: VisitValue<'_>) -> Result<()> {
+        if indexes.is_empty() {
+            return Ok(());
+        }
+        let direction =
+            if from == End::Front { Direction::Ascending } else { Direction::Descending };
+        self.visit_node((&self.root, self.height), 0..self.length, &indexes, direction, visit)
+            .map(drop)
     }
 }
 
@@ -273,16 +257,6 @@ impl SequenceMut for ListTree<Collection<'_>> {
             values.reverse();
         }
         self.replace(self.at_end(end, 0), &values)
-    }
-
-    fn pop(&mut self, count: u32, end: End, bytes_max: usize) -> Result<Vec<Bytes>> {
-        let (mut popped, mut bytes) = (Vec::new(), 0);
-        self.visit_from(self.at_end(end, count.into()), end, &mut |_, value| {
-            bytes += value.len();
-            popped.push(Bytes::copy_from_slice(value));
-            if bytes > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
-        self.discard(popped.len() as u64, end).map(|()| popped)
     }
 
     fn discard(&mut self, count: u64, end: End) -> Result<()> {

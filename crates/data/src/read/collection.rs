@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::apply::element_changes::{ElementChanges, MergedElements};
-use crate::collection::Elements;
+use crate::collection::{Elements, ReversibleElements};
 use crate::keys::{Extent, Kind, Layout, Record, unreadable_record};
 use crate::read::view::{PartitionView, ReadResult};
 use flin_storage::engine::{Reader, Result, Visit};
@@ -58,11 +58,6 @@ impl PartitionView<'_> {
 }
 
 impl StoredCollection<'_> {
-    /// Visits the elements with `from <= element <= to` and their values in descending order.
-    pub fn visit_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
-        self.merged().visit(from, Some(&[to, b"\0"].concat()), Direction::Descending, visit)
-    }
-
     fn merged(&self) -> MergedElements<'_> {
         let StoredCollection { reader, partition, key, extent, .. } = *self;
         // A key that has expired is empty, but keeps its elements until a write removes it.
@@ -71,6 +66,12 @@ impl StoredCollection<'_> {
         }
         let namespace = self.namespace.as_deref().unwrap_or(key);
         MergedElements::stored(reader, partition, namespace, extent.count)
+    }
+}
+
+impl ReversibleElements for StoredCollection<'_> {
+    fn visit_back(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.merged().visit(from, Some(to), Direction::Descending, visit)
     }
 }
 

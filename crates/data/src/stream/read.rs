@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::collection::{Elements, Stored, load};
+use crate::collection::{Elements, ReversibleElements, Stored, load};
 use crate::keys::Kind;
 use crate::limits::REPLY_BYTES_MAX;
 use crate::read::collection::StoredCollection;
@@ -184,7 +184,8 @@ impl Stream<'_> {
                 })?;
             }
             if !found.is_full() {
-                self.elements.visit_back(&entry(from), &entry(to), &mut |element, value| {
+                let end = [&entry(to)[..], b"\0"].concat();
+                self.elements.visit_back(&entry(from), &end, &mut |element, value| {
                     found.add(element, value)
                 })?;
             }
@@ -289,7 +290,7 @@ impl Stream<'_> {
         }
         let (from, to) = (pending(group, first_pending), pending(group, EntryId::MAX));
         let mut last = EntryId::default();
-        self.elements.visit_back(&from, &to, &mut |element, _| {
+        self.elements.visit_back(&from, &[&to[..], b"\0"].concat(), &mut |element, _| {
             last = id_of(element);
             ControlFlow::Break(())
         })?;

@@ -1,11 +1,13 @@
 //! A trim of many entries removes them as one range, with the same result as small trims.
 
-use flin_data::command::Command;
+use flin_data::apply::Apply;
+use flin_data::command::{Command, Committed, Content};
 use flin_data::operation::{NewEntryId, Reply, StreamWrite, Trim, TrimStrategy, Write};
 use flin_data::transaction::Status;
-use flin_storage::ids::Timestamp;
+use flin_storage::engine::WriteBatch;
+use flin_storage::ids::{Term, Timestamp};
 
-use crate::partition::Partition;
+use crate::partition::{PARTITION, Partition};
 use crate::transactions::{COMMIT, NOW, run, step};
 
 fn add(count: usize) -> Vec<Write> {
@@ -42,6 +44,18 @@ fn large_trims_in_one_run_leave_the_rows_of_small_ones() {
     });
     assert!(large == small);
     assert!((500..510).contains(&large.0.len()));
+}
+
+#[test]
+fn large_trim_takes_few_edits() {
+    let partition = with_entries(5_000);
+    let (index, content) =
+        (partition.state.applied.next(), Content::Command(command(vec![trim(1)])));
+    let mut apply = Apply::begin(&partition.store, PARTITION, partition.state.clone());
+    apply.entry(PARTITION, partition.level, Committed { index, term: Term(6), content }).unwrap();
+    let mut batch = WriteBatch::default();
+    apply.finish(&mut batch, |_, _| {}).unwrap();
+    assert!(batch.edits.len() < 10, "{} edits", batch.edits.len());
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::layout::{EXPIRY_MAX, RESERVED, by_field, by_time, expiring, expiry_of
 use crate::apply::collection::Collection;
 use crate::apply::context::ApplyContext;
 use crate::apply::expiry::{holds, resolve};
-use crate::collection::Elements;
+use crate::collection::{Elements, ReversibleElements};
 use crate::keys::{FieldExpiries, Kind};
 use crate::members::layout::element_of;
 use crate::members::operation::{NO_EXPIRY, NO_FIELD};
