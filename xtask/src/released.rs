@@ -49,6 +49,8 @@ pub(crate) struct Release {
     pub(crate) format: u32,
     /// The format of its backups, if it has backups.
     pub(crate) backup_format: Option<u32>,
+    /// The release that its clusters need before a rolling upgrade to this version.
+    pub(crate) upgrades_through: Option<String>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -112,13 +114,14 @@ pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Resul
     Ok(folder)
 }
 
-/// Extracts the chart of each release, and brings the node and the operator of those from `format_min` on into the cluster.
-pub(crate) fn load_images(workspace: &Workspace, step: &Step, format_min: u32) -> Result<()> {
+/// Extracts the chart of each release, and brings the node and the operator into the cluster: those of `all` releases, or of those
+/// that allow a rolling upgrade. Each takes minutes to build.
+pub(crate) fn load_images(workspace: &Workspace, step: &Step, all: bool) -> Result<()> {
     let mut releases = list(workspace)?;
     for release in &releases {
         extract_source(workspace, step, release, &release.folder(workspace).join("source"))?;
     }
-    releases.retain(|release| release.format >= format_min);
+    releases.retain(|release| all || release.upgrades_through.is_none());
     // No scenario runs the `flin` of a release.
     let programs = [NODE.alone(), OPERATOR];
     ensure_programs(workspace, step, &releases, &programs.map(|program| program.name))?;

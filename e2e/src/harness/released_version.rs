@@ -8,8 +8,6 @@ use serde::Deserialize;
 /// Names the folder that has a folder for each release.
 const RELEASES_DIR: &str = "RELEASES_DIR";
 const REMEDY: &str = "`cargo xtask test --long` builds the releases and loads their images";
-/// A rolling upgrade begins at this feature level or a higher one.
-const ROLLING_LEVEL_MIN: i64 = 3;
 
 /// An entry of `releases.toml`.
 #[derive(Debug, Deserialize)]
@@ -18,6 +16,7 @@ pub(crate) struct ReleasedVersion {
     /// The newest feature level that it knows.
     #[serde(rename = "format")]
     pub(crate) level: i64,
+    upgrades_through: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -41,7 +40,7 @@ impl ReleasedVersion {
 
     /// Whether its nodes can be upgraded to this version one by one.
     pub(crate) fn allows_rolling_upgrade(&self) -> bool {
-        self.level >= ROLLING_LEVEL_MIN
+        self.upgrades_through.is_none()
     }
 
     /// The folder of its chart.

@@ -87,6 +87,7 @@ fn read_release(workspace: &Workspace, name: &str) -> Result<Release> {
         number_after(&lines, before).with_context(|| format!("{name} has no `{before}` in {files}"))
     };
     Ok(Release {
+        upgrades_through: None,
         version: value("Cargo.toml", "version = \"")?,
         format: value("crates/*/feature_level.rs", "pub const LEVELS: [Level; ")?.parse()?,
         backup_format: Some(value("crates/backup/src/format", "const FORMAT: u32 = ")?.parse()?),
@@ -250,7 +251,13 @@ mod tests {
     use crate::workspace::files_below;
 
     fn release(version: &str, format: u32) -> Release {
-        Release { version: version.into(), commit: "abc".into(), format, backup_format: Some(1) }
+        Release {
+            version: version.into(),
+            commit: "abc".into(),
+            format,
+            backup_format: Some(1),
+            upgrades_through: None,
+        }
     }
 
     #[test]

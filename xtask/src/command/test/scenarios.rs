@@ -14,9 +14,6 @@ use crate::{cluster, conda, released};
 /// How often the soak repeats the scenario `durability`.
 const SOAK_ROUNDS: usize = 10;
 
-/// The scenario `upgrade` begins at the releases that have this format or a later one. Each other one takes minutes to build.
-const ROLLING_FORMAT_MIN: u32 = 3;
-
 /// The label of the namespaces that scenarios and benchmarks create.
 const LABEL: &str = "flin.io/e2e=true";
 
@@ -85,7 +82,7 @@ fn runner(workspace: &Workspace, long: bool) -> Run {
 fn run_with(runner: Run, workspace: &Workspace, step: &Step, names: &[String]) -> Result<Tests> {
     if names.iter().any(|name| name.contains("upgrade")) {
         let needs_all = names.iter().any(|name| name == "chart-upgrade");
-        released::load_images(workspace, step, if needs_all { 1 } else { ROLLING_FORMAT_MIN })?;
+        released::load_images(workspace, step, needs_all)?;
     }
     let scenarios = runner.args(names.iter().flat_map(|name| ["--scenario", name]));
     libtest::run_to_end(scenarios, step, libtest::read_scenarios)
