@@ -1,7 +1,8 @@
 //! The garbage collector of the [value log](crate::value_log).
 //!
 //! Writers keep no accounts. A collection counts the live bytes of each file in a snapshot, and chooses the emptiest files. A second
-//! scan finds their values, and sets each again unless its key has changed. After a flush the files are removed.
+//! scan finds their values, and sets each again unless its key has changed. After a flush the files are released.
+//! The log writes its next segments into them, and those that it does not need soon are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -18,13 +19,16 @@ use tracing::{debug, warn};
 use crate::batch::PARTITION;
 use crate::database::Database;
 use crate::error::{Error, Result};
-use crate::space::{CLOSING, COLLECTED_PERCENT, DUE, TOLERATED_PERCENT};
+use crate::space::{CLOSING, COLLECTED_PERCENT, DUE, TOLERATED_PERCENT, allows_reuse};
 use crate::value_log::{Files, ValueDisk, block_of};
 
 /// Deletions make no file grow, so a database that is written is also counted at this interval, and on a full disk at a tenth of it.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The interval is at least so many times as long as a count takes.
 const INTERVAL_PER_COUNT: u32 = 50;
+
+/// For so long after a collection its files wait for the log.
+const REUSE_TIME: Duration = Duration::from_secs(3);
 
 /// One collection moves so many bytes, or a sixteenth of the live data if that is more. Until it ends they are on the disk twice.
 const MOVED_BYTES: u64 = 256 << 20;
@@ -64,8 +68,41 @@ impl Collector {
         Collector { ended: Instant::now(), interval: INTERVAL, seen: None, has_failed: false }
     }
 
-    /// Collects if that is due. While the database `is_closing`, it goes on only with too much garbage or too little room.
+    /// Collects and removes files if that is due.
     pub fn run<D: ValueDisk>(
+        &mut self,
+        database: &Database<D>,
+        is_closing: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        let collected = self.collect_if_due(database, is_closing);
+        self.remove_unused(database, is_closing).and(collected)
+    }
+
+    /// Removes the files that the log has not needed in time. A new collection goes first.
+    fn remove_unused<D: ValueDisk>(
+        &self,
+        Database { values, space, .. }: &Database<D>,
+        is_closing: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        while values.log.released_bytes() > 0 {
+            let is_urgent = is_closing() || !allows_reuse(values, space.live_bytes.load(Relaxed));
+            let may_wait =
+                self.ended.elapsed() < REUSE_TIME || space.exceeds(values.files().bytes, DUE);
+            if may_wait && !is_urgent {
+                break;
+            }
+
+            let begun = Instant::now();
+            values.log.remove_released().map_err(Error::try_later)?;
+            if !is_urgent {
+                pause_after_removal(begun);
+            }
+        }
+        Ok(())
+    }
+
+    /// While the database `is_closing`, it goes on only with too much garbage or too little room.
+    fn collect_if_due<D: ValueDisk>(
         &mut self,
         database: &Database<D>,
         is_closing: &dyn Fn() -> bool,
@@ -95,7 +132,7 @@ impl Collector {
     ) -> Result<()> {
         let (values, space) = (&database.values, &database.space);
         let active = database.active_segment()?;
-        let (mut live_bytes, emptied) = database.with_lasting_snapshot(|view| {
+        let (mut live_bytes, moved_bytes, emptied) = database.with_lasting_snapshot(|view| {
             let collection =
                 Collection { database, stored: view.stored, files: view.files, is_cancelled };
             let begun = Instant::now();
@@ -112,10 +149,11 @@ impl Collector {
             let movable_bytes = MOVED_BYTES.max(live_bytes / 16).min(values.free_bytes() / 3);
             let chosen = choose(usages, excess_bytes, movable_bytes);
 
-            space.moving_bytes.store(chosen.iter().map(|usage| usage.live_bytes).sum(), Relaxed);
+            let moved_bytes = chosen.iter().map(|usage| usage.live_bytes).sum();
+            space.moving_bytes.store(moved_bytes, Relaxed);
             let emptied = collection.empty(&chosen);
             space.moving_bytes.store(0, Relaxed);
-            Ok((live_bytes, emptied?))
+            Ok((live_bytes, moved_bytes, emptied?))
         })?;
 
         if emptied.is_empty() {
@@ -123,24 +161,30 @@ impl Collector {
             live_bytes = live_bytes.max(values.files().bytes * 100 / TOLERATED_PERCENT);
         }
         // Deletions must not fill the last room with their entries.
-        if !emptied.is_empty() || space.is_short(values) {
+        if moved_bytes > 0 || space.is_short(values) {
             database.checkpoint()?;
+        } else if !emptied.is_empty() {
+            database.checkpoint_drained()?;
         }
         for segment in &emptied {
             let begun = Instant::now();
-            values.remove(*segment).map_err(Error::try_later)?;
+            values.release(*segment, allows_reuse(values, live_bytes)).map_err(Error::try_later)?;
             space.wake_writers();
-            // A file system that discards freed blocks holds up the syncs of the log meanwhile. Closing ends the pause.
             if !(space.exceeds(values.files().bytes, DUE)
                 || space.is_short(values)
                 || is_cancelled())
             {
-                thread::park_timeout(begun.elapsed() * 4);
+                pause_after_removal(begun);
             }
         }
-        debug!(live_bytes, removed = emptied.len(), "collected the value log");
+        debug!(live_bytes, released = emptied.len(), "collected the value log");
         database.set_live_bytes(live_bytes)
     }
+}
+
+/// A file system that discards freed blocks holds up the syncs of the log meanwhile. Closing ends the pause.
+fn pause_after_removal(begun: Instant) {
+    thread::park_timeout(begun.elapsed() * 4);
 }
 
 /// The files without values, and the emptiest of the others until `excess_bytes` are freed or `movable_bytes` moved.

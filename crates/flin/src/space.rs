@@ -39,6 +39,12 @@ pub(crate) struct Threshold {
     bytes_min: u64,
 }
 
+impl Threshold {
+    fn bytes(self, live_bytes: u64) -> u64 {
+        self.bytes_min.max(live_bytes.saturating_sub(MARGIN_BYTES) / 100 * self.percent)
+    }
+}
+
 /// What writers and the collector know of the disk.
 #[derive(Default)]
 pub(crate) struct Space {
@@ -55,8 +61,7 @@ pub(crate) struct Space {
 
 impl Space {
     pub fn exceeds(&self, file_bytes: u64, threshold: Threshold) -> bool {
-        let live_bytes = self.live_bytes.load(Relaxed).saturating_sub(MARGIN_BYTES);
-        file_bytes > threshold.bytes_min.max(live_bytes / 100 * threshold.percent)
+        file_bytes > threshold.bytes(self.live_bytes.load(Relaxed))
     }
 
     /// Looks whether the disk has less room than is reserved.
@@ -88,6 +93,13 @@ impl Space {
         drop(lock(&self.slowed));
         self.freed.notify_all();
     }
+}
+
+/// Whether emptied files may wait for the log. They count towards the most space for so many `live_bytes`, and the engine cannot use
+/// their room.
+pub(crate) fn allows_reuse<D: ValueDisk>(values: &ValueLog<D>, live_bytes: u64) -> bool {
+    values.files().bytes + values.log.released_bytes() <= SLOWED.bytes(live_bytes)
+        && values.free_bytes() >= 8 * RESERVED_BYTES_MAX
 }
 
 /// Refuses a flush that is likely to fail. That would stop the database.

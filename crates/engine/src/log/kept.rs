@@ -2,12 +2,15 @@
 //!
 //! When the log drops a *kept* segment, it renames `<sequence>.log` to `<sequence>.values`, and forgets it. After a crash the file
 //! has one of both names. Which segments were kept is not stored, so all that are found at opening count as kept.
+//!
+//! A file whose values are no longer needed can become a new segment. That spares the kernel freeing its pages and blocks, and
+//! finding others. It keeps its name until then, so after a crash it is a kept segment that nobody reads.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use flin_storage::disk::Disk;
+use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::LogError;
 
@@ -74,14 +77,39 @@ impl<D: Disk> SharedLog<D> {
         self.rotate(&mut self.writer(), 0)
     }
 
-    /// Removes a kept segment that the log has dropped. After a power failure it may be there again.
+    /// Gives up a kept segment that the log has dropped. If it `may_be_overwritten`, the file waits for the next new segment or for
+    /// [`SharedLog::remove_released`]. Otherwise it is removed. After a power failure it may be there again.
     ///
     /// # Errors
     /// Those of the file system.
-    pub fn remove_kept(&self, sequence: u64) -> Result<(), LogError> {
+    pub fn release_kept(&self, sequence: u64, may_be_overwritten: bool) -> Result<(), LogError> {
         let path = self.path_of(sequence).with_extension(KEPT_EXTENSION);
+        let has_usual_length = |file: D::File| file.len().ok() == Some(self.pool.segment_bytes());
+        // With its old name and new content it would look like a damaged segment.
+        let is_reusable = may_be_overwritten
+            && self.disk.open(&path).is_ok_and(has_usual_length)
+            && self.disk.sync_dir(&self.dir).is_ok();
+        if is_reusable {
+            self.pool.lend(path);
+            return Ok(());
+        }
         let failed = |source| LogError::Disk { act: format!("remove {}", path.display()), source };
         if_exists(self.disk.remove(&path)).map(drop).map_err(failed)
+    }
+
+    /// The size of the released files that wait.
+    pub fn released_bytes(&self) -> u64 {
+        self.pool.lent_bytes()
+    }
+
+    /// Removes one of them.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn remove_released(&self) -> Result<(), LogError> {
+        let act = format!("remove an unused file in {}", self.dir.display());
+        let removed = self.pool.use_lent(|path| self.disk.remove(path));
+        removed.map(drop).map_err(|source| LogError::Disk { act, source })
     }
 }
 

@@ -24,6 +24,7 @@ use flin_storage::log::compacted_bytes;
 
 use super::LogOptions;
 use super::segment::Segment;
+use crate::disk::if_exists;
 
 /// Zeros written between two syncs of a new file. It is small, so that the log's own syncs do not
 /// wait long for these.
@@ -62,6 +63,8 @@ struct Shared<D: Disk> {
 #[derive(Debug)]
 struct State<F> {
     free: Vec<FreeFile<F>>,
+    /// Files that were [lent](SegmentPool::lend), of the usual length too.
+    lent: Vec<PathBuf>,
     /// The number in the name of the next free file.
     next_number: u64,
     /// Whether the thread should fill a file if none is free.
@@ -89,6 +92,7 @@ impl<D: Disk> SegmentPool<D> {
         let free_files_max = (compacted_bytes(budget_bytes) / segment_bytes).max(2) as usize;
         let mut state = State {
             free: Vec::new(),
+            lent: Vec::new(),
             next_number: 1,
             refill: true,
             retired: Vec::new(),
@@ -134,6 +138,12 @@ impl<D: Disk> SegmentPool<D> {
         if length != self.shared.segment_bytes {
             return self.shared.create(length);
         }
+        let open = |path: &Path| {
+            self.shared.disk.open(path).map(|file| FreeFile { path: path.to_owned(), file })
+        };
+        if let Some(free) = self.use_lent(open)? {
+            return Ok(free);
+        }
         let free = {
             let mut state = self.shared.state();
             state.refill = true;
@@ -142,6 +152,22 @@ impl<D: Disk> SegmentPool<D> {
             state.free.pop()
         };
         free.map_or_else(|| self.shared.create(length), Ok)
+    }
+
+    /// Lets the file at `path` become a segment before any other. It does not count towards the budget.
+    pub fn lend(&self, path: PathBuf) {
+        self.shared.state().lent.push(path);
+    }
+
+    /// The bytes of the lent files.
+    pub fn lent_bytes(&self) -> u64 {
+        self.shared.state().lent.len() as u64 * self.shared.segment_bytes
+    }
+
+    /// Takes out a lent file for `act`, unless that fails.
+    pub fn use_lent<T>(&self, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<Option<T>> {
+        let Some(path) = self.shared.state().lent.pop() else { return Ok(None) };
+        if_exists(act(&path)).inspect_err(|_| self.lend(path))
     }
 
     /// Recycles the files of dropped segments as long as all free files take at most

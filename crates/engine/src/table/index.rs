@@ -69,7 +69,7 @@ pub(super) struct Slot {
     pub(super) position: Option<u32>,
     /// Whether it was read since it was last considered for eviction.
     was_read: bool,
-    /// Whether it leaves the index once the engine has it, unless it is read before.
+    /// Whether it leaves a full cache once the engine has it, unless it is read before.
     is_released: bool,
 }
 
@@ -78,8 +78,9 @@ impl Slot {
         Slot { hash, version, position, was_read: false, is_released: false }
     }
 
-    fn stays_when_clean(&self) -> bool {
-        is_cacheable(&self.version.row) && (self.was_read || !self.is_released)
+    fn stays_when_clean(&self, room_bytes: usize) -> bool {
+        let Slot { version: Version { row, .. }, was_read, is_released, .. } = self;
+        is_cacheable(row) && (*was_read || !is_released || row.size_bytes() <= room_bytes)
     }
 
     fn is_of(&self, hash: KeyHash, key: &[u8]) -> bool {
@@ -238,12 +239,15 @@ impl Index {
     /// The engine has got these versions. Those that are still the newest become clean, or leave the index.
     pub(super) fn mark_clean(&self, drained: impl Iterator<Item = (KeyHash, Sequence)>) {
         self.begin_epoch();
+        let own_bytes = self.shard_bytes_max - self.lent_bytes.load(Ordering::Relaxed);
         for (hash, since) in drained {
             let Shard { slots, clean_bytes, .. } = &mut *self.shard(hash);
             // No two edits have the same sequence.
             let is_drained = |slot: &Slot| slot.position.is_some() && slot.version.since == since;
             match slots.find_entry(hash.0, is_drained) {
-                Ok(entry) if entry.get().stays_when_clean() => {
+                Ok(entry)
+                    if entry.get().stays_when_clean(own_bytes.saturating_sub(*clean_bytes)) =>
+                {
                     let slot = entry.into_mut();
                     (slot.position, slot.is_released) = (None, false);
                     *clean_bytes += slot.clean_bytes();
@@ -255,7 +259,7 @@ impl Index {
         self.make_room(0);
     }
 
-    /// Keeps the dirty row of `key` out of the cache.
+    /// Keeps the dirty row of `key` out of a full cache.
     pub(super) fn release(&self, hash: KeyHash, key: &[u8]) {
         if let Some(slot) = self.shard(hash).slots.find_mut(hash.0, |slot| slot.is_of(hash, key)) {
             (slot.was_read, slot.is_released) = (false, slot.position.is_some());

@@ -56,6 +56,10 @@ impl Machine {
         self.disk.crash(Crash::Torn { seed });
     }
 
+    pub fn log_files(&self) -> usize {
+        self.disk.list(Path::new(LOG_DIR)).unwrap().len()
+    }
+
     /// The files of the log that have `bytes`, each with their offset.
     pub fn find(&self, bytes: &[u8]) -> Vec<(PathBuf, usize)> {
         let dir = Path::new(LOG_DIR);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use flin_data::keys::Space;
 use flin_data::operation::{
-    ExpireCondition, ExpireTime, QueueSetting, QueueWrite, Refusal, Reply, StreamWrite, Write,
+    ExpireCondition, ExpireTime, QueueSetting, QueueWrite, Read, Refusal, Reply, StreamWrite, Write,
 };
 use flin_data::restore::RestoreWrite;
 use flin_fakes::{Crash, MemoryEngine};
@@ -128,7 +128,8 @@ fn database_that_was_emptied_after_blind_writes_takes_a_restore() {
     let machine = Machine::default();
     let database = machine.open(Relaxed).unwrap();
     (0..3).for_each(|_| drop(database.put(set("key", "")).unwrap()));
-    assert!(database.engine.may_overcount().unwrap());
+    let counted = database.read(&Read::Count).unwrap();
+    assert_eq!([counted, database.count().unwrap()], [3, 1].map(Reply::Int));
     database.reset_count_if_empty().unwrap();
     assert_eq!(database.put(Batch::of(b"key", None, None)).unwrap(), Reply::Int(1));
 

@@ -140,9 +140,27 @@ fn snapshot_reads_a_file_that_was_removed_meanwhile() {
         make_garbage(&database);
         collect(&database)?;
         assert_eq!(machine.find(&value(1)), []);
+        make_garbage(&database);
         Ok(view.get(&record_key(b"key"))?)
     });
     assert!(record.unwrap().unwrap().ends_with(&value(1)));
+}
+
+#[test]
+fn emptied_files_become_new_segments_and_the_rest_is_removed_at_closing() {
+    let (machine, database) = started();
+    (0..3).for_each(|_| make_garbage(&database));
+    collect(&database).unwrap();
+    let (files, segment) = (machine.log_files(), database.active_segment().unwrap());
+
+    (1..=15).for_each(|step| drop(database.put(batch(step)).unwrap()));
+    assert_eq!((machine.log_files(), database.active_segment().unwrap()), (files, segment + 3));
+    Collector::new().run(&database, &|| true).unwrap();
+    assert!(machine.log_files() < files && database.values.log.released_bytes() == 0);
+
+    database.sync().unwrap();
+    machine.lose_power(3);
+    assert_eq!(get(&machine.open(Relaxed).unwrap(), "step"), Reply::Bytes(value(15)));
 }
 
 #[test]
@@ -205,6 +223,7 @@ fn flipped_byte_costs_one_value_until_it_is_set_again() {
     }
     database.put(set("bad", value(3))).unwrap();
     collect(&database).unwrap();
+    Collector::new().run(&database, &|| true).unwrap();
     assert_eq!(machine.disk.contents(&path), None);
     assert_eq!(["good", "bad"].map(|key| get(&database, key)), [2, 3].map(value).map(Reply::Bytes));
 }

@@ -139,6 +139,7 @@ impl<D: ValueDisk> Database<D> {
             })
         };
 
+        // For the lookups below. The table prefetches too, but only when it gets the rows.
         if writes.len() > 1 {
             self.engine.prefetch(&mut writes.iter().map(|write| &write.key[..]));
         }

@@ -18,7 +18,7 @@ use flin_data::read::has_due;
 use flin_engine::data_dir::EmbeddedDir;
 use flin_engine::disk::RealDisk;
 use flin_engine::table::Table;
-use flin_storage::engine::{Edit, Engine, EngineError, Reader, WriteBatch};
+use flin_storage::engine::{self, Edit, Engine, EngineError, Reader, WriteBatch};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, ReplicaId};
 use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError};
 use flin_storage::mutex::lock;
@@ -226,9 +226,18 @@ impl<D: ValueDisk> Database<D> {
 
     /// Flushes the engine, and truncates the log to what is not flushed.
     pub fn checkpoint(&self) -> Result<()> {
+        self.checkpoint_with(Table::flush)
+    }
+
+    /// The same up to the last drain, which is quicker. A lasting snapshot has nothing later.
+    pub fn checkpoint_drained(&self) -> Result<()> {
+        self.checkpoint_with(Table::flush_drained)
+    }
+
+    fn checkpoint_with(&self, flush: fn(&Table<D::Engine>) -> engine::Result<()>) -> Result<()> {
         let (_one_at_a_time, log) = (lock(&self.checkpointing), &self.values.log);
         admit_flush(&self.values)?;
-        self.engine.flush()?;
+        flush(&self.engine)?;
         let flushed =
             PartitionState::load_persisted(&self.engine, PARTITION)?.map(|state| state.applied);
         if let Some(index) = flushed.filter(|index| *index >= log.first_index(GROUP)) {

@@ -17,8 +17,9 @@
 //! - **No pointer is durable before its value.** Each drain of the table first syncs the log.
 //! - **A pointer stays with its key, and only the newest entries make new ones.** So a snapshot shows all keys that can ever need an
 //!   older segment.
-//! - **A file is removed only after a flush without pointers to it.** A crash brings none back then.
+//! - **A file is released only after a flush without pointers to it.** A crash brings none back then.
 //! - **No value is returned without a check of its checksum.** A snapshot holds its files, even if they are removed.
+//! - **A file is overwritten only if no reader holds it.**
 
 mod file;
 mod resolver;
@@ -49,7 +50,7 @@ pub(crate) struct Files {
     pub by_segment: BTreeMap<u64, Arc<dyn ValueFile>>,
     /// The size of all.
     pub bytes: u64,
-    /// How many were removed since the database was opened.
+    /// How many were released since the database was opened.
     pub removals: u64,
 }
 
@@ -95,14 +96,20 @@ impl<D: ValueDisk> ValueLog<D> {
         Some((segment, offset))
     }
 
-    /// Removes a file that the log has dropped, and to which no record points, not even after a crash.
-    pub fn remove(&self, segment: u64) -> Result<(), LogError> {
-        self.log.remove_kept(segment)?;
+    /// Gives up a file that the log has dropped, and to which no record points, not even after a crash. It is removed unless it
+    /// `may_be_reused`.
+    pub fn release(&self, segment: u64, may_be_reused: bool) -> Result<(), LogError> {
+        let Some(mut file) = self.files().by_segment.get(&segment).cloned() else { return Ok(()) };
         self.change_files(|files| {
-            files.bytes -= files.by_segment.remove(&segment).map_or(0, |file| file.size_bytes());
+            files.by_segment.remove(&segment);
+            files.bytes -= file.size_bytes();
             files.removals += 1;
         });
-        Ok(())
+
+        let has_no_reader = Arc::get_mut(&mut file).is_some();
+        self.log
+            .release_kept(segment, may_be_reused && has_no_reader)
+            .inspect_err(|_| self.change_files(|files| files.insert(segment, file.clone())))
     }
 
     fn change_files(&self, change: impl Fn(&mut Files)) {
