@@ -1,6 +1,7 @@
 //! What can be said to the raft worker and the executors, and the handle to say it with.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, OnceLock};
@@ -30,8 +31,7 @@ use crate::wait::queue::WaitQueues;
 pub const INPUTS_MAX: usize = 16_384;
 
 /// How long a staged page gives way to other writes: far less than the locks of its transaction last.
-const PAGE_WAIT_MS_MAX: u64 = 500;
-const PAGE_POLL_INTERVAL: Duration = Duration::from_millis(5);
+const PAGE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// One thing for the worker to do.
 #[expect(missing_docs, reason = "the names of the fields say it all")]
@@ -156,10 +156,8 @@ impl Groups {
     /// Waits while the engine is behind. Pages come faster than it drains them, and in the executor all writes would wait with them.
     async fn await_engine(&self) {
         let Some(reader) = self.partitions.reader() else { return };
-        let deadline_ms = reader.clock.monotonic_ms() + PAGE_WAIT_MS_MAX;
-        while reader.engine.is_behind() && reader.clock.monotonic_ms() < deadline_ms {
-            reader.clock.sleep(PAGE_POLL_INTERVAL).await;
-        }
+        let caught_up = poll_fn(|context| reader.engine.poll_caught_up(context));
+        within(&*reader.clock, PAGE_WAIT_MAX, caught_up).await;
     }
 
     /// Hands a request to the executor of the replica that serves its partition.

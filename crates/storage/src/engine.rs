@@ -4,6 +4,7 @@
 //! with a `crash` that loses what was not flushed.
 
 use std::ops::ControlFlow;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -249,9 +250,9 @@ pub trait Engine: Reader + Send + Sync + 'static {
         Duration::ZERO
     }
 
-    /// Whether it is about to slow down all writers. A write that can wait should do so then.
-    fn is_behind(&self) -> bool {
-        false
+    /// Pending while it is about to slow down all writers. A write that can wait should do so then.
+    fn poll_caught_up(&self, _: &mut Context<'_>) -> Poll<()> {
+        Poll::Ready(())
     }
 
     /// Returns once everything written before the call is on stable storage.

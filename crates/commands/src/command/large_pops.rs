@@ -31,13 +31,11 @@ impl Tx<'_, '_> {
             return Ok(());
         }
 
-        let deadline_ms = environment.received_us() / 1_000 + ATTEMPTS_MS_MAX;
-        if environment.allows_bulk() && environment.scripting().monotonic_ms() > deadline_ms {
-            return Err(Stop::Bulk);
-        }
         self.outcome.is_large_pop = true;
         self.begin()?;
-        self.require_own_thread()
+        self.require_own_thread()?;
+        let deadline_ms = environment.received_us() / 1_000 + ATTEMPTS_MS_MAX;
+        if environment.scripting().monotonic_ms() > deadline_ms { Err(Stop::Bulk) } else { Ok(()) }
     }
 }
 

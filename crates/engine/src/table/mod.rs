@@ -52,6 +52,7 @@ mod tests;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant};
 
@@ -178,6 +179,14 @@ impl<E: Engine> Table<E> {
     /// Those of the engine.
     pub fn write_with_state(&self, batch: WriteBatch, state: StateOf<'_>) -> Result<()> {
         self.write_and_pause(batch, Some(state), Blocking::DIRECT)
+    }
+
+    /// As [`Engine::flush`], but only for the rows that are drained.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub fn flush_drained(&self) -> Result<()> {
+        self.shared.engine.flush()
     }
 
     fn write_and_pause(
@@ -319,13 +328,13 @@ impl<E: Engine> Engine for Table<E> {
         Ok(())
     }
 
-    fn is_behind(&self) -> bool {
-        self.shared.dirty().is_behind(self.dirty_bytes_max)
+    fn poll_caught_up(&self, context: &mut Context<'_>) -> Poll<()> {
+        self.shared.poll_caught_up(self.dirty_bytes_max, context)
     }
 
     fn flush(&self) -> Result<()> {
         self.drain()?;
-        self.shared.engine.flush()
+        self.flush_drained()
     }
 
     fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>> {

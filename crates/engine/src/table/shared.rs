@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{
     Arc, Condvar, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard,
 };
+use std::task::{Context, Poll, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
@@ -40,6 +41,8 @@ pub(super) struct Shared<E> {
     /// How many drains have ended. Locked before `dirty`.
     drains: Mutex<u64>,
     drained: Condvar,
+    /// The tasks that wait for the end of a drain. Locked before `dirty`.
+    waiting: Mutex<Vec<Waker>>,
     /// Why the engine did not take a batch. It gets no more then, and the table keeps what it has.
     failure: OnceLock<String>,
     pub(super) closed: AtomicBool,
@@ -66,6 +69,7 @@ impl<E: Engine> Shared<E> {
             draining: Mutex::default(),
             drains: Mutex::default(),
             drained: Condvar::new(),
+            waiting: Mutex::default(),
             failure: OnceLock::new(),
             closed: AtomicBool::new(false),
             before_drain: OnceLock::new(),
@@ -109,6 +113,18 @@ impl<E: Engine> Shared<E> {
     /// How many drains have ended.
     pub(super) fn drains(&self) -> u64 {
         *self.drains.lock().expect(POISONED)
+    }
+
+    /// See [`Engine::poll_caught_up`].
+    pub(super) fn poll_caught_up(&self, bytes_max: usize, context: &mut Context<'_>) -> Poll<()> {
+        let mut waiting = self.waiting.lock().expect(POISONED);
+        if !self.dirty().is_behind(bytes_max) || self.failure.get().is_some() {
+            return Poll::Ready(());
+        }
+        if !waiting.iter().any(|waker| waker.will_wake(context.waker())) {
+            waiting.push(context.waker().clone());
+        }
+        Poll::Pending
     }
 
     pub(super) fn check(&self) -> Result<()> {
@@ -194,6 +210,8 @@ impl<E: Engine> Shared<E> {
         let values = self.engine.get_many(&Vec::from_iter(keys.iter().map(|(_, key)| *key)))?;
         for ((hash, key), value) in keys.iter().zip(values) {
             self.index.fill(*hash, key, value.as_ref(), as_of, epoch);
+            // It has to stay until its reader comes.
+            self.index.read(*hash, key);
         }
         Ok(())
     }
@@ -261,6 +279,7 @@ impl<E: Engine> Shared<E> {
         }
         *drains += 1;
         self.drained.notify_all();
+        self.waiting.lock().expect(POISONED).drain(..).for_each(Waker::wake);
         written
     }
 

@@ -1,9 +1,9 @@
 //! The table against an engine without one, and under concurrent readers.
 
 mod indexes;
+mod waits;
 
 use std::ops::ControlFlow;
-use std::sync::atomic::AtomicUsize;
 
 use flin_data::keys::EngineKey;
 use flin_fakes::MemoryEngine;
@@ -12,7 +12,6 @@ use flin_storage::ids::PartitionId;
 use flin_storage::merge::Direction;
 use proptest::prelude::*;
 
-use super::generations::Generations;
 use super::index::{Index, SHARDS};
 use super::row::{ROW_OVERHEAD_BYTES, SMALL_VALUE_BYTES_MAX, Sequence};
 use super::*;
@@ -239,13 +238,24 @@ fn cache_has_the_current_record_after_a_read_or_write() {
 }
 
 #[test]
-fn released_record_leaves_the_cache_with_its_drain_unless_it_is_read() {
-    let engine = table_with_room();
-    write(&engine, vec![put("a", "1"), put("b", "2")]);
-    [key("a"), key("b")].iter().for_each(|key| engine.release(key));
-    assert_eq!(get(&engine, "b"), text("2"));
-    engine.flush().unwrap();
-    assert_eq!(["a", "b"].map(|name| engine.peek(&key(name))), [None, Some(text("2"))]);
+fn released_record_leaves_a_full_cache_with_its_drain_and_evicts_no_other() {
+    let (engine, mut names) = (table_with_room(), (0..).map(|number: u32| number.to_string()));
+    let mut add = |count, is_released: bool| {
+        let keys = Vec::from_iter(names.by_ref().take(count).map(|name| {
+            write(&engine, vec![put(&name, "1")]);
+            key(&name)
+        }));
+        keys.iter().filter(|_| is_released).for_each(|key| engine.release(key));
+        engine.flush().unwrap();
+        keys.iter()
+            .filter(|key| engine.shared.index.has(engine.shared.index.hash(key), key))
+            .count()
+    };
+    assert_eq!(add(100, true), 100, "there is room");
+    add(20_000, false);
+    // The sealed rows have made room for themselves, which is half of the cache at most.
+    assert!(add(5_000, true) < 3_300);
+    assert!(add(5_000, false) > 3_300);
 }
 
 #[test]
@@ -427,48 +437,6 @@ fn records_that_are_read_survive_eviction() {
 }
 
 #[test]
-fn only_ordinary_writes_wait_for_a_drain_that_is_late() {
-    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES));
-    let engine = engine.expect("a thread");
-    let late = engine.shared.begin_drain();
-    for name in ["sealed", "full", "overfull"] {
-        engine.write_at_once(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
-    }
-    thread::scope(|scope| {
-        let writers = ["a", "b"].map(|name| scope.spawn(|| write(&engine, vec![put(name, "1")])));
-        while get(&engine, "a").and(get(&engine, "b")).is_none() {
-            thread::yield_now();
-        }
-        assert!(!writers.iter().any(|writer| writer.is_finished()));
-        drop(late);
-    });
-}
-
-#[test]
-fn writer_on_an_event_loop_leaves_it_only_to_wait() {
-    static LEFT: AtomicUsize = AtomicUsize::new(0);
-    let blocking = Blocking(|wait| {
-        LEFT.fetch_add(1, Ordering::SeqCst);
-        wait();
-    });
-    let batch = |name| WriteBatch { edits: vec![put(name, "1")] };
-    table_with_room().write_on_loop(batch("a"), blocking).unwrap();
-    assert_eq!(LEFT.load(Ordering::SeqCst), 0);
-
-    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES)).unwrap();
-    let late = engine.shared.begin_drain();
-    ["sealed", "full"].into_iter().for_each(|name| engine.write_at_once(batch(name)).unwrap());
-    thread::scope(|scope| {
-        let writer = scope.spawn(|| engine.write_on_loop(batch("a"), blocking).unwrap());
-        while LEFT.load(Ordering::SeqCst) == 0 {
-            assert!(!writer.is_finished(), "it has not waited for the drain");
-            thread::yield_now();
-        }
-        drop(late);
-    });
-}
-
-#[test]
 fn lasting_snapshot_has_all_writes_and_keeps_no_dirty_rows() {
     let engine = table_with_room();
     write(&engine, vec![put("a", "1")]);
@@ -479,22 +447,4 @@ fn lasting_snapshot_has_all_writes_and_keeps_no_dirty_rows() {
         Ok(())
     };
     engine.with_lasting_snapshot(&mut read).unwrap();
-}
-
-#[test]
-fn writer_pauses_only_while_a_drain_is_late_and_the_active_rows_are_half_full() {
-    let (index, mut dirty) = (Index::new(0), Generations::default());
-    let batch = || WriteBatch { edits: vec![Edit::Put { key: "a".into(), value: "1".into() }] };
-    let last = dirty.write(&index, batch(), Sequence(0));
-    assert!(dirty.seal(last));
-    dirty.write(&index, batch(), last);
-    let (bytes, long) = (dirty.active.read().size_bytes(), Duration::from_secs(10));
-
-    dirty.sealed_at = Some(Instant::now() + long);
-    assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the drain has just begun");
-    dirty.sealed_at = Instant::now().checked_sub(long);
-    assert_eq!(dirty.pause(0, bytes), Duration::from_millis(100));
-    assert_eq!(dirty.pause(0, 2 * bytes), Duration::ZERO, "half of the room is left");
-    dirty.sealed = None;
-    assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the drain has ended");
 }

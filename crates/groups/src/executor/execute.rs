@@ -202,8 +202,8 @@ impl Execution<'_> {
             self.remove_expired()?;
             match self.evict()? {
                 Evicted::UntilCommit => return Ok(false),
-                Evicted::Behind if !self.has_waited_long() => return Ok(true),
-                Evicted::Behind | Evicted::Enough | Evicted::ForNow => {}
+                Evicted::Behind => return Ok(true),
+                Evicted::Enough | Evicted::ForNow => {}
             }
         }
 
@@ -281,7 +281,10 @@ impl Execution<'_> {
 
     fn evict(&mut self) -> Result<Evicted, Fatal> {
         let entry = (&mut self.entry, self.is_first);
-        let evicted = self.eviction.run(self.executor, self.machine, entry)?;
+        let evicted = match self.eviction.run(self.executor, self.machine, entry)? {
+            Evicted::Behind if self.has_waited_long() => Evicted::ForNow,
+            evicted => evicted,
+        };
         self.expiring.has_filled_entry |= evicted == Evicted::ForNow && self.entry.is_full();
 
         let events = mem::take(&mut self.entry.event_log().events);

@@ -33,7 +33,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// How many records are fetched at a time before the body runs.
 const CONCURRENT_FETCHES: usize = 28;
 /// The most elements in a page of a large value. The other requests of its group wait while one is staged.
-const PAGE_ELEMENTS: u32 = 4_096;
+const PAGE_ELEMENTS: u32 = 2_048;
 
 /// Coordinates transactions, any number at a time.
 pub struct Coordinator<R> {

@@ -1,6 +1,8 @@
 //! What a cache keeps under each policy.
 
 use std::ops::Range;
+use std::pin::Pin;
+use std::time::Duration;
 
 use flin_data::database::Database;
 use flin_data::operation::{Condition, ExpireCondition, ExpireTime, Expiry, Reply, Write};
@@ -15,7 +17,11 @@ use crate::test_cluster::node::{TestNode, poll};
 const HOUR: Expiry = Expiry::In(3_600_000);
 
 fn cache(policy: &str) -> TestNode {
-    let mut node = TestNode::cache_of(policy, 200_000);
+    cache_of(policy, 200_000)
+}
+
+fn cache_of(policy: &str, bytes: u64) -> TestNode {
+    let mut node = TestNode::cache_of(policy, bytes);
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);
     node
@@ -125,23 +131,56 @@ fn keys_that_cannot_be_evicted_do_not_grow_beyond_the_limit_among_others_that_ca
     assert!((200..=202).contains(&left(&mut node, 0..800)));
 }
 
-#[test]
-fn large_writes_do_not_outrun_the_eviction_of_small_keys() {
-    let mut node = cache("allkeys-lru");
+/// A cache that is full with so many keys of ten bytes. It evicts no others, and in the same order in each run.
+fn cache_of_small_keys(count: u64) -> TestNode {
+    let mut node = cache_of("volatile-random", 10 * count);
     let groups = node.groups.clone();
-    let small = (10_000..30_000).map(|number| Write::set(number.to_string(), "small"));
-    let mut filled = Box::pin(groups.write(PARTITION, small.collect()));
-    while poll(&mut filled).is_none() {
+    let small = (0..count).map(|number| Write::Set {
+        key: format!("{number:05}").into(),
+        value: "small".into(),
+        expiry: HOUR,
+        condition: Condition::Always,
+        return_old: false,
+    });
+    for writes in Vec::from_iter(small).chunks(20_000) {
+        run_until_done(&mut node, Box::pin(groups.write(PARTITION, writes.to_vec())));
+    }
+    node
+}
+
+fn run_until_done(node: &mut TestNode, mut request: Pin<Box<impl Future + ?Sized>>) {
+    for _ in 0..100 {
+        if poll(&mut request).is_some() {
+            return;
+        }
         node.turn();
     }
+    panic!("the request still waits");
+}
 
+#[test]
+fn large_writes_do_not_outrun_the_eviction_of_small_keys() {
+    let mut node = cache_of_small_keys(20_000);
     for earlier in 0..3 {
-        let mut written = node.write(set(earlier, 60_000, Expiry::None));
-        while poll(&mut written).is_none() {
-            node.turn();
-        }
+        let written = node.write(set(earlier, 60_000, Expiry::None));
+        run_until_done(&mut node, written);
         assert!(node.metrics.keys_evicted.get() >= u64::from(earlier) * 5_900);
     }
+}
+
+#[test]
+fn write_waits_for_an_eviction_for_half_a_second_at_most() {
+    let [early, late] = [499, 500].map(|waited_ms| {
+        let mut node = cache_of_small_keys(60_000);
+        let large = node.write(set(0, 590_000, Expiry::None));
+        run_until_done(&mut node, large);
+        let next = node.write(Write::set("next", "1"));
+        node.turn();
+        node.advance_clock(Duration::from_millis(waited_ms));
+        run_until_done(&mut node, next);
+        node.metrics.keys_evicted.get()
+    });
+    assert!(early >= 59_000 && late < 30_000, "{early} and {late} keys were evicted before it");
 }
 
 #[test]

@@ -1,8 +1,11 @@
 //! MULTI, EXEC, DISCARD and WATCH.
 
-use super::ports::{follower, proxy};
+use flin_commands::Mode;
+use flin_groups::clock::Clock;
+
+use super::ports::{follower, open, proxy};
 use super::wire::{Wire, converse, encode, shown};
-use crate::test_cluster::Layout;
+use crate::test_cluster::{Layout, TestCluster, wait_until};
 
 #[tokio::test]
 async fn requests_are_gathered_and_done_together() {
@@ -188,4 +191,41 @@ async fn a_transaction_that_writes_more_than_64_mib_to_one_partition_is_refused(
     assert_eq!(wire.ask("MULTI").await, "OK");
     assert_eq!(wire.ask("INCR {t}a").await, "QUEUED");
     assert_eq!(wire.ask("EXEC").await, "[:1]");
+}
+
+#[tokio::test]
+async fn large_pop_that_is_late_returns_to_the_executor() {
+    let members = Vec::from_iter((0..20_000).map(|number| number.to_string()));
+    let (push, popped) = (format!("RPUSH l {}", members.join(" ")), members.join(r#"" ""#));
+    let alone = [("LPOP l 20000", format!(r#"["{popped}"]"#))];
+    let in_multi = [
+        ("MULTI", "OK".to_owned()),
+        ("LPOP l 20000", "QUEUED".to_owned()),
+        ("LLEN l", "QUEUED".to_owned()),
+        ("EXEC", format!(r#"[["{popped}"] :0]"#)),
+    ];
+    for requests in [&alone[..], &in_multi] {
+        let cluster = TestCluster::start(Layout::ONE_GROUP).await;
+        let port = open(&cluster, 1, Mode::Proxy).await;
+        let (mut wire, runs) =
+            (Wire::connect(port.address).await, || cluster.node(1).transaction_runs());
+        wire.send(encode(&Vec::from_iter(push.split(' ')))).await;
+        assert_eq!(shown(&wire.reply().await.unwrap()), ":20000");
+
+        // The commit of the first request holds up the pop.
+        [2, 3].into_iter().for_each(|node| cluster.network.hold_messages_to(node));
+        let lines = ["SET a 1"].into_iter().chain(requests.iter().map(|(request, _)| *request));
+        let pipeline = lines.flat_map(|line| encode(&Vec::from_iter(line.split(' '))));
+        wire.send(Vec::from_iter(pipeline)).await;
+        wait_until(async || runs() > 0).await;
+        let late_ms = cluster.clock.monotonic_ms() + 1_000;
+        wait_until(async || cluster.clock.monotonic_ms() > late_ms).await;
+        cluster.network.heal();
+
+        for reply in ["OK"].into_iter().chain(requests.iter().map(|(_, reply)| &**reply)) {
+            assert!(shown(&wire.reply().await.unwrap()) == reply, "not {reply:.20}");
+        }
+        assert_eq!(runs(), 4, "in the executor, in a batch, alone, and in the executor again");
+        assert_eq!(wire.ask("EXISTS l").await, ":0");
+    }
 }

@@ -1,0 +1,91 @@
+//! Who waits for a drain, and for how long.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::task::{Wake, Waker};
+
+use super::*;
+use crate::table::generations::Generations;
+
+#[test]
+fn only_ordinary_writes_wait_for_a_drain_that_is_late() {
+    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES));
+    let engine = engine.expect("a thread");
+    let late = engine.shared.begin_drain();
+    for name in ["sealed", "full", "overfull"] {
+        engine.write_at_once(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
+    }
+    thread::scope(|scope| {
+        let writers = ["a", "b"].map(|name| scope.spawn(|| write(&engine, vec![put(name, "1")])));
+        while get(&engine, "a").and(get(&engine, "b")).is_none() {
+            thread::yield_now();
+        }
+        assert!(!writers.iter().any(|writer| writer.is_finished()));
+        drop(late);
+    });
+}
+
+#[test]
+fn writer_on_an_event_loop_leaves_it_only_to_wait() {
+    static LEFT: AtomicUsize = AtomicUsize::new(0);
+    let blocking = Blocking(|wait| {
+        LEFT.fetch_add(1, Ordering::SeqCst);
+        wait();
+    });
+    let batch = |name| WriteBatch { edits: vec![put(name, "1")] };
+    table_with_room().write_on_loop(batch("a"), blocking).unwrap();
+    assert_eq!(LEFT.load(Ordering::SeqCst), 0);
+
+    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES)).unwrap();
+    let late = engine.shared.begin_drain();
+    ["sealed", "full"].into_iter().for_each(|name| engine.write_at_once(batch(name)).unwrap());
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| engine.write_on_loop(batch("a"), blocking).unwrap());
+        while LEFT.load(Ordering::SeqCst) == 0 {
+            assert!(!writer.is_finished(), "it has not waited for the drain");
+            thread::yield_now();
+        }
+        drop(late);
+    });
+}
+
+#[test]
+fn writer_pauses_only_while_a_drain_is_late_and_the_active_rows_are_half_full() {
+    let (index, mut dirty) = (Index::new(0), Generations::default());
+    let batch = || WriteBatch { edits: vec![Edit::Put { key: "a".into(), value: "1".into() }] };
+    let last = dirty.write(&index, batch(), Sequence(0));
+    assert!(dirty.seal(last));
+    dirty.write(&index, batch(), last);
+    let (bytes, long) = (dirty.active.read().size_bytes(), Duration::from_secs(10));
+
+    dirty.sealed_at = Some(Instant::now() + long);
+    assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the drain has just begun");
+    dirty.sealed_at = Instant::now().checked_sub(long);
+    assert_eq!(dirty.pause(0, bytes), Duration::from_millis(100));
+    assert_eq!(dirty.pause(0, 2 * bytes), Duration::ZERO, "half of the room is left");
+    dirty.sealed = None;
+    assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the drain has ended");
+}
+
+#[test]
+fn end_of_a_drain_wakes_the_task_that_waits_while_the_table_is_behind() {
+    struct Task(AtomicBool);
+    impl Wake for Task {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::SeqCst);
+        }
+    }
+    let task = Arc::new(Task(false.into()));
+    let waker = Waker::from(task.clone());
+    let engine = Table::with_flusher(MemoryEngine::new(), sealing_at(ROW_OVERHEAD_BYTES)).unwrap();
+    let poll = || engine.poll_caught_up(&mut Context::from_waker(&waker));
+    let add = |name| engine.write_at_once(WriteBatch { edits: vec![put(name, "1")] }).unwrap();
+
+    let late = engine.shared.begin_drain();
+    add("sealed");
+    assert_eq!(poll(), Poll::Ready(()));
+    add("active");
+    assert_eq!((poll(), task.0.load(Ordering::SeqCst)), (Poll::Pending, false));
+    drop(late);
+    engine.flush().unwrap();
+    assert_eq!((poll(), task.0.load(Ordering::SeqCst)), (Poll::Ready(()), true));
+}
