@@ -35,6 +35,7 @@ use tokio::task::coop;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::bursts;
 use super::client::ConnectedClient;
 use super::clients::{Blocking, ConnectionInfo, connection_id};
 use super::commands::LaterReply;
@@ -196,8 +197,12 @@ impl Connection<'_> {
                     return Ok(());
                 }
                 let more = !pipeline.is_empty();
+                let has_reads = pipeline.reads() > 0;
                 if more {
                     self.answer(&mut pipeline, began).await?;
+                }
+                if has_reads {
+                    bursts::join().await;
                 }
                 let is_last = flow == Flow::Close || self.is_closing();
                 if is_last {

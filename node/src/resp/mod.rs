@@ -5,6 +5,7 @@
 //! possible. Only the [`commands`] on the connection and the node are defined here.
 
 mod access;
+pub(crate) mod bursts;
 mod client;
 mod clients;
 mod commands;

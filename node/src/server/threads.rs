@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking, yield_now};
 use tracing::error;
 
+use crate::resp::bursts;
 use crate::transport::peers::Peers;
 
 /// An executor needs about three more processors for raft, sockets and the engine.
@@ -48,6 +49,7 @@ pub(super) struct EventLoops {
 impl EventLoops {
     pub(super) fn start(count: usize) -> io::Result<EventLoops> {
         let mut builder = Builder::new_multi_thread();
+        builder.on_thread_park(bursts::note_idle);
         let runtime = builder.worker_threads(count).thread_name("loop").enable_all().build()?;
         Ok(EventLoops { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }

@@ -21,6 +21,8 @@ use crate::prefetch::Prefetch;
 
 /// A read is quick if it takes less for each key. What it takes beyond that is a debt, which quicker reads pay off.
 const QUICK_US: u64 = 100;
+/// After so many requests in a row that need no load, the next ones are not checked for that, until the disk is read again.
+const HITS_MAX: u64 = 10_000;
 /// The disk is slow above half of this debt.
 const DEBT_US_MAX: u64 = 40_000;
 /// How many threads load records at a time.
@@ -32,6 +34,8 @@ pub(crate) struct Disk {
     clock: Arc<dyn Clock>,
     pub(crate) blocking: Blocking,
     debt_us: AtomicU64,
+    /// The requests that were checked since the disk was last read.
+    hits: AtomicU64,
     readers: Mutex<Readers>,
     /// One for each read that has left its loop.
     permits: Semaphore,
@@ -58,15 +62,23 @@ impl Disk {
     ) -> Self {
         let permits = (answer_bytes_max / (2 * VALUE_BYTES_MAX as u64)).clamp(2, 64) as usize;
         let (readers, permits) = (Mutex::default(), Semaphore::new(permits));
-        Disk { engine, clock, blocking, debt_us: AtomicU64::new(0), readers, permits }
+        Disk { engine, clock, blocking, debt_us: 0.into(), hits: 0.into(), readers, permits }
     }
 
     pub(crate) fn is_quick(&self) -> bool {
         self.debt_us.load(Relaxed) <= DEBT_US_MAX / 2
     }
 
+    /// Whether requests should have their records [loaded](Disk::preload_on_reader) before they run.
+    pub(super) fn needs_readers(&self) -> bool {
+        !self.is_quick() && self.hits.load(Relaxed) < HITS_MAX
+    }
+
     /// Calls `read`, which looks up so many `keys`, and learns from its time.
     pub(super) fn timed<T>(&self, keys: usize, read: impl FnOnce() -> T) -> T {
+        if self.hits.load(Relaxed) > 0 {
+            self.hits.store(0, Relaxed);
+        }
         let (began_us, result) = (self.clock.monotonic_us(), read());
         let (debt_us, allowed_us) = (self.debt_us.load(Relaxed), keys as u64 * QUICK_US);
         // Readers also wait for the processor. A few of them that wait long must not keep the loops from a quick disk.
@@ -88,6 +100,7 @@ impl Disk {
     pub(crate) async fn preload_on_reader(self: &Arc<Self>, keys: Prefetch) {
         let missing = keys.preloaded().filter(|key| self.engine.peek(key).is_none()).count();
         if missing == 0 {
+            self.hits.fetch_add(1, Relaxed);
             return;
         }
         let (loaded, is_loaded) = oneshot::channel();

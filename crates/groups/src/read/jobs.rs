@@ -46,8 +46,6 @@ pub(crate) enum ReadAccess {
 pub(crate) enum Thread {
     /// Others wait for it.
     EventLoop,
-    /// The same, after a reader has loaded the records that the cache takes.
-    AfterReader,
     /// It has [left the loop](super::disk::Disk::leave_loop).
     Own,
 }
@@ -124,28 +122,17 @@ impl Partitions {
         count: usize,
         access: &ReadAccess,
     ) -> ReadsDone {
-        match (self.read_on(Thread::EventLoop, job, count, access), self.reader()) {
-            (ReadsDone::Slow, Some(reader)) => {
-                Box::pin(self.read_slow(reader, job, count, access)).await
-            }
-            (done, _) => done,
-        }
-    }
-
-    async fn read_slow(
-        &self,
-        LocalReader { disk, .. }: &LocalReader,
-        job: &mut dyn Job,
-        count: usize,
-        access: &ReadAccess,
-    ) -> ReadsDone {
-        if !disk.is_quick() {
+        let Some(LocalReader { disk, .. }) = self.reader() else { return ReadsDone::NotAllowed };
+        if disk.needs_readers() {
             let keys = Prefetch::of(job, count.min(KEYS_MAX));
-            disk.preload_on_reader(keys).await;
-            let done = self.read_on(Thread::AfterReader, job, count, access);
-            let ReadsDone::Slow = done else { return done };
+            Box::pin(disk.preload_on_reader(keys)).await;
         }
-        disk.leave_loop(|| self.read_on(Thread::Own, job, count, access)).await
+        match self.read_on(Thread::EventLoop, job, count, access) {
+            ReadsDone::Slow => {
+                Box::pin(disk.leave_loop(|| self.read_on(Thread::Own, job, count, access))).await
+            }
+            done => done,
+        }
     }
 
     /// One step on this `thread`.
@@ -263,16 +250,10 @@ impl Reading<'_, '_> {
     /// Runs a request that names so many `keys`.
     fn on_cheapest_view(&mut self, keys: usize) -> Result<usize, Miss> {
         let Step { reader, thread, .. } = *self.step;
-        if keys == 1 {
-            let record = RecordReader::new(reader);
-            match self.run(&record, 1) {
-                Ok(result) => return result.map_err(Miss::from),
-                // A search of the blocks in memory would cost half as much as the reader's.
-                Err(_) if record.needs_reader() && thread == Thread::EventLoop => {
-                    return Err(Miss::Slow);
-                }
-                Err(_) => {}
-            }
+        if keys == 1
+            && let Ok(result) = self.run(&RecordReader(reader), 1)
+        {
+            return result.map_err(Miss::from);
         }
 
         let (LocalReader { engine, disk, .. }, mut result) = (reader, None);
@@ -282,10 +263,8 @@ impl Reading<'_, '_> {
             self.run(view, usize::MAX).map(|it| result = Some(it))
         };
         let is_complete = match thread {
-            Thread::EventLoop | Thread::AfterReader if keys > KEYS_MAX => false,
-            Thread::EventLoop | Thread::AfterReader if !disk.is_quick() => {
-                engine.with_memory(&mut run).unwrap_or(false)
-            }
+            Thread::EventLoop if keys > KEYS_MAX => false,
+            Thread::EventLoop if !disk.is_quick() => engine.with_memory(&mut run).unwrap_or(false),
             _ => disk.timed(keys.max(1), || engine.with_snapshot(&mut run)).is_ok(),
         };
         match result.filter(|_| is_complete) {

@@ -37,32 +37,15 @@ pub(crate) struct LocalReader {
 }
 
 /// Reads single records, which needs no snapshot. They come from memory, or from a quick disk.
-pub(super) struct RecordReader<'a> {
-    reader: &'a LocalReader,
-    needs_reader: Cell<bool>,
-}
-
-impl<'a> RecordReader<'a> {
-    pub(super) fn new(reader: &'a LocalReader) -> Self {
-        RecordReader { reader, needs_reader: Cell::new(false) }
-    }
-
-    /// Whether it has failed because a record is on a slow disk, or may be.
-    pub(super) fn needs_reader(&self) -> bool {
-        self.needs_reader.get()
-    }
-}
+pub(super) struct RecordReader<'a>(pub(super) &'a LocalReader);
 
 impl Reader for RecordReader<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        let LocalReader { engine, disk, .. } = self.reader;
+        let LocalReader { engine, disk, .. } = self.0;
         match engine.peek(key) {
             Some(record) => Ok(record),
             None if is_user_record(key) && disk.is_quick() => disk.timed(1, || engine.get(key)),
-            None => {
-                self.needs_reader.set(is_user_record(key));
-                Err(needs_other_view())
-            }
+            None => Err(needs_other_view()),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{mem, thread};
 
@@ -78,8 +79,8 @@ impl Engine for SlowEngine {
         rows.get_many(keys)
     }
 
-    fn is_behind(&self) -> bool {
-        self.0.is_behind.load(Relaxed)
+    fn poll_caught_up(&self, _: &mut Context<'_>) -> Poll<()> {
+        if self.0.is_behind.load(Relaxed) { Poll::Pending } else { Poll::Ready(()) }
     }
 
     fn has_large_values(&self) -> bool {
@@ -171,6 +172,30 @@ async fn miss_is_looked_up_once_on_its_thread_while_the_disk_is_quick_and_else_b
         lookups(&node, &disk, 1).await;
     }
     assert_eq!(lookups(&node, &disk, 1).await, [(1, true)]);
+}
+
+#[tokio::test]
+async fn slow_disk_is_never_read_on_the_loop_however_many_reads_hit() {
+    static LEFT: AtomicU64 = AtomicU64::new(0);
+    let leave = |work: &mut dyn FnMut()| {
+        LEFT.fetch_add(1, Relaxed);
+        work();
+    };
+    let disk = Arc::new(Disk::default());
+    let node = node_on(&disk, Blocking(leave));
+    disk.lookup_us.store(30_000, Relaxed);
+    assert_eq!(lookups(&node, &disk, 1).await, [(1, true)]);
+
+    // A miss goes to a reader. After very many hits it leaves the loop instead.
+    let router = node.router();
+    for (hits, has_left) in [(9_000, false), (30_000, true), (0, false)] {
+        for _ in 0..hits {
+            router.read(PARTITION, vec![Read::Get { key: "lease".into() }]).await.unwrap();
+        }
+        LEFT.store(0, Relaxed);
+        let (_, is_on_this_thread) = lookups(&node, &disk, 1).await.pop().unwrap();
+        assert_eq!((is_on_this_thread, LEFT.load(Relaxed)), (has_left, has_left.into()));
+    }
 }
 
 #[tokio::test]
