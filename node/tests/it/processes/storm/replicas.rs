@@ -1,6 +1,6 @@
 //! Whether the replicas of each partition hold the same, read from the disks of nodes that ended.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 
@@ -49,6 +49,17 @@ pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
         count += expected.len();
     }
     count
+}
+
+/// Whether the replicas of each partition have applied the same last write. A timer can fire while the nodes end one after the other.
+pub fn have_same_last_write(data: &[PathBuf], partitions: u16) -> bool {
+    let engines: Vec<RocksEngine> = data.iter().map(open).collect();
+    (0..partitions).map(PartitionId).all(|partition| {
+        let load =
+            |engine| PartitionState::load(engine, partition).expect("the engine can be read");
+        let states = engines.iter().filter_map(|engine| load(engine as &dyn Reader));
+        BTreeSet::from_iter(states.map(|state| state.last_time)).len() == 1
+    })
 }
 
 fn open(data: &PathBuf) -> RocksEngine {
