@@ -259,6 +259,24 @@ fn released_record_leaves_a_full_cache_with_its_drain_and_evicts_no_other() {
 }
 
 #[test]
+fn released_record_that_is_read_stays_in_a_full_cache() {
+    let engine = table_with_room();
+    let names = Vec::from_iter((0..25_000).map(|number| number.to_string()));
+    let (earlier, released) = names.split_at(20_000);
+    earlier.iter().for_each(|name| write(&engine, vec![put(name, "1")]));
+    engine.flush().unwrap();
+
+    for name in released {
+        write(&engine, vec![put(name, "2")]);
+        engine.release(&key(name));
+        assert_eq!(get(&engine, name), text("2"));
+    }
+    engine.flush().unwrap();
+    let cached = released.iter().filter(|name| engine.peek(&key(name)) == Some(text("2")));
+    assert!(cached.count() > 4_500);
+}
+
+#[test]
 fn record_read_before_a_write_does_not_fill_the_cache_after_it() {
     let engine = table_with_room();
     write(&engine, vec![put("a", "1")]);
