@@ -75,11 +75,11 @@ impl Collector {
         is_closing: &dyn Fn() -> bool,
     ) -> Result<()> {
         let collected = self.collect_if_due(database, is_closing);
-        self.remove_unused(database, is_closing).and(collected)
+        self.remove_released(database, is_closing).and(collected)
     }
 
     /// Removes the files that the log has not needed in time. A new collection goes first.
-    fn remove_unused<D: ValueDisk>(
+    fn remove_released<D: ValueDisk>(
         &self,
         Database { values, space, .. }: &Database<D>,
         is_closing: &dyn Fn() -> bool,
@@ -166,14 +166,16 @@ impl Collector {
         } else if !emptied.is_empty() {
             database.checkpoint_drained()?;
         }
+        let are_names_durable = !emptied.is_empty() && values.log.sync_kept_names().is_ok();
         for segment in &emptied {
-            let begun = Instant::now();
-            values.release(*segment, allows_reuse(values, live_bytes)).map_err(Error::try_later)?;
+            let (begun, may_be_reused) =
+                (Instant::now(), are_names_durable && allows_reuse(values, live_bytes));
+            let is_removed = values.release(*segment, may_be_reused).map_err(Error::try_later)?;
             space.wake_writers();
-            if !(space.exceeds(values.files().bytes, DUE)
-                || space.is_short(values)
-                || is_cancelled())
-            {
+            let is_urgent = || {
+                space.exceeds(values.files().bytes, DUE) || space.is_short(values) || is_cancelled()
+            };
+            if is_removed && !is_urgent() {
                 pause_after_removal(begun);
             }
         }

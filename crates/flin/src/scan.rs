@@ -113,7 +113,11 @@ fn range_of_prefix(prefix: &[u8]) -> Option<Range> {
 /// The next key after `key`; `None` if it is the last possible one.
 fn next_key(key: &[u8]) -> Option<Bytes> {
     // No key is longer than `KEY_BYTES_MAX`, so no other key begins with one that long.
-    if key.len() >= KEY_BYTES_MAX { after_prefix(key) } else { Some([key, &[0]].concat().into()) }
+    if key.len() >= KEY_BYTES_MAX {
+        after_prefix(key)
+    } else {
+        Some(flin_data::keys::successor(key).into())
+    }
 }
 
 /// The first key after all that begin with `prefix`; `None` if there can be none.

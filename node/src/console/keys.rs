@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use flin_commands::{Call as CommandCall, Command, Flag, Group, Procedure};
 use flin_data::database::Database;
-use flin_data::keys::prefix_end;
+use flin_data::keys::{prefix_end, successor};
 use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Kind, Read};
 use flin_dispatch::keyspace::reply::unexpected;
 use flin_resp::Value as Resp;
@@ -114,7 +114,7 @@ async fn visible_page(
             (Some(_), Some((folder, BrowseRow { kind: None, .. }))) => {
                 prefix_end(folder).map(Bytes::from)
             }
-            (Some(_), Some((key, _))) => Some([&key[..], b"\0"].concat().into()),
+            (Some(_), Some((key, _))) => Some(successor(key).into()),
             (Some(ahead), None) => {
                 browse.from = ahead;
                 continue;

@@ -9,7 +9,7 @@ use crate::apply::element_changes::MergedElements;
 use crate::apply::write_buffer::PartitionBuffer;
 use crate::codec::put_varint;
 use crate::collection::{Elements, ReversibleElements};
-use crate::keys::{Extent, FieldExpiries, Kind, Layout, Record, unreadable_record};
+use crate::keys::{Extent, FieldExpiries, Kind, Layout, Record, successor, unreadable_record};
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
@@ -176,7 +176,7 @@ impl Collection<'_> {
             return;
         }
 
-        let end = [&element(first[first.len() - 1].0)[..], b"\0"].concat();
+        let end = successor(&element(first[first.len() - 1].0));
         self.entry.element_changes_mut().remove_range(start..end.into());
         self.extent.count = self.extent.count.saturating_sub(first.len() as u64);
         self.subtract_bytes(first.iter().map(|(_, bytes)| bytes).sum());

@@ -213,7 +213,7 @@ pub fn group_key(group: GroupId) -> Bytes {
 pub fn group_range(group: GroupId) -> KeyRange {
     match group {
         GroupId::META => (vec![0, 0], vec![0, 1]),
-        group => (group_key(group).into(), [&group_key(group)[..], b"\0"].concat()),
+        group => (group_key(group).into(), successor(&group_key(group))),
     }
 }
 
@@ -273,6 +273,11 @@ pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     while end.pop_if(|last| *last == u8::MAX).is_some() {}
     *end.last_mut()? += 1;
     Some(end)
+}
+
+/// The least key that is greater than `key`.
+pub fn successor(key: &[u8]) -> Vec<u8> {
+    [key, b"\0"].concat()
 }
 
 /// The element of an engine key of the collection at `key`.

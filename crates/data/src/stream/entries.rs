@@ -10,6 +10,7 @@ use flin_batch::{BATCH_ENTRIES_MAX, Batch};
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire};
 use crate::collection::{Elements, Stored, load};
+use crate::keys::successor;
 use crate::limits::RUN_REPLY_BYTES;
 use crate::reply::Reply;
 use crate::stream::layout::{Entry, StreamState, entry, id_of};
@@ -245,11 +246,8 @@ pub(super) fn entries(
     let from = from.max(state.first);
     let mut found = EntryCollector::new((from, to), limit);
     if from <= to && limit.entries > 0 {
-        let end = if to < state.last_batched {
-            end_of_batches(to)
-        } else {
-            [&entry(to)[..], b"\0"].concat().into()
-        };
+        let end =
+            if to < state.last_batched { end_of_batches(to) } else { successor(&entry(to)).into() };
         stream.visit_range(&entry(from), Some(&end), &mut |element, value| {
             found.add(element, value)
         })?;

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::collection::{Elements, ReversibleElements, Stored, load};
-use crate::keys::Kind;
+use crate::keys::{Kind, successor};
 use crate::limits::REPLY_BYTES_MAX;
 use crate::read::collection::StoredCollection;
 use crate::read::view::{PartitionView, ReadResult};
@@ -184,7 +184,7 @@ impl Stream<'_> {
                 })?;
             }
             if !found.is_full() {
-                let end = [&entry(to)[..], b"\0"].concat();
+                let end = successor(&entry(to));
                 self.elements.visit_back(&entry(from), &end, &mut |element, value| {
                     found.add(element, value)
                 })?;
@@ -290,7 +290,7 @@ impl Stream<'_> {
         }
         let (from, to) = (pending(group, first_pending), pending(group, EntryId::MAX));
         let mut last = EntryId::default();
-        self.elements.visit_back(&from, &[&to[..], b"\0"].concat(), &mut |element, _| {
+        self.elements.visit_back(&from, &successor(&to), &mut |element, _| {
             last = id_of(element);
             ControlFlow::Break(())
         })?;

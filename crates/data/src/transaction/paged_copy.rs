@@ -31,7 +31,7 @@ use std::{iter, mem, vec};
 
 use bytes::Bytes;
 
-use crate::keys::{Kind, Record};
+use crate::keys::{Kind, Record, successor};
 use crate::limits::PAGE_BYTES_MAX;
 use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::{Fetch, Rows};
@@ -89,7 +89,7 @@ impl PagedCopy {
         }
         let offset = self.copied;
         self.copied += page.pairs.len() as u64;
-        self.next = page.next.map(|last| [&last[..], b"\0"].concat().into());
+        self.next = page.next.map(|last| successor(&last).into());
         Ok(Page { offset, elements: page.pairs })
     }
 }

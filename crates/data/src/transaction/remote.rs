@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::key_map::KeyMap;
-use crate::keys::{EngineKey, Layout, Record, element_of, element_range, prefix_end};
+use crate::keys::{EngineKey, Layout, Record, element_of, element_range, prefix_end, successor};
 use crate::operation::Read;
 use crate::reply::{PairPage, Reply};
 use crate::transaction::fetch::{Fetch, Rows};
@@ -236,7 +236,7 @@ impl<'a> RemoteReader<'a> {
             });
             let Some(last) = page.next.filter(|_| flow.is_continue()) else { return Ok(()) };
             match direction {
-                Direction::Ascending => from = [&last[..], b"\0"].concat().into(),
+                Direction::Ascending => from = successor(&last).into(),
                 Direction::Descending => to = Some(last),
             }
             limit = limit.saturating_mul(PAGE_ELEMENTS);

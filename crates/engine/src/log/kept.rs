@@ -77,29 +77,34 @@ impl<D: Disk> SharedLog<D> {
         self.rotate(&mut self.writer(), 0)
     }
 
-    /// Gives up a kept segment that the log has dropped. If it `may_be_overwritten`, the file waits for the next new segment or for
-    /// [`SharedLog::remove_released`]. Otherwise it is removed. After a power failure it may be there again.
+    /// Makes the names of the dropped segments durable. With its old name and new content a file would look like a damaged segment.
     ///
     /// # Errors
     /// Those of the file system.
-    pub fn release_kept(&self, sequence: u64, may_be_overwritten: bool) -> Result<(), LogError> {
+    pub fn sync_kept_names(&self) -> io::Result<()> {
+        self.disk.sync_dir(&self.dir)
+    }
+
+    /// Releases a kept segment that the log has dropped, and returns whether it was removed. If it `may_be_overwritten`, which needs
+    /// [`SharedLog::sync_kept_names`] before, the file waits for the next new segment or for [`SharedLog::remove_released`]. After a
+    /// power failure it may be there again.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn release_kept(&self, sequence: u64, may_be_overwritten: bool) -> Result<bool, LogError> {
         let path = self.path_of(sequence).with_extension(KEPT_EXTENSION);
         let has_usual_length = |file: D::File| file.len().ok() == Some(self.pool.segment_bytes());
-        // With its old name and new content it would look like a damaged segment.
-        let is_reusable = may_be_overwritten
-            && self.disk.open(&path).is_ok_and(has_usual_length)
-            && self.disk.sync_dir(&self.dir).is_ok();
-        if is_reusable {
-            self.pool.lend(path);
-            return Ok(());
+        if may_be_overwritten && self.disk.open(&path).is_ok_and(has_usual_length) {
+            self.pool.release(path);
+            return Ok(false);
         }
         let failed = |source| LogError::Disk { act: format!("remove {}", path.display()), source };
-        if_exists(self.disk.remove(&path)).map(drop).map_err(failed)
+        if_exists(self.disk.remove(&path)).map(|removed| removed.is_some()).map_err(failed)
     }
 
     /// The size of the released files that wait.
     pub fn released_bytes(&self) -> u64 {
-        self.pool.lent_bytes()
+        self.pool.released_bytes()
     }
 
     /// Removes one of them.
@@ -107,8 +112,8 @@ impl<D: Disk> SharedLog<D> {
     /// # Errors
     /// Those of the file system.
     pub fn remove_released(&self) -> Result<(), LogError> {
-        let act = format!("remove an unused file in {}", self.dir.display());
-        let removed = self.pool.use_lent(|path| self.disk.remove(path));
+        let act = format!("remove a released file in {}", self.dir.display());
+        let removed = self.pool.use_released(|path| self.disk.remove(path));
         removed.map(drop).map_err(|source| LogError::Disk { act, source })
     }
 }

@@ -63,8 +63,8 @@ struct Shared<D: Disk> {
 #[derive(Debug)]
 struct State<F> {
     free: Vec<FreeFile<F>>,
-    /// Files that were [lent](SegmentPool::lend), of the usual length too.
-    lent: Vec<PathBuf>,
+    /// Files that were [released](SegmentPool::release), of the usual length too.
+    released: Vec<PathBuf>,
     /// The number in the name of the next free file.
     next_number: u64,
     /// Whether the thread should fill a file if none is free.
@@ -92,7 +92,7 @@ impl<D: Disk> SegmentPool<D> {
         let free_files_max = (compacted_bytes(budget_bytes) / segment_bytes).max(2) as usize;
         let mut state = State {
             free: Vec::new(),
-            lent: Vec::new(),
+            released: Vec::new(),
             next_number: 1,
             refill: true,
             retired: Vec::new(),
@@ -141,7 +141,7 @@ impl<D: Disk> SegmentPool<D> {
         let open = |path: &Path| {
             self.shared.disk.open(path).map(|file| FreeFile { path: path.to_owned(), file })
         };
-        if let Some(free) = self.use_lent(open)? {
+        if let Some(free) = self.use_released(open)? {
             return Ok(free);
         }
         let free = {
@@ -155,19 +155,22 @@ impl<D: Disk> SegmentPool<D> {
     }
 
     /// Lets the file at `path` become a segment before any other. It does not count towards the budget.
-    pub fn lend(&self, path: PathBuf) {
-        self.shared.state().lent.push(path);
+    pub fn release(&self, path: PathBuf) {
+        self.shared.state().released.push(path);
     }
 
-    /// The bytes of the lent files.
-    pub fn lent_bytes(&self) -> u64 {
-        self.shared.state().lent.len() as u64 * self.shared.segment_bytes
+    /// The bytes of the released files.
+    pub fn released_bytes(&self) -> u64 {
+        self.shared.state().released.len() as u64 * self.shared.segment_bytes
     }
 
-    /// Takes out a lent file for `act`, unless that fails.
-    pub fn use_lent<T>(&self, act: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<Option<T>> {
-        let Some(path) = self.shared.state().lent.pop() else { return Ok(None) };
-        if_exists(act(&path)).inspect_err(|_| self.lend(path))
+    /// Takes out a released file for `act`, unless that fails.
+    pub fn use_released<T>(
+        &self,
+        act: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> io::Result<Option<T>> {
+        let Some(path) = self.shared.state().released.pop() else { return Ok(None) };
+        if_exists(act(&path)).inspect_err(|_| self.release(path))
     }
 
     /// Recycles the files of dropped segments as long as all free files take at most

@@ -38,6 +38,14 @@ impl KeyHash {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Epoch(u64);
 
+/// When a row that enters the cache is read again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reuse {
+    Unknown,
+    /// It was loaded for a reader, and has to stay until that comes.
+    Soon,
+}
+
 #[derive(Debug)]
 pub(super) struct Index {
     shards: Vec<Mutex<Shard>>,
@@ -215,8 +223,8 @@ impl Index {
         hash: KeyHash,
         key: &[u8],
         value: Option<&Bytes>,
-        since: Sequence,
-        epoch: Epoch,
+        (since, epoch): (Sequence, Epoch),
+        reuse: Reuse,
     ) {
         if !is_user_record(key) {
             return;
@@ -230,7 +238,7 @@ impl Index {
         if let Entry::Vacant(entry) =
             shard.slots.entry(hash.0, |slot| slot.is_of(hash, key), |slot| slot.hash.0)
         {
-            entry.insert(Slot::new(hash, version, None));
+            entry.insert(Slot { was_read: reuse == Reuse::Soon, ..Slot::new(hash, version, None) });
             shard.clean_bytes += bytes;
             shard.evict(self.shard_limit_bytes());
         }
@@ -239,7 +247,7 @@ impl Index {
     /// The engine has got these versions. Those that are still the newest become clean, or leave the index.
     pub(super) fn mark_clean(&self, drained: impl Iterator<Item = (KeyHash, Sequence)>) {
         self.begin_epoch();
-        let own_bytes = self.shard_bytes_max - self.lent_bytes.load(Ordering::Relaxed);
+        let own_bytes = self.shard_own_bytes();
         for (hash, since) in drained {
             let Shard { slots, clean_bytes, .. } = &mut *self.shard(hash);
             // No two edits have the same sequence.
@@ -272,9 +280,13 @@ impl Index {
         self.all_shards().for_each(|mut shard| shard.evict(self.shard_limit_bytes()));
     }
 
+    /// The bytes of a shard that the engine has not borrowed.
+    fn shard_own_bytes(&self) -> usize {
+        self.shard_bytes_max - self.lent_bytes.load(Ordering::Relaxed)
+    }
+
     fn shard_limit_bytes(&self) -> usize {
-        let reserved = self.reserved_bytes.load(Ordering::Relaxed);
-        let own = self.shard_bytes_max - self.lent_bytes.load(Ordering::Relaxed);
+        let (own, reserved) = (self.shard_own_bytes(), self.reserved_bytes.load(Ordering::Relaxed));
         own - reserved.min(own / 2)
     }
 

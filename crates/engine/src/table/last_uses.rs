@@ -34,6 +34,11 @@ impl LastUses {
         }
     }
 
+    /// Frees the slot of a key that is removed. Its removal has looked it up, so it would otherwise outlast keys that are in use.
+    pub(super) fn forget(&self, hash: KeyHash) {
+        self.slot(hash).inspect(|slot| slot.store(0, Relaxed));
+    }
+
     /// See [`Engine::last_use`](flin_storage::engine::Engine::last_use).
     pub(super) fn get(&self, hash: KeyHash) -> u64 {
         self.slot(hash).map_or(0, |slot| slot.load(Relaxed) >> TAG_BITS)
@@ -63,5 +68,9 @@ mod tests {
             uses.note(KeyHash(key), Sequence(now as u64));
         }
         assert_eq!([1, 2, 3, 9].map(|key| uses.get(KeyHash(key))), [9, 0, 3, 10]);
+
+        uses.forget(KeyHash(9));
+        uses.note(KeyHash(2), Sequence(10));
+        assert_eq!([2, 3, 9].map(|key| uses.get(KeyHash(key))), [11, 3, 0]);
     }
 }

@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flin_data::keys::{indexes, is_user_record};
-use flin_storage::engine::{Engine, EngineError, Result, WriteBatch};
+use flin_storage::engine::{Edit, Engine, EngineError, Result, WriteBatch};
 
 use super::dirty::{Content, DirtyRows};
 use super::drain::DrainedRows;
 use super::generations::Generations;
-use super::index::{Index, KeyHash, Slot};
+use super::index::{Index, KeyHash, Reuse, Slot};
 use super::key_filter::KeyFilter;
 use super::last_uses::LastUses;
 use super::row::{POISONED, Row, SMALL_VALUE_BYTES_MAX, Sequence};
@@ -92,6 +92,13 @@ impl<E: Engine> Shared<E> {
 
     /// Adds and publishes a batch.
     pub(super) fn write(&self, dirty: &mut Generations, batch: WriteBatch) {
+        if let Some(uses) = self.last_uses.get() {
+            for edit in
+                batch.edits.iter().filter(|it| matches!(it, Edit::Record { value: None, .. }))
+            {
+                uses.forget(self.index.hash(edit.key()));
+            }
+        }
         self.published
             .store(dirty.write(&self.index, batch, self.published()).0, Ordering::Release);
     }
@@ -176,7 +183,7 @@ impl<E: Engine> Shared<E> {
         }
         drop(dirty);
         let value = self.engine.get(key)?;
-        self.index.fill(hash, key, value.as_ref(), as_of, epoch);
+        self.index.fill(hash, key, value.as_ref(), (as_of, epoch), Reuse::Unknown);
         Ok(value)
     }
 
@@ -209,9 +216,7 @@ impl<E: Engine> Shared<E> {
         let keys = short.as_deref().unwrap_or(keys);
         let values = self.engine.get_many(&Vec::from_iter(keys.iter().map(|(_, key)| *key)))?;
         for ((hash, key), value) in keys.iter().zip(values) {
-            self.index.fill(*hash, key, value.as_ref(), as_of, epoch);
-            // It has to stay until its reader comes.
-            self.index.read(*hash, key);
+            self.index.fill(*hash, key, value.as_ref(), (as_of, epoch), Reuse::Soon);
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use flin_storage::merge::Direction;
 use flin_storage::overlay::{Changes, Overlay};
 
 use super::dirty::DirtyRows;
-use super::index::{Epoch, Index, Slot};
+use super::index::{Epoch, Index, Reuse, Slot};
 use super::last_uses::LastUses;
 use super::row::{Sequence, Version};
 
@@ -79,7 +79,7 @@ impl Reader for Snapshot<'_> {
             return self.merged(|rows| rows.get(key));
         }
         let value = self.engine.get(key)?;
-        self.index.fill(hash, key, value.as_ref(), self.as_of, self.epoch);
+        self.index.fill(hash, key, value.as_ref(), (self.as_of, self.epoch), Reuse::Unknown);
         Ok(value)
     }
 

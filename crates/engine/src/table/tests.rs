@@ -401,7 +401,13 @@ fn record_that_is_loaded_while_it_changes_is_not_cached() {
             // As an eviction would, but that begins no epoch.
             index.evict_all();
         }
-        index.fill(index.hash(&key("a")), &key("a"), Some(&old), as_of, epoch);
+        index.fill(
+            index.hash(&key("a")),
+            &key("a"),
+            Some(&old),
+            (as_of, epoch),
+            super::index::Reuse::Unknown,
+        );
         assert_ne!(get(&engine, "a"), Some(old));
     }
 }

@@ -40,7 +40,7 @@ fn recorded_process_writes_and_collects() {
         }
     }
     database.empty_log().unwrap();
-    assert!(database.values.files().removals >= 8);
+    assert!(database.values.files().released >= 8);
 }
 
 fn check(points: CrashPoints) {

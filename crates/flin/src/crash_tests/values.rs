@@ -53,9 +53,9 @@ fn power_failure_after_any_operation_of_drains_and_collections_leaves_whole_batc
                         durable = step;
                     }
                 }
-                database.empty_log().map(|()| database.values.files().removals)
+                database.empty_log().map(|()| database.values.files().released)
             };
-            let removals = work();
+            let released = work();
 
             println!("{durability:?}, seed {seed}, {operations} operations");
             machine.lose_power(4 * operations + seed);
@@ -66,8 +66,8 @@ fn power_failure_after_any_operation_of_drains_and_collections_leaves_whole_batc
             assert_eq!(last_step(&database), last);
             let keys = last.min(3) + last.min(1) + last / 5;
             assert_eq!(database.count().unwrap(), Reply::Int(keys as i64));
-            if let Ok(removals) = removals {
-                assert!(removals >= 4, "{removals} files were collected");
+            if let Ok(released) = released {
+                assert!(released >= 4, "{released} files were collected");
                 break;
             }
         }
@@ -129,6 +129,27 @@ fn collection_undoes_no_write_after_its_snapshot() {
         [Reply::Bytes(value(2)), Reply::Nil]
     );
     assert_eq!(database.values.files().bytes, SEGMENT_BYTES);
+}
+
+#[test]
+fn collection_that_moves_nothing_makes_the_writes_durable_that_have_emptied_its_files() {
+    for seed in 0..4 {
+        let (machine, database) = started();
+        database.put(set("key", value(1))).unwrap();
+        database.checkpoint().unwrap();
+        make_garbage(&database);
+        for key in ["garbage", "key"] {
+            database.put(set(key, "short")).unwrap();
+        }
+        let last_index = database.last_index();
+        collect(&database).unwrap();
+        assert!(database.values.files().released > 0 && database.last_index() == last_index);
+
+        // These may overwrite the released files.
+        make_garbage(&database);
+        machine.lose_power(seed);
+        assert_eq!(get(&machine.open(Relaxed).unwrap(), "key"), Reply::Bytes("short".into()));
+    }
 }
 
 #[test]
@@ -198,7 +219,7 @@ fn collection_on_a_full_disk_loses_nothing_and_is_repeated() {
     machine.disk.set_full(false);
     collect(&database).unwrap();
     assert_eq!(last_step(&database), 200);
-    assert!(database.values.files().removals > 30);
+    assert!(database.values.files().released > 30);
 }
 
 #[test]

@@ -97,12 +97,12 @@ impl<D: ValueDisk> Database<D> {
         mut read: impl FnMut(&Resolver<'_>) -> Result<T>,
     ) -> Result<T> {
         loop {
-            let (removals, mut output) = (self.values.files().removals, None);
+            let (released, mut output) = (self.values.files().released, None);
             open(&self.engine, &mut |stored| {
                 // These are all files that the view points to, unless one was removed while it was opened.
                 let files = self.values.files();
                 output =
-                    (files.removals == removals).then(|| read(&Resolver { stored, files: &files }));
+                    (files.released == released).then(|| read(&Resolver { stored, files: &files }));
                 Ok(())
             })?;
             if let Some(output) = output {

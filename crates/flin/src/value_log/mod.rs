@@ -51,7 +51,7 @@ pub(crate) struct Files {
     /// The size of all.
     pub bytes: u64,
     /// How many were released since the database was opened.
-    pub removals: u64,
+    pub released: u64,
 }
 
 impl Files {
@@ -97,13 +97,15 @@ impl<D: ValueDisk> ValueLog<D> {
     }
 
     /// Gives up a file that the log has dropped, and to which no record points, not even after a crash. It is removed unless it
-    /// `may_be_reused`.
-    pub fn release(&self, segment: u64, may_be_reused: bool) -> Result<(), LogError> {
-        let Some(mut file) = self.files().by_segment.get(&segment).cloned() else { return Ok(()) };
+    /// `may_be_reused`. Returns whether it was removed.
+    pub fn release(&self, segment: u64, may_be_reused: bool) -> Result<bool, LogError> {
+        let Some(mut file) = self.files().by_segment.get(&segment).cloned() else {
+            return Ok(false);
+        };
         self.change_files(|files| {
             files.by_segment.remove(&segment);
             files.bytes -= file.size_bytes();
-            files.removals += 1;
+            files.released += 1;
         });
 
         let has_no_reader = Arc::get_mut(&mut file).is_some();

@@ -4,7 +4,9 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::keys::{EngineKey, HASH_BITS, PartitionState, Record, expiry_range, hash_range};
+use flin_data::keys::{
+    EngineKey, HASH_BITS, PartitionState, Record, expiry_range, hash_range, successor,
+};
 use flin_storage::engine::{Engine, Result};
 use flin_storage::ids::{PartitionId, Timestamp};
 
@@ -69,7 +71,7 @@ pub(super) fn estimate_bytes(engine: &dyn Engine, led: LedPartition<'_>) -> Resu
 
     let (mut records, mut bytes, mut read_bytes) = (0, 0_u64, 0);
     for (key_bytes, row) in rows {
-        engine.scan(&row, &[&row[..], b"\0"].concat(), &mut |_, value| {
+        engine.scan(&row, &successor(&row), &mut |_, value| {
             let record = Record::parse(&Bytes::copy_from_slice(value));
             bytes += key_bytes + record.map_or(0, |record| record.data_bytes());
             (records, read_bytes) = (records + 1, read_bytes + value.len());

@@ -131,17 +131,11 @@ fn keys_that_cannot_be_evicted_do_not_grow_beyond_the_limit_among_others_that_ca
     assert!((200..=202).contains(&left(&mut node, 0..800)));
 }
 
-/// A cache that is full with so many keys of ten bytes. It evicts no others, and in the same order in each run.
+/// A cache that is full with so many keys of ten bytes.
 fn cache_of_small_keys(count: u64) -> TestNode {
-    let mut node = cache_of("volatile-random", 10 * count);
+    let mut node = cache_of("allkeys-lru", 10 * count);
     let groups = node.groups.clone();
-    let small = (0..count).map(|number| Write::Set {
-        key: format!("{number:05}").into(),
-        value: "small".into(),
-        expiry: HOUR,
-        condition: Condition::Always,
-        return_old: false,
-    });
+    let small = (0..count).map(|number| Write::set(format!("{number:05}"), "small"));
     for writes in Vec::from_iter(small).chunks(20_000) {
         run_until_done(&mut node, Box::pin(groups.write(PARTITION, writes.to_vec())));
     }

@@ -7,7 +7,7 @@ use flin_mutant::{Bug, is_active};
 
 use super::layout::{RESERVED, by_time, expiry_of, split_by_time};
 use crate::collection::Elements;
-use crate::keys::{Extent, FieldExpiries};
+use crate::keys::{Extent, FieldExpiries, successor};
 use crate::limits::PAGE_BYTES_MAX;
 use crate::members::layout::element_of;
 use crate::members::operation::{NO_EXPIRY, NO_FIELD};
@@ -112,7 +112,7 @@ impl Elements for LiveMembers<'_> {
                     return Ok(());
                 }
             }
-            page = self.page(&[last, &b"\0"[..]].concat(), to)?;
+            page = self.page(&successor(last), to)?;
         }
         Ok(())
     }

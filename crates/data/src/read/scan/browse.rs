@@ -8,7 +8,9 @@ use super::scan_default_database;
 use crate::database::Database;
 use crate::database::operation::Browse;
 use crate::database::results::BrowseRow;
-use crate::keys::{EngineKey, Kind, Record, prefix_end, unreadable_record, user_key_of_data};
+use crate::keys::{
+    EngineKey, Kind, Record, prefix_end, successor, unreadable_record, user_key_of_data,
+};
 use crate::limits::PAGE_BYTES_MAX;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::reply::Reply;
@@ -49,7 +51,7 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult<Rep
             if left > 0 && bytes < PAGE_BYTES_MAX {
                 return ControlFlow::Continue(());
             }
-            next = Some([name, b"\0"].concat().into());
+            next = Some(successor(name).into());
             ControlFlow::Break(())
         })?;
     }

@@ -215,7 +215,7 @@ impl TestNode {
         Self::configured(NodeId(1), 1, |deps| {
             let options = TableOptions { dirty_bytes: 1 << 16, cache_bytes: 1 << 20 };
             deps.engine =
-                Arc::new(Table::new(MemoryEngine::new(), options).with_last_uses(1 << 20));
+                Arc::new(Table::new(MemoryEngine::new(), options).with_last_uses(1 << 18));
             deps.eviction = Some(EvictionPolicy::new(policy, bytes));
         })
     }

@@ -51,8 +51,30 @@ pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
     count
 }
 
-/// Whether the replicas of each partition have applied the same last write. A timer can fire while the nodes end one after the other.
-pub fn have_same_last_write(data: &[PathBuf], partitions: u16) -> bool {
+/// Compares the replicas once `settle_and_stop` has ended all nodes. It is called again, and has to start them first, if a timer has
+/// fired while they ended one after the other.
+pub async fn stop_and_compare(
+    data: &[PathBuf],
+    partitions: u16,
+    mut settle_and_stop: impl AsyncFnMut(Start),
+) -> usize {
+    settle_and_stop(Start::Running).await;
+    for _ in 0..2 {
+        if !have_same_last_write(data, partitions) {
+            settle_and_stop(Start::Stopped).await;
+        }
+    }
+    assert_alike(data, partitions)
+}
+
+/// Whether the nodes have to be started.
+#[derive(PartialEq)]
+pub enum Start {
+    Running,
+    Stopped,
+}
+
+fn have_same_last_write(data: &[PathBuf], partitions: u16) -> bool {
     let engines: Vec<RocksEngine> = data.iter().map(open).collect();
     (0..partitions).map(PartitionId).all(|partition| {
         let load =

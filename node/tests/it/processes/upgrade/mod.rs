@@ -252,16 +252,14 @@ impl Upgrade {
     /// Stops all nodes, and compares the replicas on their disks. No client writes meanwhile.
     async fn compare_replicas(&mut self) {
         let data: Vec<PathBuf> = (0..NODES).map(|node| self.cluster.data(node)).collect();
-        for attempts_left in (0..3).rev() {
+        let settle_and_stop = async |start| {
+            if start == replicas::Start::Stopped {
+                (0..NODES).for_each(|node| self.cluster.launch(node));
+            }
             self.all_settled().await;
             self.cluster.terminate_all().await;
-            if attempts_left == 0 || replicas::have_same_last_write(&data, PARTITIONS) {
-                break;
-            }
-            self.report("a replica has ended before the last entry");
-            (0..NODES).for_each(|node| self.cluster.launch(node));
-        }
-        let records = replicas::assert_alike(&data, PARTITIONS);
+        };
+        let records = replicas::stop_and_compare(&data, PARTITIONS, settle_and_stop).await;
         for node in 0..NODES {
             let log = self.cluster.log(node);
             assert!(!log.contains("panicked at"), "a thread of node {node} panicked:\n{log}");
