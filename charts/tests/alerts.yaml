@@ -268,6 +268,20 @@ tests:
         exp_samples:
           - {labels: '{schedule="stopped"}', value: 1}
           - {labels: '{schedule="never-started"}', value: 1}
+  - name: FlinStandbyBehind
+    interval: 1m
+    input_series:
+      - {series: 'flin_operator_standby_timestamp_seconds{flin_cluster="stopped"}', values: 0x60}
+      - {series: 'flin_operator_standby_timestamp_seconds{flin_cluster="current"}', values: 0+60x60}
+      - {series: 'flin_operator_standby_promotable{flin_cluster="current"}', values: 1x60}
+      - {series: 'flin_operator_standby_promotable{flin_cluster="never-loaded"}', values: 0x60}
+      - {series: 'flin_operator_standby_promotable{flin_cluster="new"}', values: _x55 0x5}
+    promql_expr_test:
+      - expr: count by (flin_cluster) (ALERTS{alertname="FlinStandbyBehind", alertstate="firing"})
+        eval_time: 1h
+        exp_samples:
+          - {labels: '{flin_cluster="stopped"}', value: 1}
+          - {labels: '{flin_cluster="never-loaded"}', value: 1}
   - name: FlinDeadLetters
     interval: 1m
     input_series:

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
-use crate::backup::{BootstrapSpec, RestoreFrom, TransferPhase};
+use crate::backup::{BootstrapSpec, RestoreFrom, StandbyPhase, StandbySpec, TransferPhase};
 use crate::external_access::ExternalAccess;
 use crate::node_settings::NodeSettings;
 use crate::spec::{
@@ -79,6 +79,12 @@ use crate::tls::{MetricsEndpoint, Tls};
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason",
         description = "Reason of the condition Ready, which is true with Settled"
+    ),
+    printcolumn(
+        name = "Lag",
+        type_ = "date",
+        json_path = ".status.standby.followedUntil",
+        description = "How far a standby is behind its source"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(
@@ -243,6 +249,16 @@ pub struct FlinClusterSpec {
     /// The first data of a new cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapSpec>,
+
+    /// Follow the archive of another cluster with as many partitions, and refuse clients until a
+    /// promotion. It works in a new cluster, and in a `demoted` one whose standby has taken over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbySpec>,
+
+    /// Whether the cluster refuses all clients, so that its standby can take over without losing a
+    /// write. It keeps its data, and its archive goes on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub demoted: bool,
 }
 
 impl FlinCluster {
@@ -261,6 +277,14 @@ impl FlinCluster {
             }
             None => self.restore_from().is_some(),
         }
+    }
+
+    /// Whether it has the data of another cluster, and is not promoted.
+    #[must_use]
+    pub fn is_standby(&self) -> bool {
+        let standby = self.status.as_ref().and_then(|status| status.standby.as_ref());
+        standby
+            .is_some_and(|it| !matches!(it.phase, StandbyPhase::Pending | StandbyPhase::Promoted))
     }
 }
 

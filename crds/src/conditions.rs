@@ -167,6 +167,18 @@ pub mod reason {
     pub const RESTORING: &str = "Restoring";
     /// The restore has failed, and no clients are served.
     pub const RESTORE_FAILED: &str = "RestoreFailed";
+    /// A standby has no complete moment of its source yet, and cannot be promoted.
+    pub const STANDBY_LOADING: &str = "StandbyLoading";
+    /// A standby has a problem, and keeps trying.
+    pub const STANDBY_STALLED: &str = "StandbyStalled";
+    /// A standby has discarded its data, and begun again with a full backup.
+    pub const STANDBY_RELOADED: &str = "StandbyReloaded";
+    /// A standby is being promoted.
+    pub const PROMOTING: &str = "Promoting";
+    /// A standby was promoted.
+    pub const PROMOTED: &str = "Promoted";
+    /// `spec.demoted` is set, and no clients are served.
+    pub const DEMOTED: &str = "Demoted";
     /// The schedule is suspended.
     pub const SUSPENDED: &str = "Suspended";
     /// No backup is complete with the present settings, or one still runs when the next is due.

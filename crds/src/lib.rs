@@ -22,9 +22,10 @@ mod topic;
 mod user;
 
 pub use backup::{
-    BackupStore, BackupSummary, BootstrapSpec, FlinBackup, FlinBackupSchedule,
+    BackupStore, BackupSummary, BootstrapSpec, Demotion, FlinBackup, FlinBackupSchedule,
     FlinBackupScheduleSpec, FlinBackupScheduleStatus, FlinBackupSpec, FlinBackupStatus, LogArchive,
-    RestoreFrom, Retention, S3Store, TransferPhase, TransferProgress, TransferStatus, VolumeStore,
+    Promotion, RestoreFrom, Retention, S3Store, StandbyPhase, StandbySpec, StandbyStatus,
+    TransferPhase, TransferProgress, TransferStatus, VolumeStore,
 };
 pub use cluster::{FlinCluster, FlinClusterSpec};
 pub use collection::CollectionStatus;

@@ -5,7 +5,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::backup::TransferStatus;
+use crate::backup::{Demotion, StandbyStatus, TransferStatus};
 use crate::tls::TlsStatus;
 
 /// The observed state of a cluster. It does not change while the cluster does not.
@@ -97,6 +97,14 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<TransferStatus>,
 
+    /// The state of `spec.standby`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbyStatus>,
+
+    /// How far `spec.demoted` has taken effect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub demotion: Option<Demotion>,
+
     /// The last spec that the operator and Kubernetes accepted, as JSON. The cluster runs with it while
     /// the current one is refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -122,6 +130,10 @@ pub enum Phase {
     Forming,
     /// A backup is restored, and no clients are served; `status.restore` has the progress.
     Restoring,
+    /// The cluster follows another one, and serves no clients; `status.standby` says how far it is.
+    Standby,
+    /// The cluster serves no clients because of `spec.demoted`.
+    Demoted,
     /// Every partition has a leader and all its replicas.
     Running,
     /// Nodes or replicas are added or removed while clients are served; `status.scale` has the

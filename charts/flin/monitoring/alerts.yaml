@@ -3,7 +3,7 @@
   # The nodes report it without an operator, and the operator without nodes.
   expr: |
     min by (namespace, flin_cluster) (flin_partitions_leaderless) > 0
-    or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Available", reason!~"Forming|Hibernated|Restoring"}) == 0
+    or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Available", reason!~"Demoted|Forming|Hibernated|Restoring|StandbyLoading"}) == 0
   for: 2m
   labels: {severity: critical}
   annotations:
@@ -156,6 +156,16 @@
   labels: {severity: warning}
   annotations:
     summary: "Recent writes to {{ $labels.namespace }}/{{ $labels.flin_cluster }} are not in its log archive."
+- alert: FlinStandbyBehind
+  expr: |
+    max by (namespace, flin_cluster) (
+      time() - flin_operator_standby_timestamp_seconds > 10 * 60
+      or flin_operator_standby_promotable == 0
+    )
+  for: 10m
+  labels: {severity: warning}
+  annotations:
+    summary: "The standby {{ $labels.namespace }}/{{ $labels.flin_cluster }} lacks recent writes of its source, or cannot be promoted."
 - alert: FlinDeadLetters
   expr: |
     max by (namespace, name) (flin_operator_queue_messages{state="dead"}) > 0

@@ -179,7 +179,7 @@ impl Repository {
     }
 }
 
-fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     jiff::Timestamp::now().as_millisecond().unsigned_abs()
 }
 

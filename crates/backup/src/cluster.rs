@@ -58,8 +58,17 @@ pub trait Target: Sync {
         Ok(Vec::new())
     }
 
-    /// Creates an unmanaged user. [`Error::Refused`] says why the target cannot have this one.
+    /// Creates or replaces an unmanaged user. [`Error::Refused`] says why the target cannot have this one.
     fn put_user(&self, _: &User) -> Result<()> {
         Err(Error::Refused("the target has no users".into()))
     }
+}
+
+/// A cluster to keep as a standby. As a [`Source`] it tells its id, its partitions and its users.
+pub trait StandbyTarget: Source + Target {
+    /// Applies a [`Write::Restore`] in one partition.
+    fn restore_in(&self, partition: PartitionId, write: Write) -> Result<Reply>;
+
+    /// Deletes an unmanaged user, if it exists.
+    fn delete_user(&self, name: &str) -> Result<()>;
 }

@@ -9,7 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::keys::PartitionState;
+use flin_data::operation::Refusal;
 use flin_data::restore::read_pages;
+use flin_data::standby::Role;
 use flin_engine::table::exact_state;
 use flin_storage::engine::Reader;
 use flin_storage::ids::{FeatureLevel, PartitionId};
@@ -213,6 +215,11 @@ fn describe(partition: PartitionId, record: Bytes) -> Result<Snapshot> {
     if state.restore.is_running {
         return Err(Error::Unavailable("a restore has begun there and not finished".into()));
     }
+    let succeeds = match state.role {
+        Role::Standby(_) => return Err(Error::Unavailable(Refusal::Standby.to_string())),
+        Role::Promoted { token } => Some(token),
+        Role::Primary | Role::Demoted { .. } => None,
+    };
     let keys =
         state.keys.saturating_sub(state.database_keys.get(&Database::SYSTEM).copied().unwrap_or(0));
     Ok(Snapshot {
@@ -221,6 +228,7 @@ fn describe(partition: PartitionId, record: Bytes) -> Result<Snapshot> {
         index_offset: state.restore.index_offset,
         keys,
         parts: 0,
+        succeeds,
     })
 }
 

@@ -60,6 +60,12 @@ pub enum Error {
         /// When it was proposed, in the form of RFC 3339.
         time: String,
     },
+    /// The same in a standby, whose partitions are then at no common moment.
+    #[error(
+        "partition {0} of the standby has computed another result than the source, so the standby cannot be promoted: make a full \
+         backup, with which it begins again, or restore an earlier time into another cluster"
+    )]
+    StandbyDiverged(PartitionId),
     /// The key is wrong, missing, or given for a backup without encryption.
     #[error("{0}")]
     Key(String),
@@ -80,6 +86,7 @@ impl Error {
             self,
             Error::Damaged { .. }
                 | Error::ReplayDiffers { .. }
+                | Error::StandbyDiverged(_)
                 | Error::Key(_)
                 | Error::KeyChanged(_)
                 | Error::Refused(_)

@@ -8,8 +8,8 @@ use flin_data::operation::{Reply, Write};
 use flin_proto::admin::backup_client::BackupClient;
 use flin_proto::admin::users_client::UsersClient;
 use flin_proto::admin::{
-    GetPositionsRequest, ListUsersRequest, LogPosition, PutUserRequest, ReadLogRequest,
-    ReadSnapshotRequest, ReadUsersRequest, RestoreRequest, StoredUser,
+    DeleteUserRequest, GetPositionsRequest, ListUsersRequest, LogPosition, PutUserRequest,
+    ReadLogRequest, ReadSnapshotRequest, ReadUsersRequest, RestoreRequest, StoredUser,
 };
 use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId};
 use flin_storage::mutex::lock;
@@ -19,7 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use crate::cluster::{Positions, Source, Target};
+use crate::cluster::{Positions, Source, StandbyTarget, Target};
 use crate::error::{Error, Result};
 use crate::format::payload::{Position, User};
 
@@ -49,6 +49,13 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
     /// Sends all further calls over another channel.
     pub fn set_channel(&self, channel: InterceptedService<Channel, I>) {
         *lock(&self.channel) = channel;
+    }
+
+    fn send(&self, write: Write, partition: Option<u32>) -> Result<Vec<Reply>> {
+        let request = RestoreRequest { write: Write::encode_all(&[write]), partition };
+        let answer =
+            self.call(RETRY_TIME, async |channel| client(channel).restore(request.clone()).await)?;
+        Reply::decode_all(answer.replies).map_err(|error| Error::Unavailable(error.to_string()))
     }
 
     fn call<T>(
@@ -147,10 +154,7 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
 
 impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
     fn restore(&self, write: Write) -> Result<Vec<Reply>> {
-        let request = RestoreRequest { write: Write::encode_all(&[write]) };
-        let answer =
-            self.call(RETRY_TIME, async |channel| client(channel).restore(request.clone()).await)?;
-        Reply::decode_all(answer.replies).map_err(|error| Error::Unavailable(error.to_string()))
+        self.send(write, None)
     }
 
     fn user_names(&self) -> Result<Vec<String>> {
@@ -175,6 +179,19 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
             }
             Err(status) => Err(status.into()),
         }
+    }
+}
+
+impl<I: Interceptor + Clone + Send> StandbyTarget for GrpcCluster<I> {
+    fn restore_in(&self, partition: PartitionId, write: Write) -> Result<Reply> {
+        let reply = self.send(write, Some(partition.0.into()))?.pop();
+        reply.ok_or_else(|| Error::Unavailable(format!("partition {partition} has not replied")))
+    }
+
+    fn delete_user(&self, name: &str) -> Result<()> {
+        let request = DeleteUserRequest { name: name.into(), managed_by: String::new() };
+        let delete = async |channel| UsersClient::new(channel).delete_user(request.clone()).await;
+        Ok(self.call(RETRY_TIME, delete).map(drop)?)
     }
 }
 

@@ -50,6 +50,14 @@ impl ChunkName {
     }
 }
 
+/// A stretch of a log that ends in a checkpoint.
+pub(crate) struct LogSpan {
+    /// The index of each partition before its first entry.
+    pub after: Vec<u64>,
+    /// They may begin with earlier entries.
+    pub chunks: Vec<ChunkName>,
+}
+
 /// The position and time of each checkpoint among `chunks`, without those that a wrong clock has dated ahead: the times jump forward
 /// to them, and back after them. Such a checkpoint lacks writes from before its date.
 pub(crate) fn checkpoints(chunks: &[ChunkName]) -> Vec<(usize, u64)> {
@@ -65,6 +73,12 @@ pub(crate) fn checkpoints(chunks: &[ChunkName]) -> Vec<(usize, u64)> {
         kept.push((position, time_ms));
     }
     kept
+}
+
+fn sorted_chunks(names: &[String]) -> Vec<ChunkName> {
+    let mut chunks: Vec<_> = names.iter().filter_map(|name| ChunkName::parse(name)).collect();
+    chunks.sort_unstable();
+    chunks
 }
 
 pub(crate) fn part_path(snapshot: &Snapshot, number: u32) -> String {
@@ -108,10 +122,13 @@ impl<'a> Objects<'a> {
 
     /// The chunks of the log, in order.
     pub fn chunks(&self) -> Result<Vec<ChunkName>> {
-        let names = self.store.list(&format!("{}/log", self.folder))?;
-        let mut chunks: Vec<_> = names.iter().filter_map(|name| ChunkName::parse(name)).collect();
-        chunks.sort_unstable();
-        Ok(chunks)
+        Ok(sorted_chunks(&self.store.list(&format!("{}/log", self.folder))?))
+    }
+
+    /// Those from this `sequence` on.
+    pub fn chunks_from(&self, sequence: u64) -> Result<Vec<ChunkName>> {
+        let (folder, after) = (format!("{}/log", self.folder), format!("{sequence:010}"));
+        Ok(sorted_chunks(&self.store.list_after(&folder, &after)?))
     }
 
     /// The paths of all objects with users.
@@ -135,32 +152,35 @@ impl<'a> Objects<'a> {
         Error::damaged(format!("{}/log", self.folder), "a chunk is missing")
     }
 
-    /// Calls `take` once with each entry from the snapshots on to the first checkpoint at or after `time_ms`, which it returns.
-    /// It calls `visit` with each checkpoint on the way.
+    /// The log from the snapshots on to the first checkpoint at or after `time_ms`.
+    pub fn log_until(&self, manifest: &Manifest, time_ms: u64) -> Result<LogSpan> {
+        let mut chunks = self.chunks()?;
+        let reaching = checkpoints(&chunks).into_iter().find(|(_, until_ms)| *until_ms >= time_ms);
+        chunks.truncate(reaching.ok_or_else(|| self.incomplete())?.0 + 1);
+        Ok(LogSpan { after: manifest.snapshot_indexes(), chunks })
+    }
+
+    /// Calls `take` once with each entry of `span`, and `visit` with each checkpoint. Returns the last.
     pub fn read_log(
         &self,
-        manifest: &Manifest,
-        time_ms: u64,
+        span: &LogSpan,
         mut take: impl FnMut(PartitionId, u64, Bytes) -> Result<()>,
-        mut visit: impl FnMut(&Checkpoint),
+        mut visit: impl FnMut(&ChunkName, &Checkpoint),
     ) -> Result<Checkpoint> {
         let incomplete = || self.incomplete();
-        let chunks = self.chunks()?;
-        let reaching = checkpoints(&chunks).into_iter().find(|(_, until_ms)| *until_ms >= time_ms);
-        let (last, _) = reaching.ok_or_else(incomplete)?;
-        let mut reached: Vec<u64> =
-            manifest.snapshots.iter().map(|snapshot| snapshot.index).collect();
-        let mut checkpoint = None;
-        for names in chunks[..=last].chunks(WORKERS) {
-            let mut chunks = parallel::map(names, |name| self.get::<Chunk>(&name.path()))?;
-            chunks.iter().filter_map(|chunk| chunk.checkpoint.as_ref()).for_each(&mut visit);
-            checkpoint = chunks.last_mut().and_then(|chunk| chunk.checkpoint.take());
-            for run in chunks.into_iter().flat_map(|chunk| chunk.runs) {
-                let reached = reached.get_mut(run.partition as usize).ok_or_else(incomplete)?;
-                let known = reached.checked_sub(run.after).ok_or_else(incomplete)?;
-                for command in run.commands.into_iter().skip(known as usize) {
-                    *reached += 1;
-                    take(PartitionId(run.partition as u16), *reached, command)?;
+        let (mut reached, mut checkpoint) = (span.after.clone(), None);
+        for names in span.chunks.chunks(WORKERS) {
+            let chunks = parallel::map(names, |name| self.get::<Chunk>(&name.path()))?;
+            for (name, chunk) in names.iter().zip(chunks) {
+                checkpoint = chunk.checkpoint.inspect(|checkpoint| visit(name, checkpoint));
+                for run in chunk.runs {
+                    let reached = reached.get_mut(run.partition as usize).ok_or_else(incomplete)?;
+                    // Another writer may close a gap. Otherwise the end is not reached.
+                    let known = reached.checked_sub(run.after).unwrap_or(u64::MAX);
+                    for command in run.commands.into_iter().skip(known as usize) {
+                        *reached += 1;
+                        take(PartitionId(run.partition as u16), *reached, command)?;
+                    }
                 }
             }
         }

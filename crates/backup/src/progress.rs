@@ -42,6 +42,11 @@ impl Progress {
         Progress { bytes_per_second, ..Progress::default() }
     }
 
+    /// One with the same rate, which nobody watches or cancels.
+    pub(crate) fn unseen(&self) -> Progress {
+        Progress::with_rate(self.bytes_per_second)
+    }
+
     /// What is done so far.
     pub fn counts(&self) -> Counts {
         lock(&self.state).counts

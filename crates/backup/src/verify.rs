@@ -10,6 +10,7 @@ use crate::format::manifest::{Manifest, Snapshot};
 use crate::format::payload::{Part, Users};
 use crate::objects::{ChunkName, Objects, part_path};
 use crate::parallel;
+use crate::progress::Progress;
 use crate::repository::Repository;
 use crate::restore::decode_entry;
 
@@ -29,14 +30,16 @@ impl Repository {
     /// [`Error::Damaged`] names the first that is not.
     pub fn verify(&self, selection: &Selection) -> Result<Manifest> {
         let (backup, _) = self.find(selection, Until::Backup)?;
-        self.decode_all(&backup, &self.open(&backup)?)?;
+        self.decode_all(&backup, &self.open(&backup)?, &self.progress)?;
         Ok(backup)
     }
 
     /// Checks a backup as far as the key allows.
     pub(crate) fn integrity(&self, backup: &Manifest) -> Result<Integrity> {
         let checked = match self.open(backup) {
-            Ok(objects) => self.decode_all(backup, &objects).map(|()| Integrity::Restorable),
+            Ok(objects) => {
+                self.decode_all(backup, &objects, &self.progress).map(|()| Integrity::Restorable)
+            }
             Err(Error::Key(_)) => self.compare_checksums(backup).map(|()| Integrity::Intact),
             Err(error) => Err(error),
         };
@@ -44,26 +47,28 @@ impl Repository {
             .or_else(|error| if error.is_transient() { Err(error) } else { Ok(Integrity::Damaged) })
     }
 
-    fn decode_all(&self, backup: &Manifest, objects: &Objects<'_>) -> Result<()> {
-        self.progress.begin(backup.partitions());
+    pub(crate) fn decode_all(
+        &self,
+        backup: &Manifest,
+        objects: &Objects<'_>,
+        progress: &Progress,
+    ) -> Result<()> {
+        progress.begin(backup.partitions());
         let mut user_paths = BTreeSet::new();
         objects.read_log(
-            backup,
-            self.restorable_until_ms(backup)?,
-            |partition, _, entry| {
-                decode_entry(partition, entry).and_then(|_| self.progress.check())
-            },
-            |checkpoint| user_paths.extend(checkpoint.users.clone()),
+            &objects.log_until(backup, self.restorable_until_ms(backup)?)?,
+            |partition, _, entry| decode_entry(partition, entry).and_then(|_| progress.check()),
+            |_, checkpoint| user_paths.extend(checkpoint.users.clone()),
         )?;
         user_paths.iter().try_for_each(|path| objects.get::<Users>(path).map(drop))?;
         parallel::map(&backup.snapshots, |snapshot| {
             for path in part_paths(snapshot) {
                 for page in objects.get::<Part>(&path)?.pages {
-                    self.progress.add_bytes(page.len())?;
+                    progress.add_bytes(page.len())?;
                     Row::decode_page(page).map_err(|error| Error::damaged(&path, error))?;
                 }
             }
-            self.progress.finish_partition();
+            progress.finish_partition();
             Ok(())
         })
         .map(drop)

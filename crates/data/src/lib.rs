@@ -34,6 +34,7 @@ mod reply_form;
 pub mod restore;
 pub mod slot;
 mod sorted_set;
+pub mod standby;
 mod stream;
 mod string;
 mod timers;

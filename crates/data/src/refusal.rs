@@ -211,6 +211,12 @@ pub enum Refusal {
     /// A string would become longer than [`STRING_BYTES_MAX`].
     #[error("string exceeds maximum allowed size ({STRING_BYTES_MAX} bytes)")]
     StringTooLong = 88,
+    /// The cluster follows another one.
+    #[error("this cluster is a standby, and serves no clients until it is promoted")]
+    Standby = 89,
+    /// The cluster is handing its clients over to its standby.
+    #[error("this cluster is demoted, and serves no clients: use the one that replaces it")]
+    Demoted = 90,
 }
 
 impl Refusal {
@@ -220,7 +226,7 @@ impl Refusal {
             Refusal::InvalidExpire => format!("ERR {self} in '{name}' command"),
             Refusal::CorruptHyperLogLog => format!("INVALIDOBJ {self}"),
             Refusal::WrongType | Refusal::NotAHyperLogLog => format!("WRONGTYPE {self}"),
-            Refusal::Locked => format!("TRYAGAIN {self}"),
+            Refusal::Locked | Refusal::Standby | Refusal::Demoted => format!("TRYAGAIN {self}"),
             Refusal::Restoring => format!("LOADING {self}"),
             Refusal::QueueFull => format!("QUEUEFULL {self}"),
             Refusal::NoGroup => format!("NOGROUP {self}"),

@@ -1,8 +1,9 @@
-//! Backups: the resources FlinBackup and FlinBackupSchedule, and the restore of a FlinCluster.
+//! Backups: the resources FlinBackup and FlinBackupSchedule, and a FlinCluster that is restored or a standby.
 
 mod restore;
 mod schedule;
 mod single;
+mod standby;
 mod status;
 mod store;
 
@@ -11,5 +12,6 @@ pub use schedule::{
     FlinBackupSchedule, FlinBackupScheduleSpec, FlinBackupScheduleStatus, LogArchive,
 };
 pub use single::{FlinBackup, FlinBackupSpec, FlinBackupStatus};
+pub use standby::{Demotion, Promotion, StandbyPhase, StandbySpec, StandbyStatus};
 pub use status::{BackupSummary, TransferPhase, TransferProgress, TransferStatus};
 pub use store::{BackupStore, Retention, S3Store, VolumeStore};

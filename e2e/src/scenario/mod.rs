@@ -167,6 +167,13 @@ const SCENARIOS: &[Scenario] = &[
         run: |kubernetes| backup::settings::run(kubernetes).boxed_local(),
     },
     Scenario {
+        name: "standby",
+        tier: Tier::Long,
+        time_max: TIME_MAX,
+        about: "a standby follows a source that scales, takes over by plan, and is replaced by it after its loss",
+        run: |kubernetes| backup::standby::run(kubernetes).boxed_local(),
+    },
+    Scenario {
         name: "overload",
         tier: Tier::Long,
         time_max: TIME_MAX,

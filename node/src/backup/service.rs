@@ -6,6 +6,7 @@ use std::sync::Arc;
 use flin_data::operation::{Refusal, Reply, Write};
 use flin_data::restore::{RestoreWrite, Row};
 use flin_data::slot::partition_of_key;
+use flin_data::standby::{Role, StandbyStatus, StandbyWrite};
 use flin_dispatch::keyspace::OperationError;
 use flin_groups::clock::Clock;
 use flin_groups::routing::requests::{Batch, Operations, Requests, Route};
@@ -15,7 +16,7 @@ use flin_proto::admin::backup_server::{Backup, BackupServer};
 use flin_proto::admin::{
     GetPositionRequest, GetPositionsRequest, GetPositionsResponse, ReadLogRequest, ReadLogResponse,
     ReadSnapshotRequest, ReadSnapshotResponse, ReadUsersRequest, ReadUsersResponse, RestoreRequest,
-    RestoreResponse, StoredUser,
+    RestoreResponse, SetDemotedRequest, SetDemotedResponse, StoredUser,
 };
 use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -64,6 +65,42 @@ impl BackupService {
     fn leader(&self, partition: u32) -> Result<NodeId, Status> {
         let leader = self.router.topology().leaders.get(partition as usize).copied().flatten();
         leader.ok_or_else(|| unavailable(format!("partition {partition} has no leader")))
+    }
+
+    /// Applies a step of the restore `id`, in one partition or where it belongs.
+    async fn send(
+        &self,
+        id: u64,
+        write: RestoreWrite,
+        only: Option<u32>,
+    ) -> Result<Vec<Reply>, Status> {
+        let cluster = self.cluster()?;
+        // A leader of 0.3.0 could not decode it.
+        let is_new = matches!(write, RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_));
+        if is_new && !cluster.allows(FeatureLevel::FOURTH) {
+            return Ok(vec![Refusal::NeedsUpgrade.into()]);
+        }
+
+        let shares = match only {
+            None => by_partition(write, cluster.partitions)?,
+            Some(number) if number < cluster.partitions.into() => {
+                vec![(partition_id(number)?, write)]
+            }
+            Some(number) => {
+                return Err(Status::invalid_argument(format!("there is no partition {number}")));
+            }
+        };
+        let batch = |(partition, write)| Batch {
+            partition,
+            operations: Operations::Writes(vec![Write::Restore { id, write }]),
+            route: Route::LEADER,
+        };
+        let mut replies = Vec::new();
+        for result in self.router.run_all(shares.into_iter().map(batch).collect()).await {
+            replies
+                .extend(result.map_err(|error| OperationError::Failed { error, is_write: true })?);
+        }
+        Ok(replies)
     }
 }
 
@@ -133,31 +170,31 @@ impl Backup for BackupService {
     }
 
     async fn restore(&self, request: Request<RestoreRequest>) -> Answer<RestoreResponse> {
-        let writes = Write::decode_all(request.into_inner().write).unwrap_or_default();
+        let RestoreRequest { write, partition } = request.into_inner();
+        let writes = Write::decode_all(write).unwrap_or_default();
         let Ok([Write::Restore { id: id @ 1.., write }]) = <[Write; 1]>::try_from(writes) else {
             return Err(Status::invalid_argument(
                 "this is not a step of a restore that the node knows",
             ));
         };
-        // A leader of 0.3.0 could not decode it.
-        if write == RestoreWrite::InquireFormat4 && !self.cluster()?.allows(FeatureLevel::FOURTH) {
-            let replies = Reply::encode_all(&[Refusal::NeedsUpgrade.into()]);
-            return Ok(Response::new(RestoreResponse { replies }));
-        }
+        let replies = Reply::encode_all(&self.send(id, write, partition).await?);
+        Ok(Response::new(RestoreResponse { replies }))
+    }
 
-        let batch = |(partition, write)| Batch {
-            partition,
-            operations: Operations::Writes(vec![Write::Restore { id, write }]),
-            route: Route::LEADER,
-        };
-        let batches =
-            by_partition(write, self.cluster()?.partitions)?.into_iter().map(batch).collect();
-        let mut replies = Vec::new();
-        for result in self.router.run_all(batches).await {
-            replies
-                .extend(result.map_err(|error| OperationError::Failed { error, is_write: true })?);
+    async fn set_demoted(&self, request: Request<SetDemotedRequest>) -> Answer<SetDemotedResponse> {
+        let is_demoted = request.into_inner().demoted;
+        let step = if is_demoted { StandbyWrite::Demote } else { StandbyWrite::Resume };
+        let id = rand::random::<u64>().max(1);
+        for reply in self.send(id, RestoreWrite::Standby(step), None).await? {
+            let reason = match StandbyStatus::from_reply(reply).map(|status| status.role) {
+                None => Refusal::NeedsUpgrade,
+                Some(Role::Standby(_)) => Refusal::Standby,
+                Some(Role::Primary | Role::Promoted { .. }) if is_demoted => Refusal::Restoring,
+                Some(_) => continue,
+            };
+            return Err(Status::failed_precondition(reason.to_string()));
         }
-        Ok(Response::new(RestoreResponse { replies: Reply::encode_all(&replies) }))
+        Ok(Response::new(SetDemotedResponse {}))
     }
 }
 

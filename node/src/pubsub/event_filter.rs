@@ -81,6 +81,11 @@ impl EventSetting {
 async fn load(services: &Arc<Services>) -> Option<EventFilter> {
     match Keyspace::new(services).read(Read::Get { key: EventSetting::key() }).await.ok()? {
         Reply::Bytes(letters) => EventFilter::parse(&letters),
+        // A standby refuses it until its promotion.
+        Reply::Refused(_) => {
+            tokio::time::sleep(RELOAD_INTERVAL / 5).await;
+            None
+        }
         _ => Some(EventFilter(0)),
     }
 }

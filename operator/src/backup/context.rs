@@ -63,6 +63,7 @@ fn check_cluster(cluster: &FlinCluster) -> Result<(), &'static str> {
     match level {
         _ if cluster.metadata.deletion_timestamp.is_some() => Err("is being deleted"),
         _ if cluster.is_restoring() => Err("is being restored"),
+        _ if cluster.is_standby() => Err("is a standby"),
         _ if status.and_then(|status| status.phase) == Some(Phase::Hibernated) => {
             Err("is hibernated")
         }

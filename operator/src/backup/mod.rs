@@ -1,9 +1,12 @@
-//! Backups and restores. The operator copies no data: it runs `flin backup` in Jobs and in a
-//! Deployment, and reports what they print. Nothing here has a finalizer, and deleting a resource
+//! Backups, restores and standbys. The operator copies no data: it runs `flin backup` in Jobs and
+//! Deployments, and reports what they print. Nothing here has a finalizer, and deleting a resource
 //! never deletes a backup.
 
+mod closure;
 mod context;
 mod controller;
+mod deployment;
+mod fingerprint;
 mod guards;
 mod history;
 mod job;
@@ -12,6 +15,8 @@ mod pod;
 pub mod restore;
 pub mod schedule;
 pub mod single;
+pub(crate) mod standby;
 
+pub(crate) use closure::Closure;
 pub use context::Context;
 pub use controller::{run_backups, run_schedules};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use flin_crds::{BackupStore, FlinCluster, Quantity as Amount, RestoreFrom, S3Store, names};
+use flin_crds::{BackupStore, FlinCluster, Quantity as Amount, S3Store, names};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
     Affinity, Container, EmptyDirVolumeSource, EnvVar, EnvVarSource,
@@ -53,8 +53,14 @@ pub(super) struct Task<'a> {
     /// The arguments of `flin backup`.
     pub(super) arguments: Vec<String>,
     pub(super) patch: Option<&'a PodPatch>,
-    /// Only a restore has a scratch volume.
-    pub(super) restore: Option<&'a RestoreFrom>,
+    /// Only a restore and a standby have one.
+    pub(super) scratch: Option<Scratch<'a>>,
+}
+
+/// The volume for the log that a pod downloads: a claim, or so much of the machine's disk.
+pub(super) struct Scratch<'a> {
+    pub(super) claim_name: Option<&'a str>,
+    pub(super) size: Option<&'a Amount>,
 }
 
 pub(super) struct PodBuilder {
@@ -92,8 +98,8 @@ impl PodBuilder {
             (LABEL_TASK, task.name),
             NOT_FOR_VELERO,
         ]);
-        if let Some(from) = task.restore {
-            mount_scratch(&mut pod, from);
+        if let Some(scratch) = &task.scratch {
+            mount_scratch(&mut pod, scratch);
         }
         if let Some(volume) = &store.volume {
             labels.extend(mount_store(&mut pod, &volume.claim_name));
@@ -219,14 +225,14 @@ fn secret(name: &str, secret: &str, key: &str) -> EnvVar {
     EnvVar { name: name.to_owned(), value: None, value_from: Some(source) }
 }
 
-fn mount_scratch(pod: &mut PodSpec, from: &RestoreFrom) {
+fn mount_scratch(pod: &mut PodSpec, scratch: &Scratch<'_>) {
     let container = &mut pod.containers[0];
     container.env.get_or_insert_default().push(text("FLIN_BACKUP_SCRATCH", DIRECTORY_SCRATCH));
     let mut volume = Volume::default();
-    if let Some(claim) = &from.scratch_claim_name {
+    if let Some(claim) = scratch.claim_name {
         volume.persistent_volume_claim = Some(claim_source(claim));
     } else {
-        let size = from.scratch_size.as_ref().map(Amount::as_str);
+        let size = scratch.size.map(Amount::as_str);
         let (request, limit) = (size.unwrap_or(SCRATCH_REQUEST), size.unwrap_or(SCRATCH_LIMIT));
         let resources = container.resources.get_or_insert_default();
         resources.requests.get_or_insert_default().extend([amount("ephemeral-storage", request)]);

@@ -12,16 +12,13 @@ use serde_json::json;
 
 pub use super::job::Error;
 use super::pod::{
-    FEATURE_LEVEL_MIN, PodBuilder, Task, labels, short_hash, task_metadata, unique_name,
+    FEATURE_LEVEL_MIN, PodBuilder, Scratch, Task, labels, short_hash, task_metadata, unique_name,
 };
-use super::{guards, job, output};
+use super::{Closure, guards, job, output};
 use crate::apply::Applier;
-use crate::desired::DesiredObjects;
 use crate::observe::{Observed, read};
 use crate::plan::{DesiredState, Mode, Restore};
 
-/// A closed Service selects this value of this label, which no pod has.
-const CLOSED: (&str, &str) = ("app.kubernetes.io/component", "none-until-restored");
 /// The annotation of the Job with a hash of `restoreFrom`.
 const ANNOTATION_SOURCE: &str = "flin.io/restore-from";
 
@@ -44,7 +41,7 @@ pub(crate) async fn reconcile(
             job::remove_lingering(applier, &namespace, job_name(cluster), prior).await?;
             Some(open(prior.clone()))
         }
-        (None, from) if !is_closed(observed) => from.map(|_| {
+        (None, from) if !Closure::UNTIL_RESTORED.is_observed(observed) => from.map(|_| {
             open(TransferStatus::new(Skipped, "the cluster already existed, and keeps its data"))
         }),
         (_, Some(from)) => Some(closed(advance(applier, cluster, from, state, observed).await?)),
@@ -54,25 +51,6 @@ pub(crate) async fn reconcile(
              delete the cluster and its volumes",
         ))),
     })
-}
-
-/// Lets the Services for clients select no pods.
-pub(crate) fn close_services(objects: &mut DesiredObjects) {
-    let optional = objects.external_services.values_mut().chain(&mut objects.leader_service);
-    for service in optional.chain([&mut objects.client_service]) {
-        service
-            .spec
-            .get_or_insert_default()
-            .selector
-            .get_or_insert_default()
-            .extend(labels([CLOSED]));
-    }
-}
-
-fn is_closed(observed: &Observed) -> bool {
-    let selector =
-        observed.client_service.as_ref().and_then(|one| one.spec.as_ref()?.selector.as_ref());
-    selector.and_then(|selector| selector.get(CLOSED.0)).is_some_and(|value| value == CLOSED.1)
 }
 
 async fn advance(
@@ -116,7 +94,10 @@ async fn advance(
             store: &from.store,
             arguments: arguments(from),
             patch: patch.as_ref(),
-            restore: Some(from),
+            scratch: Some(Scratch {
+                claim_name: from.scratch_claim_name.as_deref(),
+                size: from.scratch_size.as_ref(),
+            }),
         })?,
         Err(waiting) => return Ok(TransferStatus::new(Pending, waiting)),
     };

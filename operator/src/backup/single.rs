@@ -138,7 +138,7 @@ async fn start(
         store: &backup.spec.store,
         arguments: arguments(backup, is_extra),
         patch: patch.as_ref(),
-        restore: None,
+        scratch: None,
     })?;
     Ok(job::start(applier, task_metadata(backup, &name), pod, deadline_seconds).await?)
 }

@@ -1,11 +1,11 @@
-//! The status of backups, schedules and restores as metrics.
+//! The status of backups, schedules, restores and standbys as metrics.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use flin_crds::{
-    BackupSummary, FlinBackup, FlinBackupSchedule, FlinCluster, TransferPhase, TransferProgress,
-    condition, names,
+    BackupSummary, FlinBackup, FlinBackupSchedule, FlinCluster, StandbyPhase, StandbyStatus,
+    TransferPhase, TransferProgress, condition, names,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{Resource, ResourceExt};
@@ -20,7 +20,7 @@ type Labels = Vec<(&'static str, String)>;
 /// Name, help and value.
 type Gauge = (&'static str, &'static str, fn(&Series) -> Option<f64>);
 
-const GAUGES: [Gauge; 7] = [
+const GAUGES: [Gauge; 9] = [
     ("backup_last_success_timestamp_seconds", "Time of the last successful backup", |series| {
         series.last.as_ref().map(|last| seconds(&last.time))
     }),
@@ -39,6 +39,12 @@ const GAUGES: [Gauge; 7] = [
     }),
     ("restore_progress_ratio", "Progress of the running restore", |series| {
         series.restore.map(ratio)
+    }),
+    ("standby_promotable", "Whether a standby can be promoted", |series| {
+        series.standby.as_ref().map(|standby| f64::from(standby.followed_until.is_some()))
+    }),
+    ("standby_timestamp_seconds", "Time up to which a standby has its source's data", |series| {
+        series.standby.as_ref()?.followed_until.as_ref().map(seconds)
     }),
 ];
 
@@ -59,6 +65,7 @@ struct Series {
     next: Option<Time>,
     archived: Option<Time>,
     restore: Option<TransferProgress>,
+    standby: Option<StandbyStatus>,
     ready: Option<Condition>,
 }
 
@@ -115,7 +122,10 @@ impl BackupCollector {
         for cluster in self.clusters.all() {
             let restore =
                 cluster.status.as_ref().and_then(|status| status.restore.as_ref()?.progress);
-            all.entry(labels(&*cluster, &cluster.name_any(), None)).or_default().restore = restore;
+            let standby = cluster.status.as_ref().and_then(|status| status.standby.clone());
+            let series = all.entry(labels(&*cluster, &cluster.name_any(), None)).or_default();
+            (series.restore, series.standby) =
+                (restore, standby.filter(|it| it.phase != StandbyPhase::Promoted));
         }
         all
     }

@@ -141,6 +141,8 @@ pub enum AdminCommand {
     RemoveMember(u64),
     /// Raise the feature level to the newest one that all nodes know.
     FinalizeUpgrade,
+    /// Refuse all clients, or serve them again.
+    SetDemoted(bool),
 }
 
 /// Why a call to a node failed.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use flin_proto::admin;
 use flin_proto::admin::admin_client::AdminClient;
+use flin_proto::admin::backup_client::BackupClient;
 
 use super::loaded_tls::{self, LoadedTls};
 use super::{AdminCommand, Credentials, NodeConnection, NodeError, Nodes, RaftGroups, Report};
@@ -125,6 +126,11 @@ async fn send(
             let request = admin::RemoveMemberRequest { cluster_id, node_id: *node_id };
             let response = node.remove_member(connection.request(request)).await;
             connection.check("remove member", response).map(drop)
+        }
+        AdminCommand::SetDemoted(demoted) => {
+            let request = connection.request(admin::SetDemotedRequest { demoted: *demoted });
+            let response = BackupClient::new(connection.channel()).set_demoted(request).await;
+            connection.check("set demoted", response).map(drop)
         }
         AdminCommand::FinalizeUpgrade => {
             let request = admin::FinalizeUpgradeRequest { cluster_id };

@@ -35,7 +35,10 @@ pub use zones::SharedZones;
 
 use std::fmt;
 
-use flin_crds::{Bootstrap, BootstrapPhase, Phase, TlsMode, TransferStatus, names, reason};
+use flin_crds::{
+    Bootstrap, BootstrapPhase, Demotion, Phase, StandbyStatus, TlsMode, TransferStatus, names,
+    reason,
+};
 use flin_proto::admin::member::State;
 use k8s_openapi::jiff::Timestamp;
 
@@ -97,6 +100,10 @@ pub struct DesiredState {
     pub upgrade: Upgrade,
     /// The restore, which [`crate::backup::restore`] adds.
     pub restore: Option<Restore>,
+    /// The state of `spec.standby`, which the pass adds.
+    pub standby: Option<StandbyStatus>,
+    /// That of `spec.demoted`.
+    pub demotion: Option<Demotion>,
     /// The commands for the nodes, in this order. When they have taken effect, the pass plans
     /// again.
     pub commands: Vec<AdminCommand>,
@@ -285,6 +292,8 @@ fn desired_state(
     commands.extend(upgrade.finalize.then_some(AdminCommand::FinalizeUpgrade));
     DesiredState {
         restore: None,
+        standby: None,
+        demotion: None,
         bootstrap: bootstrap.clone(),
         published_phase: bootstrap::published_phase(bootstrap, observed),
         confirm_at: bootstrap::confirm_at(bootstrap, observed.report.as_ref()),

@@ -92,7 +92,9 @@ fn reach_after_command(context: &Context, command: &AdminCommand) {
         AdminCommand::RemoveMember(_) => Failpoint::AfterRemove,
         AdminCommand::SetRebalance(_) => Failpoint::AfterPace,
         AdminCommand::SetReplicationFactor(_) => Failpoint::AfterFactor,
-        AdminCommand::SetRaftGroups(_) | AdminCommand::FinalizeUpgrade => return,
+        AdminCommand::SetRaftGroups(_)
+        | AdminCommand::FinalizeUpgrade
+        | AdminCommand::SetDemoted(_) => return,
     };
     context.failpoints.reach(failpoint);
 }
@@ -137,6 +139,7 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
             }
         }
         AdminCommand::RemoveMember(node) => report.members.retain(|member| member.node_id != *node),
+        AdminCommand::SetDemoted(_) => {}
         AdminCommand::FinalizeUpgrade => {
             // All nodes run one version. An older one may know the level, too; the next report says
             // which is the oldest.

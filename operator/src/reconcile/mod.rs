@@ -15,6 +15,7 @@ mod annotations;
 mod claims;
 mod deadline;
 mod deletion_guard;
+mod demotion;
 mod dry_run;
 mod leader_service;
 mod monitoring;
@@ -40,7 +41,7 @@ use kube::{Client, ResourceExt};
 use tracing::{info, warn};
 
 use crate::apply::{self, Applier, NormalizationCache};
-use crate::backup::restore;
+use crate::backup::{Closure, restore, standby};
 use crate::cache::ResponseCache;
 use crate::desired::{DesiredObjects, desired_objects, secret};
 use crate::error_chain::error_chain;
@@ -336,9 +337,13 @@ async fn apply_state(
     let security = security::Security { context, object: cluster, cluster: validated, observed };
     let tls = security.reconcile(&mut state).await?;
     state.restore = restore::reconcile(context.applier(), cluster, &state, observed).await?;
+    state.demotion = demotion::reconcile(context, cluster, &mut state, observed).await;
+    state.standby = standby::reconcile(context.applier(), cluster, &state, observed).await?;
     let mut objects = desired_objects(validated, &state).map_err(apply::Error::from)?;
     if state.restore.as_ref().is_some_and(|restore| restore.blocks_clients) {
-        restore::close_services(&mut objects);
+        Closure::UNTIL_RESTORED.apply(&mut objects);
+    } else if standby::is_closed(&state, observed) {
+        Closure::UNTIL_LOADED.apply(&mut objects);
     }
 
     let writes = match write_objects(context.applier(), validated, &mut state, &objects, observed)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use flin_crds::{FlinClusterStatus, Phase, RolloutPhase, condition};
+use flin_crds::{Demotion, FlinClusterStatus, Phase, RolloutPhase, StandbyPhase, condition};
 use k8s_openapi::jiff::Timestamp;
 
 pub(super) const REQUEUE_CHANGING: Duration = Duration::from_secs(1);
@@ -33,6 +33,10 @@ pub(super) fn requeue_delay(
         _ if status.waking_since.is_some() && !is_blocked => REQUEUE_CHANGING,
         _ if waits_for_pods => blocked_since.map_or(REQUEUE_WITHOUT_PODS, |it| back_off(it, now)),
         _ if is_blocked => REQUEUE_UNHEALTHY,
+        _ if status.demotion == Some(Demotion::Partial) => REQUEUE_CHANGING,
+        _ if status.standby.as_ref().is_some_and(|it| it.phase == StandbyPhase::Promoting) => {
+            REQUEUE_CHANGING
+        }
         Some(Phase::Forming | Phase::Scaling | Phase::RollingOut) => REQUEUE_CHANGING,
         Some(Phase::Running | Phase::Hibernated) if !is_rebalancing => REQUEUE_HEALTHY,
         _ => REQUEUE_UNHEALTHY,

@@ -20,8 +20,10 @@ const WITHOUT_EVENT: [&str; 7] = [
 ];
 
 /// Reasons of conditions that a user has asked for, whose events are no warnings.
-const REQUESTED: [&str; 5] = [
+const REQUESTED: [&str; 7] = [
     reason::RESTORING,
+    reason::STANDBY_LOADING,
+    reason::DEMOTED,
     reason::PAUSED,
     reason::HIBERNATED,
     reason::WAKING,
@@ -69,6 +71,7 @@ pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<C
         events.push(ClusterEvent::warning(reason::MOVES_STALLED, message));
     }
     events.extend(super::restore::stalled_event(old, new));
+    events.extend(super::standby::events(old, new));
     events
 }
 

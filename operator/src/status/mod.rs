@@ -13,6 +13,7 @@ mod operations;
 mod raft_groups;
 mod rebalancing;
 mod restore;
+mod standby;
 
 pub(crate) use conditions::{ConditionState, ConditionStatus, with_stalled};
 pub use event::ClusterEvent;
@@ -92,14 +93,18 @@ pub fn applied(
     }
     FlinClusterStatus {
         observed_generation: input.generation,
-        phase: Some(restore::phase(phase, state)),
+        phase: Some(standby::phase(restore::phase(phase, state), state)),
         ready: Some(format!("{}/{replicas}", observed.ready().min(replicas as usize))),
         replicas: i32::try_from(replicas).unwrap_or(i32::MAX),
         ready_replicas: count(observed.ready()),
         selector: Some(names::selector_string(&cluster.name)),
         version: version(input, observed),
         conditions: input.conditions(
-            &operations::amend(restore::amend(conditions, state), state, observed),
+            &operations::amend(
+                standby::amend(restore::amend(conditions, state), state),
+                state,
+                observed,
+            ),
             observed,
         ),
         bootstrap: Some(state.bootstrap.clone()),
@@ -107,6 +112,8 @@ pub fn applied(
         partitions: partitions(input, state, observed),
         raft_groups: raft_groups::status(input.prior, observed.report.as_ref()),
         restore: state.restore.as_ref().map(|restore| restore.status.clone()),
+        standby: state.standby.clone(),
+        demotion: state.demotion,
         scale: Some(state.scale.status.clone()),
         tls: None,
         rollout: Some(state.rollout.status.clone()),
@@ -138,6 +145,8 @@ impl ServiceHistory {
             Some(
                 Phase::Running
                 | Phase::Restoring
+                | Phase::Standby
+                | Phase::Demoted
                 | Phase::Scaling
                 | Phase::RollingOut
                 | Phase::Degraded

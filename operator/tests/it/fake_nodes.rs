@@ -126,6 +126,7 @@ fn take_effect(report: &mut Report, command: &AdminCommand) {
             assert_eq!(member.map(|member| member.holds), Some(0), "only empty nodes go");
             report.members.retain(|member| member.node_id != *node);
         }
+        AdminCommand::SetDemoted(_) => {}
         AdminCommand::FinalizeUpgrade => {
             let levels = report.members.iter().map(|member| member.feature_level);
             report.feature_level = levels.min().expect("there are members");

@@ -105,6 +105,7 @@ fn sort_key(key: &EngineKey<'_>) -> (Space, (u64, Vec<u8>)) {
         EngineKey::Meta => (Space::Meta, (0, Vec::new())),
         EngineKey::Removal(bucket) => (Space::Removal, (u64::from(*bucket), Vec::new())),
         EngineKey::Intent(row) => (Space::Intent, (0, row.to_vec())),
+        EngineKey::Standby(row) => (Space::Standby, (0, row.to_vec())),
         EngineKey::Timer(moment, user) => (Space::Timer, (moment.0, user.to_vec())),
         EngineKey::Expiry(moment, user) => (Space::Expiry, (moment.0, user.to_vec())),
     }

@@ -103,7 +103,7 @@ impl Partition {
             assert_eq!(group, PARTITION);
             match key {
                 EngineKey::Timer(..) => panic!("no field has an expiry"),
-                EngineKey::Removal(_) => panic!("no entry is of level 3"),
+                EngineKey::Removal(_) | EngineKey::Standby(_) => panic!("no entry is of level 3"),
                 EngineKey::Intent(_) => panic!("no transaction has prepared"),
                 EngineKey::Data(user) => {
                     let record = Record::parse(&value).expect("only records of the layout");

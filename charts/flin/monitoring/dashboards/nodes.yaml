@@ -54,6 +54,10 @@ panels:
     unit: s
     queries:
       age: time() - max(flin_operator_backup_last_success_timestamp_seconds{CLUSTER})
+  - title: Lag of the standby
+    unit: s
+    queries:
+      lag: time() - max(flin_operator_standby_timestamp_seconds{CLUSTER})
   - title: Certificates expire in
     unit: s
     queries:

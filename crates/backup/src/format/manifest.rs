@@ -57,6 +57,9 @@ pub(crate) struct Snapshot {
     pub index_offset: u64,
     pub keys: u64,
     pub parts: u32,
+    /// The token of the demotion after which the partition was [promoted](flin_data::standby::Role::Promoted), if it was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub succeeds: Option<u64>,
 }
 
 /// A manifest as it is stored.
@@ -95,6 +98,11 @@ impl Manifest {
     /// How many entries of all logs it includes. Unlike its time this depends on no clock, but a forced recovery can lower it.
     pub(crate) fn log_entries(&self) -> u128 {
         self.floors.iter().copied().map(u128::from).sum()
+    }
+
+    /// The last entry in the snapshot of each partition.
+    pub(crate) fn snapshot_indexes(&self) -> Vec<u64> {
+        self.snapshots.iter().map(|snapshot| snapshot.index).collect()
     }
 
     pub(crate) fn path(cluster_id: &str, name: &str) -> String {

@@ -40,7 +40,7 @@ pub(crate) struct Run {
 }
 
 /// Says that the chunks so far can be restored up to the time in the name of the last.
-#[derive(Message)]
+#[derive(Clone, Message)]
 pub(crate) struct Checkpoint {
     /// The last index of each partition that such a restore may include, read after that time.
     #[prost(uint64, repeated, tag = "1")]
@@ -54,7 +54,7 @@ pub(crate) struct Checkpoint {
 }
 
 /// All users of a cluster at one moment.
-#[derive(Message)]
+#[derive(Clone, PartialEq, Message)]
 pub(crate) struct Users {
     #[prost(message, repeated, tag = "1")]
     pub users: Vec<User>,

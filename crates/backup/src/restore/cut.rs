@@ -16,7 +16,7 @@ use crate::restore::log::{Log, Table};
 ///
 /// It never passes a snapshot: the floors were read after all snapshots, so a `Prepare` beyond them is later than every snapshot,
 /// and so is all that is cut off because of it.
-pub(super) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
+pub(crate) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
     let mut late = BTreeSet::new();
     loop {
         let known = late.len();
@@ -39,12 +39,37 @@ pub(super) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
     }
 }
 
-/// Which of the transactions that are prepared in `states`, those of the partitions at the cut, are committed.
-pub(super) fn committed(
+/// The transactions that one partition has forgotten at the cut, and another commits after it. `earlier` has those of the cut at which
+/// the log begins.
+///
+/// A transaction is forgotten only after all its partitions have committed it, so the log reaches that commit.
+pub(crate) fn forgotten(
     log: &Log<'_>,
-    states: &[PartitionState],
+    earlier: &BTreeSet<TransactionId>,
 ) -> Result<BTreeSet<TransactionId>> {
-    let (mut committed, mut undecided) = (BTreeSet::new(), BTreeSet::new());
+    let mut unfinished = BTreeSet::new();
+    for (partition, last) in log.partitions() {
+        log.steps(Table::Commits, partition, last + 1..=u64::MAX, |_, id| {
+            _ = unfinished.insert(id)
+        })?;
+    }
+    let mut forgotten = &unfinished & earlier;
+    for (partition, last) in log.partitions() {
+        if !unfinished.is_empty() {
+            log.steps(Table::Forgets, partition, 0..=last, |_, id| {
+                forgotten.extend(unfinished.take(&id))
+            })?;
+        }
+    }
+    Ok(forgotten)
+}
+
+/// Which of the transactions that are prepared in `states`, those of the partitions at the cut, are committed.
+pub(crate) fn committed(
+    states: &[PartitionState],
+    forgotten: &BTreeSet<TransactionId>,
+) -> BTreeSet<TransactionId> {
+    let mut committed = BTreeSet::new();
     let entries = states.iter().flat_map(|state| &state.transactions.entries);
     for (id, entry) in entries.filter(|(_, entry)| entry.phase == Phase::Prepared) {
         let has_prepared = |partition: &PartitionId| {
@@ -53,18 +78,9 @@ pub(super) fn committed(
                 .and_then(|state| state.transactions.entries.get(id));
             entry.is_some_and(|entry| entry.phase != Phase::Running)
         };
-        match entry.participants.iter().all(has_prepared) {
-            true => committed.insert(*id),
-            false => undecided.insert(*id),
-        };
-    }
-    // A partition that does not know a transaction may be done with it: only committed ones are forgotten.
-    for (partition, last) in log.partitions() {
-        if !undecided.is_empty() {
-            log.steps(Table::Forgets, partition, 0..=last, |_, id| {
-                committed.extend(undecided.take(&id))
-            })?;
+        if forgotten.contains(id) || entry.participants.iter().all(has_prepared) {
+            committed.insert(*id);
         }
     }
-    Ok(committed)
+    committed
 }

@@ -4,24 +4,27 @@ use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
 use flin_data::command::Command;
-use flin_data::envelope::Envelope;
 use flin_data::operation::Write;
 use flin_data::restore::RestoreWrite;
+use flin_data::standby::{ArchivedEntry, UnreadableEntry};
 use flin_data::transaction::{TransactionId, TransactionWrite};
 use flin_storage::ids::{PartitionId, Timestamp};
 
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
-use crate::objects::Objects;
-use crate::restore::scratch::{ReplayEntry, Scratch};
+use crate::format::payload::Checkpoint;
+use crate::objects::{ChunkName, LogSpan, Objects};
+use crate::restore::scratch::Scratch;
 
 /// The entries after the snapshots.
-pub(super) struct Log<'a> {
+pub(crate) struct Log<'a> {
     scratch: &'a Scratch<'a>,
     /// The last entry of each partition that is restored.
     pub cut: Vec<u64>,
     /// No id and no version was made of a greater index.
     pub index_max: u64,
+    /// Whether a restore into the cluster begins in it.
+    pub has_restore: bool,
 }
 
 /// What is stored by partition and index: commands, and the transactions that take each kind of step.
@@ -34,19 +37,21 @@ pub(super) enum Table {
 }
 
 impl<'a> Log<'a> {
-    /// Downloads the log, and cuts each partition after its last entry that was proposed by `time_ms`.
+    /// Downloads `span`, and cuts each partition after its last entry that was proposed by `time_ms`. It calls `visit` with each
+    /// checkpoint.
     pub fn download(
         scratch: &'a Scratch<'a>,
-        objects: &Objects<'_>,
-        backup: &Manifest,
+        (objects, backup): (&Objects<'_>, &Manifest),
+        span: &LogSpan,
         time_ms: u64,
+        visit: impl FnMut(&ChunkName, &Checkpoint),
     ) -> Result<Self> {
-        let mut cut = backup.floors.clone();
+        let (mut cut, mut has_restore) = (backup.floors.clone(), false);
         let mut offset =
             backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
         let store = |partition: PartitionId, index: u64, encoded: Bytes| -> Result<()> {
             scratch.put(key(Table::Commands, partition, index).into(), encoded.clone())?;
-            let ReplayEntry { command, link, .. } = decode_entry(partition, encoded)?;
+            let ArchivedEntry { command, link, .. } = decode_entry(partition, encoded)?;
             let Some(Command { stamp, writes }) = command else { return Ok(()) };
             if stamp.0 <= time_ms {
                 let last = &mut cut[usize::from(partition.0)];
@@ -54,7 +59,7 @@ impl<'a> Log<'a> {
             }
             for write in &writes {
                 if let Write::Restore { write: RestoreWrite::Begin { index_offset }, .. } = write {
-                    offset = offset.max(*index_offset);
+                    (offset, has_restore) = (offset.max(*index_offset), true);
                 }
             }
             // Linked sections are cut like a transaction that prepares and commits in each of them.
@@ -67,12 +72,13 @@ impl<'a> Log<'a> {
             }
             Ok(())
         };
-        let checkpoint = objects.read_log(backup, time_ms, store, |_| {})?;
+        let checkpoint = objects.read_log(span, store, visit)?;
 
         let cut = cut.into_iter().zip(checkpoint.ceilings).map(|(last, ceiling)| last.min(ceiling));
+        let cut = cut.zip(&span.after).map(|(last, known)| last.max(*known));
         let end = checkpoint.ends.iter().map(|end| end.index).fold(0, u64::max);
         // One more for the entry that finishes prepared transactions.
-        Ok(Log { scratch, cut: cut.collect(), index_max: offset + end + 1 })
+        Ok(Log { scratch, cut: cut.collect(), index_max: offset + end + 1, has_restore })
     }
 
     /// Each partition with its last restored entry.
@@ -84,17 +90,26 @@ impl<'a> Log<'a> {
     pub fn entries(
         &self,
         partition: PartitionId,
-        mut visit: impl FnMut(ReplayEntry, usize) -> Result<()>,
+        mut visit: impl FnMut(ArchivedEntry, usize) -> Result<()>,
     ) -> Result<()> {
-        let [from, to] = [0, self.cut[usize::from(partition.0)] + 1]
-            .map(|index| key(Table::Commands, partition, index));
-        self.scratch.scan(&from, &to, |_, encoded| {
+        self.encoded_entries(partition, |encoded| {
             visit(decode_entry(partition, Bytes::copy_from_slice(encoded))?, encoded.len())
         })
     }
 
+    /// The same entries as the archive has them.
+    pub fn encoded_entries(
+        &self,
+        partition: PartitionId,
+        mut visit: impl FnMut(&[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let [from, to] = [0, self.cut[usize::from(partition.0)] + 1]
+            .map(|index| key(Table::Commands, partition, index));
+        self.scratch.scan(&from, &to, |_, encoded| visit(encoded))
+    }
+
     /// Visits the steps of one kind, with the indexes of their entries.
-    pub fn steps(
+    pub(super) fn steps(
         &self,
         table: Table,
         partition: PartitionId,
@@ -115,35 +130,14 @@ impl<'a> Log<'a> {
     }
 }
 
-/// Decodes an entry of the log of `partition`. Entries below level 3 have no link and no digest.
-pub(crate) fn decode_entry(partition: PartitionId, encoded: Bytes) -> Result<ReplayEntry> {
-    let newer = |error| Error::Refused(format!("the log needs a newer version of Flin: {error}"));
-    let level = Envelope::level_of(&encoded);
-    if !Envelope::is_envelope(&encoded) {
-        let command =
-            if encoded.is_empty() { None } else { Some(Command::decode(encoded).map_err(newer)?) };
-        return Ok(ReplayEntry { level, command, link: 0, digest: None });
-    }
-
-    let Envelope { stamp, sections, .. } = Envelope::decode(encoded).map_err(newer)?;
-    match &sections[..] {
-        [own] if own.partition == partition => {
-            let writes = own.writes().map_err(newer)?;
-            // Only a section with a `Prepare` has to give its digest. A difference in another one
-            // does not stop a restore, as it does not stop a follower.
-            let digest = writes.iter().any(is_prepare).then_some(own.digest);
-            let command = Some(Command { stamp, writes });
-            Ok(ReplayEntry { level, command, link: own.link, digest })
+/// Decodes an entry of the log of `partition`.
+pub(crate) fn decode_entry(partition: PartitionId, encoded: Bytes) -> Result<ArchivedEntry> {
+    ArchivedEntry::decode(partition, encoded).map_err(|error| match error {
+        UnreadableEntry::Malformed(error) => {
+            Error::Refused(format!("the log needs a newer version of Flin: {error}"))
         }
-        _ => Err(Error::damaged(
-            format!("an entry of partition {partition}"),
-            "it has the section of another one",
-        )),
-    }
-}
-
-fn is_prepare(write: &Write) -> bool {
-    matches!(write, Write::Transaction { write: TransactionWrite::Prepare(_), .. })
+        other => Error::damaged(format!("an entry of partition {partition}"), other),
+    })
 }
 
 fn step(write: &Write) -> Option<(Table, TransactionId)> {

@@ -7,13 +7,14 @@
 //! 3. Transactions that are prepared at the cut are finished, in all their partitions alike.
 //! 4. [`ingest`] sends the rows to the target, and [`users`] adds the users that it lacks.
 
-mod cut;
+pub(crate) mod cut;
 mod ingest;
 mod log;
 mod replay;
 mod scratch;
 mod users;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use flin_data::keys::PartitionState;
@@ -27,10 +28,10 @@ use crate::format::manifest::{Manifest, Snapshot};
 use crate::parallel;
 use crate::repository::Repository;
 use ingest::{EarlierAttempt, Ingest};
-use log::Log;
-pub(crate) use log::decode_entry;
+pub(crate) use log::{Log, decode_entry};
 use replay::Replay;
-use scratch::Scratch;
+pub(crate) use scratch::Scratch;
+pub(crate) use users::DEFAULT_USER;
 pub use users::RestoredUsers;
 
 /// A finished restore.
@@ -81,7 +82,8 @@ impl Repository {
         };
         self.progress.begin(backup.partitions());
         let scratch = Scratch::create(scratch, &self.progress)?;
-        let mut log = Log::download(&scratch, &objects, &backup, time_ms)?;
+        let span = objects.log_until(&backup, time_ms)?;
+        let mut log = Log::download(&scratch, (&objects, &backup), &span, time_ms, |_, _| {})?;
         cut::make_consistent(&mut log)?;
         ingest.begin(log.index_max)?;
         let replay = Replay {
@@ -110,7 +112,7 @@ fn send_partitions(replay: &Replay<'_>, snapshots: &[Snapshot]) -> Result<()> {
         }
         Ok(state)
     })?;
-    let committed = cut::committed(replay.log, &states)?;
+    let committed = cut::committed(&states, &cut::forgotten(replay.log, &BTreeSet::new())?);
     let waiting: Vec<_> = snapshots.iter().zip(&states).filter(|(_, state)| waits(state)).collect();
     let finish = |(snapshot, state): &(&Snapshot, &PartitionState)| {
         replay.commit(snapshot.partition, (*state).clone(), &committed)?;

@@ -17,6 +17,7 @@ use flin_data::database::Database;
 use flin_data::keys::{EngineKey, PartitionState, partition_range};
 use flin_data::operation::{DatabaseWrite, Write};
 use flin_data::restore::{RestoreState, RestoreWrite, Row, read_pages};
+use flin_data::standby::ArchivedEntry;
 use flin_data::transaction::{Phase, TransactionId, TransactionWrite};
 use flin_storage::engine::{Edit, Engine, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
@@ -29,7 +30,7 @@ use crate::objects::{Objects, part_path};
 use crate::progress::Progress;
 use crate::restore::ingest::Ingest;
 use crate::restore::log::Log;
-use crate::restore::scratch::{ReplayEntry, Scratch};
+use crate::restore::scratch::Scratch;
 
 /// The bytes of commands that are applied together.
 const RUN_BYTES: usize = 256 << 10;
@@ -193,7 +194,7 @@ impl Replay<'_> {
     ) -> Result<()> {
         let level = if state.is_separate() { FeatureLevel::THIRD } else { FeatureLevel::FIRST };
         let command = Some(Command { stamp: Timestamp(0), writes });
-        let entry = ReplayEntry { level, command, link: 0, digest: None };
+        let entry = ArchivedEntry { level, command, link: 0, digest: None };
         self.scratch.apply(partition, state, [entry])
     }
 

@@ -5,33 +5,23 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use bytes::Bytes;
-use flin_data::apply::{Apply, Digest};
-use flin_data::command::{Command, Committed, Content};
+use flin_data::apply::Apply;
+use flin_data::command::{Committed, Content};
 use flin_data::keys::PartitionState;
+use flin_data::standby::ArchivedEntry;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_storage::engine::{Edit, Engine, Reader, WriteBatch};
-use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
+use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use tempfile::TempDir;
 
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
 /// An engine that is deleted when it is dropped. Its operations fail once the restore is cancelled.
-pub(super) struct Scratch<'a> {
+pub(crate) struct Scratch<'a> {
     pub engine: RocksEngine,
     progress: &'a Progress,
     _folder: TempDir,
-}
-
-/// An entry of a partition that is to be applied.
-pub(crate) struct ReplayEntry {
-    pub level: FeatureLevel,
-    /// `None` for an empty entry.
-    pub command: Option<Command>,
-    /// See [`flin_data::envelope::Section::link`].
-    pub link: u64,
-    /// The digest that the command has to give, if that is checked.
-    pub digest: Option<Digest>,
 }
 
 impl<'a> Scratch<'a> {
@@ -79,12 +69,12 @@ impl<'a> Scratch<'a> {
         &self,
         partition: PartitionId,
         state: &mut PartitionState,
-        entries: impl IntoIterator<Item = ReplayEntry>,
+        entries: impl IntoIterator<Item = ArchivedEntry>,
     ) -> Result<()> {
         let (mut index, term, mut batch) =
             (state.applied, state.applied_term, WriteBatch::default());
         let mut run = Apply::begin(&self.engine, partition, state.clone());
-        for ReplayEntry { level, command, digest, .. } in entries {
+        for ArchivedEntry { level, command, digest, .. } in entries {
             if run.is_full() {
                 run.finish(&mut batch, |_, after| *state = after)?;
                 self.engine.write(mem::take(&mut batch))?;

@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::format::payload::User;
 
 /// Every cluster has this user.
-const DEFAULT_USER: &str = "default";
+pub(crate) const DEFAULT_USER: &str = "default";
 
 /// What a restore has done with the users of its backup, by their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

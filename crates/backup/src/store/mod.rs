@@ -24,6 +24,11 @@ pub trait Store: Send + Sync {
     /// The last parts of the names of the objects and folders in `folder`, in any order. The top folder is `""`.
     fn list(&self, folder: &str) -> Result<Vec<String>>;
 
+    /// As [`Store::list`] for a folder of objects, without the names up to `after`.
+    fn list_after(&self, folder: &str, after: &str) -> Result<Vec<String>> {
+        Ok(self.list(folder)?.into_iter().filter(|name| **name > *after).collect())
+    }
+
     /// Removes an object if it exists.
     fn delete(&self, name: &str) -> Result<()>;
 

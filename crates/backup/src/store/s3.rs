@@ -124,6 +124,13 @@ impl Store for S3 {
         Ok(paths.filter_map(Path::filename).map(str::to_owned).collect())
     }
 
+    fn list_after(&self, folder: &str, after: &str) -> Result<Vec<String>> {
+        let (path, offset) = (self.path(folder), self.path(&format!("{folder}/{after}")));
+        let objects = self.client.list_with_offset(Some(&path), &offset);
+        let names = objects.map_ok(|object| object.location.filename().unwrap_or("").to_owned());
+        self.run("list", &path, names.try_collect())
+    }
+
     fn delete(&self, name: &str) -> Result<()> {
         let path = self.path(name);
         self.run("delete", &path, if_found(self.client.delete(&path))).map(drop)

@@ -1,16 +1,17 @@
 //! Partitions in memory, with the real state machine and a clock that tests set.
 
+use std::ops::ControlFlow;
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
 use flin_backup::{
-    Error, Position, Positions, Repository, Restored, Result, Selection, Source, Target, Until,
-    User,
+    Error, Position, Positions, Repository, Restored, Result, Selection, Source, StandbyTarget,
+    Target, Until, User,
 };
 use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
 use flin_data::envelope::{Envelope, Section};
-use flin_data::keys::{Kind, PartitionState, Space};
+use flin_data::keys::{Kind, PartitionState, Space, space_range};
 use flin_data::operation::{MembersWrite, Read, Reply, Write};
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_data::restore::{RestoreWrite, Row, read_pages};
@@ -19,7 +20,7 @@ use flin_data::transaction::{
     self, Abort, Fetch, Rows, TransactionRead, TransactionWrite, Workspace,
 };
 use flin_fakes::MemoryEngine;
-use flin_storage::engine::{Engine, WriteBatch};
+use flin_storage::engine::{Engine, Reader, WriteBatch};
 use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId, Term, Timestamp};
 
 pub struct Cluster {
@@ -35,6 +36,8 @@ pub struct State {
     /// The level that the cluster reports, and the one at which its leaders log.
     pub feature_level: FeatureLevel,
     pub entry_level: FeatureLevel,
+    /// It changes with a recovery.
+    pub term: u64,
     /// Entries up to this index are dropped.
     pub compacted: u64,
     /// After so many writes of a restore, all others fail.
@@ -100,6 +103,12 @@ impl Cluster {
             (FeatureLevel(reported), FeatureLevel(of_entries));
     }
 
+    /// Gives it another cluster id.
+    pub fn with_id(self, id: u128) -> Cluster {
+        self.lock().id = id;
+        self
+    }
+
     pub fn write(&self, write: Write) -> Reply {
         self.write_to(partition_of_key(&write.keys()[0], self.partitions), write)
     }
@@ -155,6 +164,43 @@ impl Cluster {
         rows
     }
 
+    /// Checks that a follower, which applies many entries in one run, gets the digests and the rows of this leader.
+    pub fn assert_follower_agrees(&self) {
+        let engine = MemoryEngine::new();
+        for (partition, (_, log)) in (0..).map(PartitionId).zip(&self.lock().groups) {
+            let (mut state, mut entries) = (PartitionState::blank(), log.iter().peekable());
+            while entries.peek().is_some() {
+                let mut run = Apply::begin(&engine, partition, state.clone());
+                while let Some(entry) = entries.next_if(|_| !run.is_full()) {
+                    let Envelope { level, stamp, sections, .. } =
+                        Envelope::decode(entry.clone()).unwrap();
+                    run.section(&sections[0], level, stamp, sections[0].writes().unwrap()).unwrap();
+                    assert_eq!(run.digest(partition), sections[0].digest);
+                }
+                let mut batch = WriteBatch::default();
+                run.finish(&mut batch, |_, after| state = after).unwrap();
+                engine.write(batch).unwrap();
+            }
+        }
+        let [own, follower] = [&self.engine, &engine].map(|engine| {
+            let mut rows = Vec::new();
+            let mut add = |key: &[u8], value: &[u8]| {
+                rows.extend((!Space::Meta.has(key)).then(|| (key.to_vec(), value.to_vec())));
+                ControlFlow::Continue(())
+            };
+            engine.scan(&[], &[u8::MAX], &mut add).unwrap();
+            rows
+        });
+        assert!(own == follower, "{} and {} rows", own.len(), follower.len());
+    }
+
+    /// Whether it has rows in this key space.
+    pub fn has_rows_in(&self, space: Space) -> bool {
+        // The first partition of a standby keeps its cursor.
+        let mut ranges = (1..self.partitions).map(|it| space_range(PartitionId(it), space));
+        ranges.any(|(from, to)| self.engine.has_any(&from, &to).unwrap())
+    }
+
     /// Runs a transaction, and returns the `Prepare` of each of its partitions, in their order.
     pub fn prepares(&self, writes: impl IntoIterator<Item = Write>) -> Vec<TransactionWrite> {
         let mut workspace = Workspace::new(self.partitions, Timestamp(self.lock().now_ms));
@@ -181,7 +227,7 @@ impl Source for Cluster {
             ends: state
                 .groups
                 .iter()
-                .map(|(group, _)| Position { index: group.applied.0, term: 0 })
+                .map(|(group, _)| Position { index: group.applied.0, term: state.term })
                 .collect(),
         })
     }
@@ -201,7 +247,10 @@ impl Source for Cluster {
         if after.index < state.compacted {
             return Err(Error::Gap(partition));
         }
-        Ok((vec![state.groups[usize::from(partition.0)].1[after.index as usize].clone()], 0))
+        Ok((
+            vec![state.groups[usize::from(partition.0)].1[after.index as usize].clone()],
+            state.term,
+        ))
     }
 
     fn users(&self) -> Result<Option<Vec<User>>> {
@@ -213,12 +262,7 @@ impl Source for Cluster {
 impl Target for Cluster {
     fn restore(&self, write: Write) -> Result<Vec<Reply>> {
         let Write::Restore { id, write } = write else { panic!("{write:?}") };
-        let apply = |partition, write| {
-            if let Some(left) = &mut self.lock().restore_writes_left {
-                *left = left.checked_sub(1).ok_or(Error::Cancelled)?;
-            }
-            Ok(self.write_to(partition, Write::Restore { id, write }))
-        };
+        let apply = |partition, write| self.restore_in(partition, Write::Restore { id, write });
         let store = |row: Row| {
             apply(
                 partition_of_key(row.user_key().unwrap(), self.partitions),
@@ -245,6 +289,20 @@ impl Target for Cluster {
         let users = state.users.get_or_insert_default();
         users.retain(|other| other.name != user.name);
         users.push(user.clone());
+        Ok(())
+    }
+}
+
+impl StandbyTarget for Cluster {
+    fn restore_in(&self, partition: PartitionId, write: Write) -> Result<Reply> {
+        if let Some(left) = &mut self.lock().restore_writes_left {
+            *left = left.checked_sub(1).ok_or(Error::Cancelled)?;
+        }
+        Ok(self.write_to(partition, write))
+    }
+
+    fn delete_user(&self, name: &str) -> Result<()> {
+        self.lock().users.get_or_insert_default().retain(|user| user.name != name);
         Ok(())
     }
 }

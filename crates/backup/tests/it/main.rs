@@ -10,6 +10,7 @@ mod feature_levels;
 mod processes;
 mod restore;
 mod retention;
+mod standby;
 mod store;
 mod transactions;
 mod users;

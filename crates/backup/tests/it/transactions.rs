@@ -12,10 +12,10 @@ use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 use crate::cluster::{Cluster, put_field};
 use crate::store::MemoryStore;
 
-type Step = (PartitionId, Write);
+pub type Step = (PartitionId, Write);
 
 /// The steps of a transaction over both of two partitions: prepare, finish and forget, each in partition 0 and then in 1.
-fn steps(cluster: &Cluster, nonce: u64, keys: [&str; 2]) -> Vec<Step> {
+pub fn steps(cluster: &Cluster, nonce: u64, keys: [&str; 2]) -> Vec<Step> {
     let mut writes = cluster.prepares(keys.map(|key| put_field(key, "new")));
     assert_eq!(writes.len(), 2, "{keys:?} are in different partitions");
     writes.extend(vec![TransactionWrite::Finish { commit: true }; 2]);
@@ -23,7 +23,7 @@ fn steps(cluster: &Cluster, nonce: u64, keys: [&str; 2]) -> Vec<Step> {
 }
 
 /// The same for a flush of database 0, with so many rounds of `Finish`.
-fn flush_steps(rounds: usize) -> Vec<Step> {
+pub fn flush_steps(rounds: usize) -> Vec<Step> {
     let participants = vec![PartitionId(0), PartitionId(1)];
     let database = Some(Database::DEFAULT);
     let flush = PrepareFlush { participants, read_index: LogIndex(u64::MAX), database };
@@ -32,7 +32,7 @@ fn flush_steps(rounds: usize) -> Vec<Step> {
     in_turn(9, writes)
 }
 
-fn in_turn(nonce: u64, mut writes: Vec<TransactionWrite>) -> Vec<Step> {
+pub fn in_turn(nonce: u64, mut writes: Vec<TransactionWrite>) -> Vec<Step> {
     writes.extend(vec![TransactionWrite::Forget { by_coordinator: true }; 2]);
     let id = TransactionId { started: Timestamp(0), nonce };
     [0, 1]
@@ -43,7 +43,7 @@ fn in_turn(nonce: u64, mut writes: Vec<TransactionWrite>) -> Vec<Step> {
         .collect()
 }
 
-fn take(cluster: &Cluster, (partition, write): &Step) {
+pub fn take(cluster: &Cluster, (partition, write): &Step) {
     cluster.write_to(*partition, write.clone());
 }
 
@@ -121,7 +121,7 @@ fn replay_validates_as_the_nodes_did_although_keys_expire_that_no_write_names() 
 }
 
 /// Two partitions that each take two steps to remove the keys of database 0, and keep one other key.
-fn cluster_to_flush() -> Cluster {
+pub fn cluster_to_flush() -> Cluster {
     let cluster = Cluster::new(2);
     for tag in ["a", "b"] {
         let key = |number: usize| format!("{{{tag}}}{number}").into();
@@ -170,7 +170,7 @@ fn flush_at_the_cut_removes_the_transaction_that_it_waits_for() {
 }
 
 /// The steps that rename `a`, in partition 1, to `b` with one field in each page; and how many lead to the second `Prepare`.
-fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
+pub fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
     let lock = |key: &'static str| TransactionWrite::Lock { keys: vec![key.into()] };
     let mut workspace = Workspace::new(2, Timestamp(0)).with_pages_of(1);
     workspace.transaction(cluster).rename(&"a".into(), &"b".into()).unwrap();

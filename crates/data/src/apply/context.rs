@@ -43,7 +43,7 @@ pub(crate) struct CommandState {
     /// The command's timestamp, which may be behind the partition's time.
     stamp: Timestamp,
     /// Bytes of values that it keeps in memory beyond its own size.
-    value_bytes: usize,
+    pub value_bytes: usize,
     /// The values among them that are counted once for each key.
     replaced_bytes: BTreeMap<Bytes, usize>,
     /// The counter of its [ids](UniqueIds).

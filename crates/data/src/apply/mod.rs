@@ -47,7 +47,8 @@ use crate::operation::Write;
 use crate::read::read_buffered;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::restore;
+use crate::restore::{self, RestoreWrite};
+use crate::standby::StandbyWrite;
 use crate::{list, members, queue, sorted_set, stream, string, timers, topic, transaction};
 use flin_storage::engine::{Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
@@ -218,7 +219,7 @@ impl ApplyContext<'_> {
         self.end_entry(self.state.applied.next(), self.state.applied_term);
     }
 
-    fn end_entry(&mut self, index: LogIndex, term: Term) {
+    pub(crate) fn end_entry(&mut self, index: LogIndex, term: Term) {
         (self.state.applied, self.state.applied_term) = (index, term);
         self.buffer.save_key_counts(self.state);
     }
@@ -226,7 +227,7 @@ impl ApplyContext<'_> {
     /// Applies the next write of a command. After one that meets a lock the others are refused too:
     /// they may be of the same client, and must not overtake it. Only leaders of 0.2.0 log such
     /// writes.
-    fn next_write(&mut self, write: Write) -> Result<Reply> {
+    pub(crate) fn next_write(&mut self, write: Write) -> Result<Reply> {
         if obeys_locks(&write) {
             self.command.has_met_lock = self.command.has_met_lock || is_locked(self.state, &write);
             if self.command.has_met_lock {
@@ -255,6 +256,10 @@ impl ApplyContext<'_> {
             }
             Write::Atomic(writes) => self.batch(writes),
             Write::IfUnchanged { marks, writes } => {
+                // Reading a mark removes a key that has expired.
+                if let Some(refusal) = self.state.role.refusal() {
+                    return Ok(refusal.into());
+                }
                 for (key, mark) in marks {
                     if self.mark(&key)? != mark {
                         return Ok(Reply::Nil);
@@ -277,7 +282,12 @@ impl ApplyContext<'_> {
     /// Applies any write but a batch.
     fn single(&mut self, write: Write) -> Result<Reply> {
         self.buffer.ledger.begin_write();
-        let is_read = matches!(write, Write::Ask(_));
+        // The cursor of a standby is in no backup, so a replay of its inquiry has another reply.
+        let is_read = matches!(
+            write,
+            Write::Ask(_)
+                | Write::Restore { write: RestoreWrite::Standby(StandbyWrite::Inquire), .. }
+        );
         let reply = self.execute_with_events(write)?;
         Ok(if is_read { reply } else { self.digested(reply) })
     }
@@ -307,8 +317,8 @@ impl ApplyContext<'_> {
         if let Err(refusal) = write.check() {
             return Ok(refusal.into());
         }
-        if !restore::apply::admit(context, &write) {
-            return Ok(Refusal::Restoring.into());
+        if let Some(refusal) = restore::apply::refusal(context, &write) {
+            return Ok(refusal.into());
         }
         if context.is_command_too_large() {
             return Ok(Refusal::BatchTooLarge.into());
@@ -383,6 +393,7 @@ fn obeys_locks(write: &Write) -> bool {
         Write::Transaction { .. }
             | Write::ExpireDue { .. }
             | Write::IndexTimers
+            | Write::Restore { write: RestoreWrite::Standby(_), .. }
             | Write::Database(DatabaseWrite::CountBytes | DatabaseWrite::ResetTime { .. })
     )
 }

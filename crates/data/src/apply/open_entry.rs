@@ -20,6 +20,7 @@ use crate::event::EventLog;
 use crate::keys::PartitionState;
 use crate::operation::{Read, Write};
 use crate::read::{ReadOutcome, read_buffered, read_partition};
+use crate::refusal::Refusal;
 use crate::reply::Reply;
 use flin_storage::engine::{Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp};
@@ -145,6 +146,11 @@ impl<'a> OpenEntry<'a> {
     /// Whether its group serves `partition`, and `write` need not wait for a transaction there.
     pub fn admits(&self, partition: PartitionId, write: &Write) -> bool {
         self.state(partition).is_some_and(|state| !is_locked(state, write))
+    }
+
+    /// Why `partition` serves no clients, if it does not.
+    pub(crate) fn refusal(&self, partition: PartitionId) -> Option<Refusal> {
+        self.state(partition)?.role.refusal()
     }
 
     /// Whether a transaction has locked one of `keys`.

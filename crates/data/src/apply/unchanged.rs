@@ -71,7 +71,7 @@ impl ApplyContext<'_> {
 
     /// Whether the partition would apply a write of keys that are not locked.
     fn accepts_writes(&self) -> bool {
-        !self.state.restore.is_running && !self.command.has_met_lock
+        self.state.is_writable() && !self.command.has_met_lock
     }
 
     /// The record at `key` if it is of `kind` and alive, and the partition accepts `write`.

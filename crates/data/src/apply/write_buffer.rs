@@ -85,7 +85,7 @@ pub(crate) struct PartitionKeys {
     versions_all_kinds: bool,
     /// See [`crate::restore::RestoreState::index_offset`].
     index_offset: u64,
-    /// Restored elements whose records come later. Reads of this run do not see them.
+    /// Restored elements whose records come later, and the rows of a standby. Reads of this run do not see them.
     orphans: Vec<Edit>,
 }
 
@@ -237,7 +237,12 @@ impl PartitionBuffer<'_> {
 
     /// Stores an element of a collection that has no record yet.
     pub fn put_orphan(&mut self, element: &EngineKey<'_>, value: Bytes) {
-        self.own.orphans.push(Edit::Put { key: element.to_bytes(self.own.partition), value });
+        self.add_edit(Edit::Put { key: element.to_bytes(self.own.partition), value });
+    }
+
+    /// Changes rows that belong to no key. A later flush in the same run drops the edit.
+    pub fn add_edit(&mut self, edit: Edit) {
+        self.own.orphans.push(edit);
     }
 
     /// Removes every key, and also the elements without a record.

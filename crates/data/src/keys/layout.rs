@@ -44,6 +44,8 @@ pub enum Space {
     Intent = b'P',
     /// The last removal in each bucket of keys.
     Removal = b'R',
+    /// The cursor and the staged log of a standby.
+    Standby = b'S',
     /// User keys by expiry.
     Expiry = b'T',
     /// Hashes, queues and streams by their first timer.
@@ -72,6 +74,8 @@ pub enum EngineKey<'a> {
     Intent(&'a [u8]),
     /// The last removal in a bucket of keys.
     Removal(u16),
+    /// A row of a standby.
+    Standby(&'a [u8]),
     /// The expiry of a user key, and the key.
     Expiry(Timestamp, &'a [u8]),
     /// The first timer of a user key, and the key.
@@ -102,6 +106,7 @@ impl<'a> EngineKey<'a> {
             b'M' if rest.is_empty() => EngineKey::Meta,
             b'P' => EngineKey::Intent(rest),
             b'R' => EngineKey::Removal(u16::from_be_bytes(rest.try_into().ok()?)),
+            b'S' => EngineKey::Standby(rest),
             b'T' => {
                 let (moment, key) = split_moment(rest)?;
                 EngineKey::Expiry(moment, key)
@@ -146,6 +151,10 @@ impl<'a> EngineKey<'a> {
                 out.put_u8(Space::Intent as u8);
                 out.put_slice(row);
             }
+            EngineKey::Standby(row) => {
+                out.put_u8(Space::Standby as u8);
+                out.put_slice(row);
+            }
             EngineKey::Timer(moment, key) => {
                 out.put_u8(Space::Timer as u8);
                 out.put_u64(moment.0);
@@ -165,7 +174,9 @@ impl<'a> EngineKey<'a> {
             + match self {
                 EngineKey::Meta => 0,
                 EngineKey::Removal(_) => size_of::<u16>(),
-                EngineKey::Data(key) | EngineKey::Intent(key) => key.len(),
+                EngineKey::Data(key) | EngineKey::Intent(key) | EngineKey::Standby(key) => {
+                    key.len()
+                }
                 EngineKey::Element(key, element) => LENGTH_BYTES + key.len() + element.len(),
                 EngineKey::Hash(_, key) => {
                     usize::from(Database::of(key) != Database::DEFAULT) + HASH_BYTES + key.len()

@@ -9,6 +9,7 @@
 //!   M  the partition's own record                         -> PartitionState
 //!   P  intents:       transaction, number of the row      -> a part of its changes, while it is prepared
 //!   R  removals:      bucket of keys (2 bytes, big endian) -> stamp of its last removal, for WATCH
+//!   S  standby:       nothing -> the cursor; offset (8 bytes, big endian) -> a piece of the staged log
 //!   T  expiry index:  expiry (8 bytes, big endian) user key -> nothing; for a collection as `H`
 //!   X  field expiry index: first expiry of a field (as in `T`) user key -> nothing
 //! 00 00 C                                                 -> the cluster's state, JSON

@@ -8,6 +8,7 @@ use crate::codec::{Decoder, Malformed, Wire};
 use crate::database::Database;
 use crate::keys::{EngineKey, HASH_BITS, hash_of};
 use crate::restore::RestoreState;
+use crate::standby::Role;
 use crate::transaction::table::TransactionTable;
 use flin_storage::engine::{Edit, Engine, EngineError, Reader, Result, WriteBatch};
 use flin_storage::ids::{GroupId, HandoverId, LogIndex, PartitionId, Term, Timestamp};
@@ -15,8 +16,9 @@ use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM};
 use flin_storage::membership::Configuration;
 
 /// The newest version of the record. Version 1 has no [`PartitionState::due_from`]. Version 2 is that of feature level 1, and is
-/// written as long as it can hold everything. Up to version 3 it is also the record of a group. Version 5 is that of feature level 4.
-const VERSION: u8 = 5;
+/// written as long as it can hold everything. Up to version 3 it is also the record of a group. Version 5 is that of feature level 4,
+/// and version 6 adds a role other than the first.
+const VERSION: u8 = 6;
 
 /// The persisted state of a partition besides its data. It is written in the same batch as the effects of the applied entries, so
 /// that a crash keeps both or neither.
@@ -45,6 +47,8 @@ pub struct PartitionState {
     pub transactions: TransactionTable,
     /// Its last restore.
     pub restore: RestoreState,
+    /// Whether it serves clients.
+    pub role: Role,
 }
 
 /// How a partition belongs to a group.
@@ -88,6 +92,7 @@ impl PartitionState {
             due_from: Timestamp(0),
             timers_indexed_until: 0,
             restore: RestoreState::default(),
+            role: Role::Primary,
             transactions: TransactionTable::default(),
         }
     }
@@ -132,6 +137,11 @@ impl PartitionState {
     /// Whether its group has a record of its own.
     pub fn is_separate(&self) -> bool {
         !matches!(self.owner, Owner::FirstGroup(_))
+    }
+
+    /// Whether it takes the writes of clients, and those with which a leader removes or indexes keys.
+    pub fn is_writable(&self) -> bool {
+        !self.restore.is_running && self.role.refusal().is_none()
     }
 
     /// How far the partition has got.
@@ -188,7 +198,8 @@ impl PartitionState {
             && self.database_keys.is_empty()
             && self.restore == RestoreState::default();
         let version = match self.is_separate() {
-            true if self.timers_indexed_until > 0 => VERSION,
+            true if self.role != Role::Primary => VERSION,
+            true if self.timers_indexed_until > 0 => 5,
             true => 4,
             false if is_first_level => 2,
             false => 3,
@@ -213,6 +224,9 @@ impl PartitionState {
         }
         if version >= 5 {
             self.timers_indexed_until.wrapping_add(1).append_to(&mut out);
+        }
+        if version >= 6 {
+            self.role.append_to(&mut out);
         }
         Bytes::from(out)
     }
@@ -247,8 +261,14 @@ impl PartitionState {
             _ => DataSize::default(),
         };
         let timers_indexed_until = match version {
-            5.. => input.take_as("position", |it: u64| (it != 1).then(|| it.wrapping_sub(1)))?,
+            5.. => input.take_as("position", |it: u64| {
+                (it != 1 || version > 5).then(|| it.wrapping_sub(1))
+            })?,
             _ => 0,
+        };
+        let role = match version {
+            6.. => input.take_as("role", |it: Role| (it != Role::Primary).then_some(it))?,
+            _ => Role::Primary,
         };
         input.end()?;
         Ok(PartitionState {
@@ -263,6 +283,7 @@ impl PartitionState {
             timers_indexed_until,
             transactions,
             restore,
+            role,
         })
     }
 }
@@ -344,7 +365,7 @@ mod tests {
                 database_keys,
                 due_from: Timestamp(numbers[4]),
                 timers_indexed_until: 0,
-                restore: RestoreState::default(),
+                restore: RestoreState::default(), role: Role::Primary,
                 transactions: TransactionTable::default(),
                 owner: Owner::FirstGroup(Configuration {
                     voters, learners, voters_outgoing, learners_next, auto_leave, nodes,

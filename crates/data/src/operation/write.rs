@@ -192,7 +192,7 @@ impl Write {
     pub fn grows(&self) -> bool {
         match self {
             Write::Database(_) | Write::Rename { .. } => false,
-            Write::Restore { write, .. } => !write.rows().is_empty(),
+            Write::Restore { write, .. } => write.grows(),
             Write::Set { .. }
             | Write::SetMany { .. }
             | Write::Increment { .. }
@@ -271,7 +271,11 @@ impl Write {
     pub fn is_of_level_4(&self) -> bool {
         match self {
             Write::Queue { write, .. } => write.is_of_level_4(),
-            Write::IndexTimers | Write::Restore { write: RestoreWrite::InquireFormat4, .. } => true,
+            Write::IndexTimers
+            | Write::Restore {
+                write: RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_),
+                ..
+            } => true,
             _ => false,
         }
     }

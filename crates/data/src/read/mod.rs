@@ -101,6 +101,9 @@ fn outcome<T>(result: ReadResult<T>) -> Result<ReadOutcome<T>> {
 
 /// The reply to a read, which may be a refusal.
 fn reply_to(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
+    if let Some(refusal) = view.state.role.refusal() {
+        return Ok(refusal.into());
+    }
     match read.check().map_err(ReadError::Refused).and_then(|()| serve(view, read)) {
         Err(ReadError::Refused(refusal)) => Ok(refusal.into()),
         result => result,

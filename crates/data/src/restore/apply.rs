@@ -5,15 +5,18 @@ use crate::database::Database;
 use crate::database::operation::DatabaseWrite;
 use crate::keys::{EngineKey, Layout, Record};
 use crate::operation::Write;
+use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::restore::RestoreState;
 use crate::restore::operation::{RestoreStatus, RestoreWrite};
 use crate::restore::row::Row;
+use crate::standby;
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, id: u64, write: RestoreWrite) -> Result<Reply> {
     match (write, status(context, id)) {
+        (RestoreWrite::Standby(write), _) => return standby::apply::apply(context, id, write),
         (
             RestoreWrite::Begin { index_offset },
             RestoreStatus::Free | RestoreStatus::FinishedEmpty,
@@ -31,12 +34,18 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, id: u64, write: RestoreWrite
     Ok(status(context, id).into_reply())
 }
 
-/// Whether `write` may be applied. Emptying all databases is always allowed, and abandons a restore that is running.
-pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> bool {
-    if matches!(write, Write::Flush | Write::Database(DatabaseWrite::Flush(None))) {
+/// Why `write` may not be applied. Emptying all databases abandons a restore that is running, but no standby.
+pub(crate) fn refusal(context: &mut ApplyContext<'_>, write: &Write) -> Option<Refusal> {
+    if matches!(write, Write::Restore { .. }) {
+        return None;
+    }
+    let of_role = context.state.role.refusal();
+    if of_role.is_none()
+        && matches!(write, Write::Flush | Write::Database(DatabaseWrite::Flush(None)))
+    {
         abandon(context);
     }
-    !context.state.restore.is_running || matches!(write, Write::Restore { .. })
+    of_role.or(context.state.restore.is_running.then_some(Refusal::Restoring))
 }
 
 /// Forgets the last restore, and removes its rows if it is still running.
@@ -50,8 +59,8 @@ pub(crate) fn abandon(context: &mut ApplyContext<'_>) {
 
 fn status(context: &ApplyContext<'_>, id: u64) -> RestoreStatus {
     let last = context.state.restore;
-    let has_keys = context.buffer.key_counts().any(|(database, _)| database != Database::SYSTEM);
-    match (last.id == id, last.is_running, has_keys) {
+    match (last.id == id, last.is_running, has_keys(context)) {
+        _ if context.state.role.refusal().is_some() => RestoreStatus::Occupied,
         (true, true, _) => RestoreStatus::Running,
         (true, false, true) => RestoreStatus::Finished,
         (true, false, false) => RestoreStatus::FinishedEmpty,
@@ -60,7 +69,13 @@ fn status(context: &ApplyContext<'_>, id: u64) -> RestoreStatus {
     }
 }
 
-fn store(context: &mut ApplyContext<'_>, row: Row) -> Result<()> {
+/// Whether the partition has keys of clients.
+pub(crate) fn has_keys(context: &ApplyContext<'_>) -> bool {
+    context.buffer.key_counts().any(|(database, _)| database != Database::SYSTEM)
+}
+
+/// Stores a record or an element, and ignores other rows.
+pub(crate) fn store(context: &mut ApplyContext<'_>, row: Row) -> Result<()> {
     context.buffer.note_restored();
     match (EngineKey::parse(&row.key), Record::parse(&row.value)) {
         (Some((_, element @ EngineKey::Element(..))), _) => {

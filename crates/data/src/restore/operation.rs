@@ -3,6 +3,7 @@
 use crate::codec::wire;
 use crate::reply::Reply;
 use crate::restore::row::Row;
+use crate::standby::StandbyWrite;
 
 /// A step of a restore. Each may be repeated, and returns the [`RestoreStatus`] after it.
 #[wire]
@@ -22,6 +23,8 @@ pub enum RestoreWrite {
     Rows(Vec<Row>) = 3,
     /// Opens the partition for the writes of clients, if this restore is running.
     Finish = 4,
+    /// A restore that does not end before a promotion. Its steps have their own status.
+    Standby(StandbyWrite) = 7,
 }
 
 /// A partition, as one restore sees it. The numbers are sent over the network.
@@ -52,11 +55,12 @@ impl RestoreStatus {
 }
 
 impl RestoreWrite {
-    /// The rows that it stores.
-    pub(crate) fn rows(&self) -> &[Row] {
+    /// Whether a disk that is nearly full refuses it.
+    pub(crate) fn grows(&self) -> bool {
         match self {
-            RestoreWrite::Rows(rows) => rows,
-            _ => &[],
+            RestoreWrite::Rows(rows) => !rows.is_empty(),
+            RestoreWrite::Standby(write) => write.grows(),
+            _ => false,
         }
     }
 }

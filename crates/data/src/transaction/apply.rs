@@ -18,7 +18,8 @@ pub(crate) fn apply(
     write: TransactionWrite,
 ) -> Result<Reply> {
     let index = context.buffer.log_index();
-    let is_restoring = context.state.restore.is_running;
+    let (is_writable, is_closed) =
+        (context.state.is_writable(), context.state.role.refusal().is_some());
     let table = &mut context.state.transactions;
     let phase = table.entries.get(&id).map(|entry| entry.phase);
     let was_staging = table.last_page(id).is_some();
@@ -34,7 +35,8 @@ pub(crate) fn apply(
         (TransactionWrite::Finish { commit }, _) => finish(context, id, commit)?,
         (_, Some(Phase::Prepared)) => Status::Prepared,
         (TransactionWrite::Forget { .. }, _) => Status::Forgotten,
-        (TransactionWrite::Lock { .. } | TransactionWrite::Prepare(_), _) if is_restoring => {
+        (TransactionWrite::Lock { .. }, _) if is_closed => Status::Closed,
+        (TransactionWrite::Lock { .. } | TransactionWrite::Prepare(_), _) if !is_writable => {
             Status::Aborted
         }
         (TransactionWrite::Lock { keys }, _) => lock(table, id, &keys, index),

@@ -27,6 +27,9 @@ pub(super) fn prepare(
     id: TransactionId,
     PrepareFlush { participants, read_index, database }: PrepareFlush,
 ) -> Status {
+    if context.state.role.refusal().is_some() {
+        return Status::Aborted;
+    }
     // Only emptying all databases abandons a restore.
     if context.state.restore.is_running && database.is_some() {
         return Status::Restoring;

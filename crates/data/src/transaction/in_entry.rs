@@ -104,6 +104,10 @@ impl InEntry<'_, '_> {
         if is_overfull || !self.entry.has(partition) {
             return Err(Abort::Declined);
         }
+        // The partitions change their roles one by one, and a transaction must not go on in the others.
+        if let Some(refusal) = self.entry.refusal(partition) {
+            return Err(Abort::Closed(refusal));
+        }
         if self.entry.has_locked_key(partition, keys) {
             return Err(Abort::Locked);
         }

@@ -106,6 +106,8 @@ pub enum Status {
     Forgotten = 5,
     /// It is the flush of one database, and cannot commit because a restore is running.
     Restoring = 6,
+    /// It gets no locks, because the [role](crate::standby::Role) of the partition refuses clients.
+    Closed = 7,
 }
 
 /// What coordinators read.
@@ -156,10 +158,10 @@ impl Vote {
 
     /// The vote in a reply; `None` if it has another form.
     pub fn from_reply(reply: Reply) -> Option<Vote> {
-        use Status::{Aborted, Busy, Committed, Forgotten, Locked, Prepared, Restoring};
+        use Status::{Aborted, Busy, Closed, Committed, Forgotten, Locked, Prepared, Restoring};
         let [Reply::Int(number), Reply::Int(index)] = reply.into_parts().ok()? else { return None };
         let mut all =
-            [Locked, Busy, Prepared, Committed, Aborted, Forgotten, Restoring].into_iter();
+            [Locked, Busy, Prepared, Committed, Aborted, Forgotten, Restoring, Closed].into_iter();
         let status = all.find(|status| *status as i64 == number)?;
         Some(Vote { status, index: LogIndex(index.unsigned_abs()) })
     }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::key_map::KeyMap;
 use crate::keys::{EngineKey, Layout, Record, element_of, element_range, prefix_end, successor};
 use crate::operation::Read;
+use crate::refusal::Refusal;
 use crate::reply::{PairPage, Reply};
 use crate::transaction::fetch::{Fetch, Rows};
 use flin_storage::engine::{self, EngineError, Reader, Visit};
@@ -46,6 +47,9 @@ pub enum Abort {
     /// In a leader's entry: it needs another partition, or takes too long. It has to run in a workspace.
     #[error("the transaction does not fit into one entry")]
     Declined,
+    /// A partition serves no clients.
+    #[error(transparent)]
+    Closed(Refusal),
 }
 
 /// Where a transaction gets its data from. Calls may block.

@@ -19,7 +19,9 @@ pub fn refusal(refusal: Refusal) -> Status {
         | Refusal::NeedsUpgrade
         | Refusal::GroupsFixShards
         | Refusal::SequenceTooSmall => Code::FailedPrecondition,
-        Refusal::Locked | Refusal::Restoring => Code::Unavailable,
+        Refusal::Locked | Refusal::Restoring | Refusal::Standby | Refusal::Demoted => {
+            Code::Unavailable
+        }
         Refusal::NoTopic | Refusal::NoGroup | Refusal::NoStream => Code::NotFound,
         _ => Code::InvalidArgument,
     };

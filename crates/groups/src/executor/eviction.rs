@@ -161,7 +161,7 @@ impl Eviction {
         Some(Search {
             engine: &*executor.engine,
             order: policy.order?,
-            partitions: partitions.filter(|(_, state)| !state.restore.is_running).collect(),
+            partitions: partitions.filter(|(_, state)| state.is_writable()).collect(),
             // No key that was meant to stay is given up for an estimate.
             all_keys: policy.all_keys && self.key_bytes.is_empty(),
             seed: executor.clock.now().0,

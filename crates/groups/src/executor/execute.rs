@@ -416,6 +416,9 @@ impl Execution<'_> {
                     break;
                 }
                 Err((_, Some(Stop::Refused(error)))) => job.refuse(done, error),
+                Err((Abort::Closed(why), None)) => {
+                    job.refuse(done, RequestError::TryLater(why.to_string()));
+                }
                 Err((Abort::Restart, None)) => continue,
                 Err((Abort::Locked, None)) if done == 0 => return Ok(None),
                 Err((Abort::Locked, None) | (_, Some(Stop::Yield))) => break,

@@ -29,7 +29,7 @@ impl Executor {
         let mut due = BTreeSet::new();
         for &(partition, state) in &led {
             let now = self.clock.now().max(state.last_time);
-            if has_due(&*self.engine, partition, state.due_from, now)? {
+            if state.is_writable() && has_due(&*self.engine, partition, state.due_from, now)? {
                 due.insert(partition);
             }
         }
@@ -49,7 +49,7 @@ impl Executor {
     fn index_timers(&self, led: &[LedPartition<'_>]) {
         if self.cluster_view.topology().allows(FeatureLevel::FOURTH) {
             let unfinished = led.iter().filter(|(_, state)| {
-                state.keys > 0 && state.timers_indexed_until < u64::MAX && !state.restore.is_running
+                state.keys > 0 && state.timers_indexed_until < u64::MAX && state.is_writable()
             });
             for (partition, _) in unfinished.take(ESTIMATES_PER_SWEEP) {
                 self.propose(*partition, vec![Write::IndexTimers]);
@@ -77,7 +77,7 @@ impl Executor {
                     estimate_bytes(&*self.engine, (partition, state))?,
                 );
             }
-            if turn < ESTIMATES_PER_SWEEP && state.is_separate() && !state.restore.is_running {
+            if turn < ESTIMATES_PER_SWEEP && state.is_separate() && state.is_writable() {
                 self.propose(partition, vec![Write::Database(DatabaseWrite::CountBytes)]);
             }
         }

@@ -58,7 +58,7 @@ impl LocalPartition {
     /// Tells readers of a state, before a reply that rests on it leaves.
     pub(crate) fn publish(&self, state: &PartitionState) {
         self.last_time.store(state.last_time.0, Ordering::Release);
-        self.has_locks.store(state.transactions.has_locks(), Ordering::Release);
+        self.has_locks.store(holds_readers(state), Ordering::Release);
         self.has_transactions.store(!state.transactions.entries.is_empty(), Ordering::Release);
         *lock(&self.position) = Some(Position::of(state));
     }
@@ -69,7 +69,7 @@ impl LocalPartition {
         // A reader with the time from before a reset would take the keys that follow it for expired.
         let is_reset = self.last_time.swap(state.last_time.0, Ordering::AcqRel) > state.last_time.0;
         // A reader that saw no locks could miss this transaction, and find a write that follows it.
-        let locks = state.transactions.has_locks() && !self.has_locks.swap(true, Ordering::AcqRel);
+        let locks = holds_readers(state) && !self.has_locks.swap(true, Ordering::AcqRel);
         if is_reset || locks {
             self.invalidations.fetch_add(1, Ordering::AcqRel);
         }
@@ -238,4 +238,9 @@ pub(super) fn is_fresh(lease: &Lease, now_us: u64) -> bool {
 pub(crate) fn is_leased(lease: &Lease, now_us: u64) -> bool {
     lease.mark_used();
     lease.is_valid(now_us)
+}
+
+/// Whether a reader has to look at the record: it may have locks, or a role that refuses clients.
+fn holds_readers(state: &PartitionState) -> bool {
+    state.transactions.has_locks() || state.role.refusal().is_some()
 }

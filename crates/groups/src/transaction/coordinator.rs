@@ -212,6 +212,10 @@ impl<R: Requests> Coordinator<R> {
             for (partition, status) in statuses {
                 match status {
                     Ok(Status::Locked) => drop(missing.remove(&partition)),
+                    Ok(Status::Closed) => {
+                        let reason = "this cluster is demoted or a standby, and serves no clients";
+                        return Err(Failure::Request(RequestError::TryLater(reason.into())));
+                    }
                     Ok(Status::Busy) | Err(RequestError::Unknown(_))
                         if clock.monotonic_ms() < deadline_ms => {}
                     Ok(_) | Err(RequestError::Unknown(_)) => {

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use flin_data::operation::{Read, Reply};
+use flin_data::operation::{Read, Refusal, Reply};
 use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Fetch, Rows, Source, TransactionRead};
 use flin_storage::ids::PartitionId;
@@ -34,7 +34,10 @@ impl<R: Requests> Replicas<'_, R> {
                 return Ok(rows);
             }
         }
-        Rows::from_reply(self.read_leader(partition, read).await?).ok_or(Abort::Unavailable)
+        match self.read_leader(partition, read).await? {
+            Reply::Refused(why @ (Refusal::Standby | Refusal::Demoted)) => Err(Abort::Closed(why)),
+            reply => Rows::from_reply(reply).ok_or(Abort::Unavailable),
+        }
     }
 
     fn wait_for<T>(&self, read: impl Future<Output = Result<T, Abort>>) -> Result<T, Abort> {

@@ -2,7 +2,8 @@
 //! and on Redis, beside a client that increments another key.
 
 use std::fmt::Write as _;
-use std::fs::read_to_string;
+use std::fs::{File, read_to_string};
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -28,6 +29,8 @@ const ALLOWED_MS: u64 = 100;
 /// The other client pauses so long between two requests, and goes on for so long after the reply to the command.
 const PAUSE: Duration = Duration::from_millis(1);
 const AFTERMATH: Duration = Duration::from_millis(300);
+/// The pause between two syncs that watch the disk.
+const SYNC_PAUSE: Duration = Duration::from_millis(20);
 /// One `XTRIM` of Flin removes at most so many entries.
 const TRIMMED_MAX: i64 = 100_000;
 /// Values of this size push everything else out of the table in memory.
@@ -93,6 +96,9 @@ struct Times {
     command_ms: u64,
     /// The longest wait of the other client.
     wait_ms: u64,
+    /// The longest sync of a small file on the same disk meanwhile. No durable write is quicker.
+    #[serde(default)]
+    sync_ms: u64,
 }
 
 /// Measures, prints the table and writes the files.
@@ -156,6 +162,7 @@ fn measure(
     let collection = COLLECTIONS.iter().find(|it| it.name == kind).context("a data type")?;
     collection.fill(&mut connection, "a".to_owned(), elements)?;
 
+    let probe = File::create(store.folder().join("probe"))?;
     let (mut results, mut payload) = (Vec::new(), Vec::new());
     for words in commands {
         if flushes {
@@ -171,8 +178,9 @@ fn measure(
             };
         }
 
-        let (times, reply) = beside_counter(&mut other, || Ok(command.query(&mut connection)?))
-            .with_context(|| format!("`{words}` on {}", store.system.title()))?;
+        let (times, reply) =
+            beside_counter(&mut other, &probe, || Ok(command.query(&mut connection)?))
+                .with_context(|| format!("`{words}` on {}", store.system.title()))?;
         println!("{kind}, {}: `{words}`: {times:?}", store.system.title());
         results.push(match reply {
             Value::Int(count) => (times, count),
@@ -189,27 +197,32 @@ fn measure(
 
 fn beside_counter(
     other: &mut Connection,
+    probe: &File,
     command: impl FnOnce() -> Result<Value>,
 ) -> Result<(Times, Value)> {
     let is_over = AtomicBool::new(false);
+    let longest_ms = |pause, step: &mut dyn FnMut() -> Result<()>| {
+        let mut longest = Duration::ZERO;
+        while !is_over.load(Relaxed) {
+            let began = Instant::now();
+            step()?;
+            longest = longest.max(began.elapsed());
+            sleep(pause);
+        }
+        anyhow::Ok(longest.as_millis() as u64)
+    };
+    let mut increment = || Ok(redis::cmd("INCR").arg("counter").exec(other)?);
+    let mut sync = || Ok(probe.write_all_at(&[1; 4_096], 0).and_then(|()| probe.sync_data())?);
     scope(|scope| {
-        let counter = scope.spawn(|| {
-            let mut longest = Duration::ZERO;
-            while !is_over.load(Relaxed) {
-                let began = Instant::now();
-                redis::cmd("INCR").arg("counter").exec(other)?;
-                longest = longest.max(began.elapsed());
-                sleep(PAUSE);
-            }
-            anyhow::Ok(longest)
-        });
+        let counter = scope.spawn(|| longest_ms(PAUSE, &mut increment));
+        let disk = scope.spawn(|| longest_ms(SYNC_PAUSE, &mut sync));
         let (began, reply) = (Instant::now(), command());
         let command_ms = began.elapsed().as_millis() as u64;
         sleep(AFTERMATH);
         is_over.store(true, Relaxed);
 
-        let wait_ms = counter.join().expect("no panic")?.as_millis() as u64;
-        Ok((Times { command_ms, wait_ms }, reply?))
+        let [wait_ms, sync_ms] = [counter, disk].map(|thread| thread.join().expect("no panic"));
+        Ok((Times { command_ms, wait_ms: wait_ms?, sync_ms: sync_ms? }, reply?))
     })
 }
 
@@ -228,11 +241,14 @@ fn figures(Report { host, flin, redis, elements, elections, rows }: &Report) -> 
     for row @ Row { kind, command, fresh, flushed, redis } in rows {
         let [fresh_wait, flushed_wait] =
             [*fresh, *flushed].map(|times| match is_late(row, times) {
+                true if times.sync_ms > 0 => {
+                    format!("**{}** (disk {})", times.wait_ms, times.sync_ms)
+                }
                 true => format!("**{}**", times.wait_ms),
                 false => times.wait_ms.to_string(),
             });
         let name = command.split(' ').next().unwrap_or_default();
-        let (flin_ms, Times { command_ms, wait_ms }) =
+        let (flin_ms, Times { command_ms, wait_ms, .. }) =
             (fresh.command_ms.max(flushed.command_ms), redis);
         writeln!(text, "| {kind} | `{name}` | {fresh_wait} | {flushed_wait} | {wait_ms} | {flin_ms} | {command_ms} |").expect(STRINGS);
     }

@@ -30,7 +30,7 @@ impl fmt::Display for Written {
     }
 }
 
-pub(super) struct Session(Connection);
+pub(super) struct Session(pub(super) Connection);
 
 impl Session {
     pub(super) async fn open(cluster: &FlinCluster) -> Result<Self> {

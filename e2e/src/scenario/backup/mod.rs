@@ -3,6 +3,7 @@
 
 mod data;
 pub(super) mod settings;
+pub(super) mod standby;
 
 use std::time::Duration;
 

@@ -162,7 +162,11 @@ async fn change_operator_password(namespace: &TestNamespace) -> Result<()> {
     change_secret(namespace, &name, json!({"state.json": state.to_string()})).await
 }
 
-async fn create_secret(namespace: &TestNamespace, name: &str, values: Value) -> Result<()> {
+pub(super) async fn create_secret(
+    namespace: &TestNamespace,
+    name: &str,
+    values: Value,
+) -> Result<()> {
     let secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",

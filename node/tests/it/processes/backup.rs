@@ -28,17 +28,17 @@ use crate::processes::stored_data::backup::{READS, WRITES, command, encrypted};
 use crate::processes::stored_data::format_4;
 
 /// Changes keys of several partitions, once for each argument.
-const TRANSFER: &str = "EVAL if~redis.call('SADD','done',ARGV[1])==1~then~redis.call('DECR','a')~redis.call('INCR','b')~\
+pub const TRANSFER: &str = "EVAL if~redis.call('SADD','done',ARGV[1])==1~then~redis.call('DECR','a')~redis.call('INCR','b')~\
                         redis.call('Q.PUSH','journal',ARGV[1])~end 0";
 
-type Remote = GrpcCluster<fn(Request<()>) -> Result<Request<()>, Status>>;
+pub type Remote = GrpcCluster<fn(Request<()>) -> Result<Request<()>, Status>>;
 
-async fn say<T: FromRedisValue>(redis: &MultiplexedConnection, line: &str) -> T {
+pub async fn say<T: FromRedisValue>(redis: &MultiplexedConnection, line: &str) -> T {
     let command = command(line);
     retried(|| async { command.query_async(&mut redis.clone()).await }).await
 }
 
-async fn say_all(redis: &MultiplexedConnection, lines: &[&str]) -> String {
+pub async fn say_all(redis: &MultiplexedConnection, lines: &[&str]) -> String {
     let mut replies = String::new();
     for line in lines {
         replies += &format!("{line}: {:?}\n", say::<Value>(redis, line).await);
@@ -46,11 +46,11 @@ async fn say_all(redis: &MultiplexedConnection, lines: &[&str]) -> String {
     replies
 }
 
-async fn start(nodes: usize, partitions: u16) -> (Cluster, Remote, MultiplexedConnection) {
+pub async fn start(nodes: usize, partitions: u16) -> (Cluster, Remote, MultiplexedConnection) {
     connect(Cluster::start(nodes, partitions, &[]).await, nodes).await
 }
 
-async fn connect(cluster: Cluster, nodes: usize) -> (Cluster, Remote, MultiplexedConnection) {
+pub async fn connect(cluster: Cluster, nodes: usize) -> (Cluster, Remote, MultiplexedConnection) {
     cluster.wait_for(0, |answer| settled(answer, nodes)).await;
     let channel = Connector::plain().lazy_channel(&cluster.grpc_endpoint(0).timeout(TIMEOUT));
     let redis = cluster.redis(0).await;

@@ -25,6 +25,7 @@ pub const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 /// The nodes of one cluster, in a directory that goes with it. The first ones found it as nodes 1..=n.
 pub struct Cluster {
+    pub id: &'static str,
     directory: TempDir,
     partitions: u16,
     founders: usize,
@@ -97,7 +98,7 @@ impl Cluster {
         let nodes = places.into_iter().map(|place| Node::new(place, version)).collect();
         let directory = tempfile::tempdir().expect("a temporary directory");
         let settings = settings.to_vec();
-        Cluster { directory, partitions, founders: count, settings, nodes }
+        Cluster { id: CLUSTER_ID, directory, partitions, founders: count, settings, nodes }
     }
 
     /// Starts the first nodes, and returns once they serve.
@@ -119,7 +120,7 @@ impl Cluster {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let mut admin = self.wait_for(0, |answer| answer.leaderless == 0).await;
-            let request = ConfirmFormedRequest { cluster_id: CLUSTER_ID.into() };
+            let request = ConfirmFormedRequest { cluster_id: self.id.into() };
             match admin.confirm_formed(request).await {
                 Ok(_) => return,
                 Err(status) if status.code() == tonic::Code::Unavailable => {
@@ -420,7 +421,7 @@ impl Cluster {
             })
             .collect();
         let file = json!({
-            "clusterId": CLUSTER_ID,
+            "clusterId": self.id,
             "partitions": self.partitions,
             "replicationFactor": if self.founders < 3 { 1 } else { 3 },
             "phase": phase,

@@ -32,6 +32,7 @@ mod scheduling;
 mod snapshots;
 mod soak;
 mod stalls;
+mod standby;
 mod status;
 mod stored_data;
 mod storm;

@@ -2,15 +2,14 @@
 
 use flin_crds::{FlinBackupSchedule, LogArchive};
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use kube::{Client, ResourceExt};
+use kube::ResourceExt;
 use serde::Deserialize;
 
-use super::deployment::{PodSettings, deployment};
+use super::PodSettings;
 use crate::apply::Applier;
-use crate::backup::history::ANNOTATION_FINGERPRINT;
+use crate::backup::deployment::{current_pod, diagnose};
 use crate::backup::output;
 use crate::backup::pod::unique_name;
 use crate::observe::read;
@@ -66,18 +65,14 @@ pub(super) async fn reconcile(
     };
     let arguments =
         vec!["archive".to_owned(), format!("--every={}s", settings.archive.interval_seconds)];
-    let desired = deployment(schedule, &name, arguments, &settings.pod)?;
+    let desired = settings.pod.deployment(schedule, &name, arguments)?;
     if let Err(error) = applier.apply(&desired, observed.as_ref()).await {
         return Ok(ArchiveHealth::Behind(error.refusal().ok_or(error)?));
     }
 
     // What a pod with other settings has archived cannot be restored with these.
     let pods = output::pods(client, &namespace, &name).await?;
-    let pod = pods.iter().find(|pod| {
-        let fingerprint = pod.annotations().get(ANNOTATION_FINGERPRINT);
-        pod.metadata.deletion_timestamp.is_none()
-            && fingerprint.is_some_and(|fingerprint| fingerprint == settings.pod.fingerprint)
-    });
+    let pod = current_pod(&pods, settings.pod.fingerprint);
     if let Some(report) = output::last_report::<Report>(client, pod).await {
         // The status stores whole seconds.
         *until = Timestamp::from_second(report.archived_until.0.as_second()).ok().map(Time);
@@ -97,18 +92,4 @@ pub(super) async fn reconcile(
         let message = format!("recent writes are not archived: see the log of Deployment {name}");
         ArchiveHealth::Behind(message)
     })
-}
-
-/// Why the archive has no pod, or why its pod does not run.
-async fn diagnose(
-    client: &Client,
-    deployment: Option<&Deployment>,
-    pod: Option<&Pod>,
-) -> Option<String> {
-    if let Some(pod) = pod {
-        return output::diagnose(client, pod).await;
-    }
-    let mut conditions = deployment?.status.as_ref()?.conditions.iter().flatten();
-    // The condition is removed when it is no longer true.
-    conditions.find(|one| one.type_.as_deref() == Some("ReplicaFailure"))?.message.clone()
 }

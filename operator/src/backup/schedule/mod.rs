@@ -6,8 +6,6 @@
 
 mod archive;
 mod cron;
-mod deployment;
-mod fingerprint;
 mod plan;
 mod watch;
 
@@ -19,23 +17,25 @@ use flin_crds::{
     FlinBackup, FlinBackupSchedule, FlinBackupScheduleStatus, FlinBackupSpec, TransferPhase,
     condition, names, reason,
 };
+use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::runtime::controller::Action;
 use kube::{Api, Client, ResourceExt};
 
 use super::context::Context;
-use super::pod::{PodBuilder, is_owned_by, labels, owned_by};
+use super::deployment::deployment;
+use super::fingerprint::fingerprint;
+use super::pod::{PodBuilder, Task, is_owned_by, labels, owned_by};
 use super::{guards, history};
-use crate::apply::Applier;
+use crate::apply::{self, Applier};
 use crate::collection::NotReady;
 use crate::observe;
+use crate::pod_template::PodPatch;
 use crate::reconcile::{Error, guarded_client};
 use crate::status::ConditionStatus::{False, True};
 use crate::status::{ConditionState, with_stalled};
 use archive::{ArchiveGoal, ArchiveHealth, ArchiveSettings};
-use deployment::PodSettings;
-use fingerprint::fingerprint;
 use plan::{Occasion, Plan, PlanInput, plan};
 
 const REQUEUE_SECONDS_MIN: i64 = 3;
@@ -46,6 +46,27 @@ const REQUEUE_SECONDS_MAX: i64 = 10;
 struct Source {
     pods: PodBuilder,
     fingerprint: String,
+}
+
+/// What the pod of a schedule's Deployment is made from.
+#[derive(Clone, Copy)]
+struct PodSettings<'a> {
+    pods: &'a PodBuilder,
+    patch: Option<&'a PodPatch>,
+    fingerprint: &'a str,
+}
+
+impl PodSettings<'_> {
+    fn deployment(
+        &self,
+        schedule: &FlinBackupSchedule,
+        name: &str,
+        arguments: Vec<String>,
+    ) -> Result<Deployment, apply::Error> {
+        let (store, patch) = (&schedule.spec.store, self.patch);
+        let task = Task { name, store, arguments, patch, scratch: None };
+        deployment(schedule, self.pods, task, self.fingerprint)
+    }
 }
 
 /// One pass over a schedule. Returns when to do the next.

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use serde::Deserialize;
 use tracing::warn;
 
-use super::deployment::{PodSettings, deployment};
+use super::PodSettings;
 use crate::apply::Applier;
 use crate::backup::output;
 use crate::backup::pod::unique_name;
@@ -41,7 +41,7 @@ pub(super) async fn reconcile(
     };
 
     let desired =
-        deployment(schedule, &name, vec!["watch".to_owned(), backup.to_owned()], &settings)?;
+        settings.deployment(schedule, &name, vec!["watch".to_owned(), backup.to_owned()])?;
     if let Err(error) = applier.apply(&desired, observed.as_ref()).await {
         let refusal = error.refusal().ok_or(error)?;
         warn!(%name, %refusal, "cannot watch the store");

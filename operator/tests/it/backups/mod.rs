@@ -7,6 +7,7 @@ mod schedules;
 mod settings;
 mod single;
 mod stalls;
+mod standbys;
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ fn new_cluster() -> TestCluster {
     TestCluster::with_spec(json!({"storage": {"size": "2Gi"}, "bootstrap": bootstrap()}))
 }
 
-fn serves_clients(test: &TestCluster) -> bool {
+pub(super) fn serves_clients(test: &TestCluster) -> bool {
     test.field(SERVICE, "/spec/selector") == json!(flin_crds::names::selector("demo"))
 }
 

@@ -38,11 +38,10 @@ impl Job {
                 repository.verify(&options.selection(name.as_ref()))?,
                 None,
             )),
-            Task::Restore { name, time, scratch } => {
-                let (selection, scratch) = (
-                    options.selection(name.as_ref()),
-                    scratch.clone().unwrap_or_else(std::env::temp_dir),
-                );
+            Task::Restore { follow: true, scratch, .. } => self.follow(&scratch.folder())?,
+            Task::Promote { force, scratch } => self.promote(*force, &scratch.folder())?,
+            Task::Restore { name, time, scratch, .. } => {
+                let (selection, scratch) = (options.selection(name.as_ref()), scratch.folder());
                 // A wrong path is found without a cluster.
                 repository.store.check_exists()?;
                 let restored = repository.restore(
@@ -69,8 +68,20 @@ impl Job {
         })
     }
 
-    fn connect(&self) -> Result<GrpcCluster<AuthInterceptor>, Failure> {
+    pub fn connect(&self) -> Result<GrpcCluster<AuthInterceptor>, Failure> {
         Ok(GrpcCluster::new(self.open_channel()?, Handle::current()))
+    }
+
+    /// The connection may lead to a machine that is gone, or the file of CAs may have changed.
+    pub fn reconnect(&self, cluster: &GrpcCluster<AuthInterceptor>) -> Result<(), Failure> {
+        match self.open_channel() {
+            Ok(channel) => cluster.set_channel(channel),
+            Err(failure @ Failure::Password { .. }) => {
+                return Err(Error::Denied(failure.to_string()).into());
+            }
+            Err(failure) => failure.report(),
+        }
+        Ok(())
     }
 
     /// Finds a wrong address or password at once; later calls are repeated for a minute.
@@ -131,14 +142,7 @@ impl Job {
                 Err(error @ Error::Denied(_)) => return Err(error.into()),
                 Err(error @ Error::Unavailable(_)) => {
                     eprintln!("flin: {error}; trying again");
-                    // The connection may lead to a machine that is gone, or the file of CAs may have changed.
-                    match self.open_channel() {
-                        Ok(channel) => cluster.set_channel(channel),
-                        Err(failure @ Failure::Password { .. }) => {
-                            return Err(Error::Denied(failure.to_string()).into());
-                        }
-                        Err(failure) => failure.report(),
-                    }
+                    self.reconnect(&cluster)?;
                 }
                 Err(error) if error.is_transient() => eprintln!("flin: {error}; trying again"),
                 Err(error) => return Err(error.into()),

@@ -3,6 +3,7 @@
 mod job;
 mod options;
 mod report;
+mod standby;
 
 use std::panic::resume_unwind;
 use std::time::Duration;

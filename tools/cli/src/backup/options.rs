@@ -84,9 +84,19 @@ pub(crate) enum Task {
         /// The time to restore, as in 2026-03-01T12:00:00Z, or `latest`; else that of the backup
         #[arg(long, value_parser = parse_time)]
         time: Option<Until>,
-        /// A folder with room for the log and the keys that it changes; else the one for temporary files
-        #[arg(long, env = "FLIN_BACKUP_SCRATCH", value_name = "FOLDER")]
-        scratch: Option<PathBuf>,
+        /// Keep the cluster as a standby of the archive until you interrupt it. It needs as many partitions as the source
+        #[arg(long, conflicts_with_all = ["name", "time"])]
+        follow: bool,
+        #[command(flatten)]
+        scratch: Scratch,
+    },
+    /// Open a standby for clients, once it has all writes of its source, which `flin cluster demote` ends
+    Promote {
+        /// Do not wait for the source. Writes that are not in the archive are lost, or that the standby lacks if the store is away
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        scratch: Scratch,
     },
     /// Delete old backups with their logs; the newest stays, and so does the last that can be restored
     Prune(Keep),
@@ -95,6 +105,19 @@ pub(crate) enum Task {
         /// The backup
         name: String,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Scratch {
+    /// A folder with room for the log and the keys that it changes; else the one for temporary files
+    #[arg(long, env = "FLIN_BACKUP_SCRATCH", value_name = "FOLDER")]
+    scratch: Option<PathBuf>,
+}
+
+impl Scratch {
+    pub fn folder(&self) -> PathBuf {
+        self.scratch.clone().unwrap_or_else(std::env::temp_dir)
+    }
 }
 
 #[derive(Debug, Args)]

@@ -31,6 +31,7 @@ pub(super) enum Report {
     Archived {
         archived_until: Option<String>,
     },
+    Standby(Standby),
     Watched {
         watched: String,
         /// `None` if the store has not answered yet.
@@ -42,6 +43,34 @@ pub(super) enum Report {
     Deleted {
         deleted: Vec<String>,
     },
+}
+
+/// A standby after a round, or after its promotion.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(super) struct Standby {
+    pub promoted: bool,
+    /// The cluster id of the source, and the moment of it that a promotion gives; `None` while none would work.
+    pub source: Option<String>,
+    pub data_time: Option<String>,
+    /// Why it does not go on.
+    pub problem: Option<String>,
+    /// Why it has last begun again with a full backup.
+    pub reloaded_because: Option<String>,
+}
+
+impl Standby {
+    fn describe(&self) -> String {
+        let mut text = match (&self.data_time, self.promoted) {
+            (Some(time), true) => format!("promoted with the data as of {time}"),
+            (Some(time), false) => format!("the standby has the data as of {time}"),
+            (None, _) => "the standby cannot be promoted yet".into(),
+        };
+        text.extend(
+            self.reloaded_because.iter().map(|why| format!("; it began again after: {why}")),
+        );
+        text.extend(self.problem.iter().map(|problem| format!("; {problem}")));
+        text + "\n"
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -151,6 +180,7 @@ impl Printable for Report {
             Report::Archived { archived_until } => {
                 format!("archived until {}\n", or_none(archived_until.as_ref()))
             }
+            Report::Standby(standby) => standby.describe(),
             Report::Watched { watched, exists } => match exists {
                 Some(true) => format!("{watched} is in the store\n"),
                 Some(false) => format!("{watched} is not in the store\n"),

@@ -1,5 +1,6 @@
 //! `flin cluster`: one file for each command.
 
+mod demote;
 mod drain;
 mod finalize;
 mod form;
@@ -96,6 +97,12 @@ pub(crate) enum Task {
     /// time has caught up. Correct the clocks first. Times to live and leases that began while the time was ahead keep their far
     /// ends. Repeating it does no harm.
     ResetTime,
+    /// Refuse all clients, so that a standby can take over without losing a write
+    ///
+    /// The cluster keeps its data, and its archive has to go on. Repeating it does no harm.
+    ///
+    /// Where the operator runs, set `spec.demoted` of the FlinCluster instead.
+    Demote(demote::Options),
 }
 
 /// Runs a command, and prints its result.
@@ -118,6 +125,7 @@ pub(crate) async fn run(
         Task::Remove(options) => remove::run(connection, format, &options).await,
         Task::Recover(options) => recover::run(connection, format, &options).await,
         Task::Finalize => finalize::run(connection, format).await,
+        Task::Demote(options) => demote::run(connection, format, &options).await,
         Task::ResetTime => reset_time::run(connection, format).await,
     }
 }

@@ -113,6 +113,10 @@ impl Backup for EmptyNode {
     async fn restore(&self, _: Request<RestoreRequest>) -> RpcResult<RestoreResponse> {
         Err(Status::unimplemented("restore"))
     }
+
+    async fn set_demoted(&self, _: Request<SetDemotedRequest>) -> RpcResult<SetDemotedResponse> {
+        Err(Status::unimplemented("set_demoted"))
+    }
 }
 
 #[test]

@@ -63,6 +63,16 @@ impl Drop for Server {
 }
 
 #[test]
+fn listing_begins_after_a_name_and_stays_in_its_folder() {
+    let server = Server::start();
+    let store = server.store("backups/demo", SECRET);
+    for name in ["log/01-a", "log/02-a", "log/03-a", "rows/04-a"] {
+        store.put(name, "content".into()).unwrap();
+    }
+    assert_eq!(store.list_after("log", "02").unwrap(), ["02-a", "03-a"]);
+}
+
+#[test]
 fn encrypted_backup_and_its_log_are_restored_into_other_partitions() {
     let server = Server::start();
     let passphrase = Passphrase::new("a passphrase for tests").unwrap().without_stretching();

@@ -61,6 +61,7 @@ fn recording_of_level_2_has_every_write_of_that_level() {
         "DatabaseWrite::ResetTime",
         "QueueWrite::Remove",
         "RestoreWrite::InquireFormat4",
+        "RestoreWrite::Standby",
     ]);
 }
 
@@ -82,6 +83,7 @@ fn recordings_have_every_write_of_level_3() {
         "DatabaseWrite::ResetTime",
         "QueueWrite::Remove",
         "RestoreWrite::InquireFormat4",
+        "RestoreWrite::Standby",
     ]);
 }
 
@@ -166,7 +168,7 @@ impl Coverage {
                 Lock Unlock Stage Prepare PrepareFlush Inquire Finish Forget
             },
             Write::Restore { write, .. } => note! { self, write, RestoreWrite:
-                Inquire InquireFormat3 InquireFormat4 Begin Rows Finish
+                Inquire InquireFormat3 InquireFormat4 Begin Rows Finish Standby
             },
             Write::Database(write) => note! { self, write, DatabaseWrite:
                 Flush Remove CountBytes Evict ResetTime

@@ -73,6 +73,7 @@ impl<R: Requests> Coordinator<R> {
         };
         let index = |result: BatchResult| match result?.as_slice() {
             [Reply::Int(index)] => Ok(LogIndex(index.unsigned_abs())),
+            [Reply::Refused(why)] => Err(RequestError::TryLater(why.to_string())),
             _ => Err(RequestError::TryLater("a partition sent no index".into())),
         };
         let results = self.participants.requests.run_all(all.iter().map(batch).collect()).await;

@@ -138,15 +138,8 @@ impl Storm {
         self.healthy().await;
         let verdict = self.read_and_judge(0..self.objects.end).await;
         // A node that is ready has applied all that was committed before it started, and no client wrote since.
-        let data: Vec<_> = (0..self.nodes()).map(|node| self.cluster.data(node)).collect();
-        let settle_and_stop = async |start| {
-            if start == replicas::Start::Stopped {
-                (0..self.nodes()).for_each(|node| self.launch(node));
-                self.healthy().await;
-            }
-            self.cluster.terminate_all().await;
-        };
-        let records = replicas::stop_and_compare(&data, PARTITIONS, settle_and_stop).await;
+        let nodes = self.nodes();
+        let records = replicas::stop_and_compare(&mut self.cluster, nodes, PARTITIONS).await;
         for node in 0..self.nodes() {
             let log = self.cluster.log(node);
             assert!(!log.contains("panicked at"), "a thread of node {node} panicked:\n{log}");

@@ -10,6 +10,9 @@ use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_storage::engine::Reader;
 use flin_storage::ids::PartitionId;
 
+use crate::processes::cluster::Cluster;
+use crate::processes::settled;
+
 /// How many replicas every group has.
 const REPLICAS: usize = 3;
 
@@ -51,27 +54,21 @@ pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
     count
 }
 
-/// Compares the replicas once `settle_and_stop` has ended all nodes. It is called again, and has to start them first, if a timer has
-/// fired while they ended one after the other.
-pub async fn stop_and_compare(
-    data: &[PathBuf],
-    partitions: u16,
-    mut settle_and_stop: impl AsyncFnMut(Start),
-) -> usize {
-    settle_and_stop(Start::Running).await;
+/// Ends all `nodes`, and compares their replicas. It starts them again first if a timer has fired while they ended one after the other.
+pub async fn stop_and_compare(cluster: &mut Cluster, nodes: usize, partitions: u16) -> usize {
+    let data = Vec::from_iter((0..nodes).map(|node| cluster.data(node)));
+    cluster.terminate_all().await;
     for _ in 0..2 {
-        if !have_same_last_write(data, partitions) {
-            settle_and_stop(Start::Stopped).await;
+        if !have_same_last_write(&data, partitions) {
+            (0..nodes).for_each(|node| cluster.launch(node));
+            cluster.ready().await;
+            for node in 0..nodes {
+                cluster.ask(node, |answer| settled(answer, nodes)).await;
+            }
+            cluster.terminate_all().await;
         }
     }
-    assert_alike(data, partitions)
-}
-
-/// Whether the nodes have to be started.
-#[derive(PartialEq)]
-pub enum Start {
-    Running,
-    Stopped,
+    assert_alike(&data, partitions)
 }
 
 fn have_same_last_write(data: &[PathBuf], partitions: u16) -> bool {

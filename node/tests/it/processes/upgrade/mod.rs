@@ -251,15 +251,8 @@ impl Upgrade {
 
     /// Stops all nodes, and compares the replicas on their disks. No client writes meanwhile.
     async fn compare_replicas(&mut self) {
-        let data: Vec<PathBuf> = (0..NODES).map(|node| self.cluster.data(node)).collect();
-        let settle_and_stop = async |start| {
-            if start == replicas::Start::Stopped {
-                (0..NODES).for_each(|node| self.cluster.launch(node));
-            }
-            self.all_settled().await;
-            self.cluster.terminate_all().await;
-        };
-        let records = replicas::stop_and_compare(&data, PARTITIONS, settle_and_stop).await;
+        self.all_settled().await;
+        let records = replicas::stop_and_compare(&mut self.cluster, NODES, PARTITIONS).await;
         for node in 0..NODES {
             let log = self.cluster.log(node);
             assert!(!log.contains("panicked at"), "a thread of node {node} panicked:\n{log}");

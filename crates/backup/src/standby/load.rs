@@ -1,0 +1,130 @@
+//! Fills a standby with the snapshots of a backup.
+
+use flin_data::restore::Row;
+use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
+use flin_storage::ids::FeatureLevel;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::cursor::Cursor;
+use super::partitions::{FIRST, Partitions};
+use super::{Follower, logs};
+use crate::error::{Error, Result};
+use crate::format::manifest::{Manifest, Snapshot};
+use crate::format::payload::Part;
+use crate::objects::{Objects, part_path};
+use crate::progress::Progress;
+
+impl<'a> Follower<'a> {
+    /// Loads the newest backup, or goes on with that, and takes the first round.
+    pub(super) fn load_newest(&mut self) -> Result<()> {
+        let own_id = Partitions::of(self.target)?.cluster_id;
+        let backup = &self.backups.newest(self.cluster_id.as_deref(), &own_id)?;
+        let (partitions, phases) = self.begin(backup)?;
+
+        let (objects, progress) = (self.backups.open(backup)?, &*self.repository.progress);
+        progress.begin(partitions.count);
+        partitions.map(|partition| {
+            let at = usize::from(partition.0);
+            if phases[at] == StandbyPhase::Loading {
+                send_snapshot(&partitions, &objects, &backup.snapshots[at], progress)?;
+            }
+            progress.finish_partition();
+            Ok(())
+        })?;
+
+        let cursor = Cursor::at_snapshots(backup);
+        let span = logs::next_span(&cursor, backup, objects.chunks()?);
+        let span = span.ok_or_else(|| objects.incomplete())?;
+        self.take_round(&partitions, &cursor, (&objects, backup), &span).map(drop)
+    }
+
+    /// Empties the partitions that have not begun with `backup`, and returns the phases of all.
+    pub(super) fn begin(
+        &mut self,
+        backup: &Manifest,
+    ) -> Result<(Partitions<'a>, Vec<StandbyPhase>)> {
+        let partitions = Partitions::of(self.target)?.with_id(xxh3_64(backup.id.as_bytes()).max(1));
+        check_fit(backup, &partitions)?;
+        let (objects, statuses) = (self.backups.open(backup)?, partitions.inquire()?);
+        let replaced = statuses.iter().zip(&backup.snapshots).map(|(it, of)| replaced(it, of));
+        let replaced = replaced.collect::<Result<Vec<_>>>()?;
+        if replaced[0] != partitions.id && !statuses.iter().all(|status| status.is_empty) {
+            self.verify(backup, &objects)?;
+        }
+
+        (self.current, self.moment) = (None, None);
+        partitions.step(FIRST, StandbyWrite::Begin { replaces: replaced[0] })?;
+        let phases = partitions.map(|partition| {
+            let replaces = replaced[usize::from(partition.0)];
+            Ok(partitions.step(partition, StandbyWrite::Begin { replaces })?.phase)
+        })?;
+        Ok((partitions, phases))
+    }
+
+    /// No data is given up for a backup that cannot be read to its end.
+    fn verify(&mut self, backup: &Manifest, objects: &Objects<'_>) -> Result<()> {
+        if let Some((_, reason)) = self.unreadable.as_ref().filter(|(id, _)| *id == backup.id) {
+            return Err(Error::Refused(reason.clone()));
+        }
+        // Progress would look like that of a load, during which no promotion works.
+        let verified =
+            self.repository.decode_all(backup, objects, &self.repository.progress.unseen());
+        if let Some(error) = verified.as_ref().err().filter(|error| !error.is_transient()) {
+            self.unreadable = Some((backup.id.clone(), error.to_string()));
+        }
+        verified
+    }
+}
+
+fn check_fit(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
+    let (needed, count) = (backup.partitions(), standby.count);
+    Err(Error::Refused(if backup.cluster_id == standby.cluster_id {
+        "a cluster cannot follow its own archive".into()
+    } else if needed != count {
+        format!(
+            "a standby needs the {needed} partitions of its source, and this cluster has {count}"
+        )
+    } else if backup.feature_level < FeatureLevel::THIRD {
+        "the source needs a finalized upgrade to 0.3.0 or later, and a backup after that".into()
+    } else {
+        return standby.check_level(backup);
+    }))
+}
+
+/// What `snapshot` replaces in a partition, see [`StandbyWrite::Begin`].
+fn replaced(status: &StandbyStatus, snapshot: &Snapshot) -> Result<u64> {
+    match status.role {
+        Role::Primary if status.is_empty => Ok(0),
+        Role::Standby(ref standby) => Ok(standby.id),
+        Role::Demoted { token } if snapshot.succeeds == Some(token) => Ok(token),
+        Role::Demoted { .. } => Err(Error::Refused(
+            "the newest backup is not of a standby that has taken over from this cluster, which therefore keeps its data: \
+             make a backup of that standby after its planned promotion"
+                .into(),
+        )),
+        Role::Primary | Role::Promoted { .. } => Err(Error::Refused(
+            "the cluster is in use, and keeps its data: a standby begins as a new cluster, or as the demoted source of a planned switch"
+                .into(),
+        )),
+    }
+}
+
+fn send_snapshot(
+    partitions: &Partitions<'_>,
+    objects: &Objects<'_>,
+    snapshot: &Snapshot,
+    progress: &Progress,
+) -> Result<()> {
+    let mut record = Vec::new();
+    for number in 0..snapshot.parts {
+        let path = part_path(snapshot, number);
+        let part: Part = objects.get(&path)?;
+        record.extend_from_slice(&part.state);
+        for page in part.pages {
+            progress.add_bytes(page.len())?;
+            let rows = Row::decode_page(page).map_err(|error| Error::damaged(&path, error))?;
+            partitions.step(snapshot.partition, StandbyWrite::Load(rows))?;
+        }
+    }
+    partitions.step(snapshot.partition, StandbyWrite::Start(record.into())).map(drop)
+}

@@ -1,0 +1,95 @@
+//! Sends steps to the partitions of a standby.
+
+use flin_data::keys::PartitionState;
+use flin_data::operation::{Refusal, Write};
+use flin_data::restore::RestoreWrite;
+use flin_data::standby::{Role, Standby, StandbyPhase, StandbyStatus, StandbyWrite};
+use flin_storage::ids::{FeatureLevel, PartitionId};
+
+use crate::cluster::{Positions, StandbyTarget};
+use crate::error::{Error, Result};
+use crate::format::manifest::Manifest;
+use crate::parallel;
+
+/// The partition that decides. It is the first to begin, and the last to open.
+pub(super) const FIRST: PartitionId = PartitionId(0);
+
+/// The partitions of a standby that has begun with one backup.
+#[derive(Clone)]
+pub(super) struct Partitions<'a> {
+    target: &'a dyn StandbyTarget,
+    /// The cluster's own id.
+    pub cluster_id: String,
+    pub count: usize,
+    feature_level: FeatureLevel,
+    /// See [`Standby::id`].
+    pub id: u64,
+}
+
+impl<'a> Partitions<'a> {
+    /// Those of `target`. They can only be inquired before they have an [id](Partitions::with_id).
+    pub fn of(target: &'a dyn StandbyTarget) -> Result<Self> {
+        let Positions { cluster_id, ends, feature_level, .. } = target.positions()?;
+        Ok(Partitions { target, cluster_id, count: ends.len(), feature_level, id: 1 })
+    }
+
+    pub fn with_id(self, id: u64) -> Self {
+        Partitions { id, ..self }
+    }
+
+    /// Checks that the nodes can apply the log of `backup`.
+    pub fn check_level(&self, backup: &Manifest) -> Result<()> {
+        if backup.feature_level <= self.feature_level {
+            return Ok(());
+        }
+        Err(Error::Refused(format!(
+            "the archive has feature level {}: upgrade the standby, and finalize that",
+            backup.feature_level
+        )))
+    }
+
+    /// The results of `work` in all partitions.
+    pub fn map<T: Send>(&self, work: impl Fn(PartitionId) -> Result<T> + Sync) -> Result<Vec<T>> {
+        let all = Vec::from_iter((0..).map(PartitionId).take(self.count));
+        parallel::map(&all, |partition| work(*partition))
+    }
+
+    pub fn inquire(&self) -> Result<Vec<StandbyStatus>> {
+        self.map(|partition| self.send(partition, StandbyWrite::Inquire))
+    }
+
+    pub fn send(&self, partition: PartitionId, step: StandbyWrite) -> Result<StandbyStatus> {
+        let write = Write::Restore { id: self.id, write: RestoreWrite::Standby(step) };
+        let reply = self.target.restore_in(partition, write)?;
+        if reply == Refusal::NeedsUpgrade.into() {
+            return Err(Error::Refused(Refusal::NeedsUpgrade.to_string()));
+        }
+        let unknown = || Error::Unavailable(format!("partition {partition} has sent no status"));
+        StandbyStatus::from_reply(reply).ok_or_else(unknown)
+    }
+
+    /// Sends a step to a partition that has to be of this standby afterwards.
+    pub fn step(&self, partition: PartitionId, step: StandbyWrite) -> Result<Standby> {
+        self.standby(partition, self.send(partition, step)?.role)
+    }
+
+    pub fn standby(&self, partition: PartitionId, role: Role) -> Result<Standby> {
+        match role {
+            Role::Standby(standby) if standby.id != self.id => Err(overtaken()),
+            Role::Standby(standby) if standby.phase == StandbyPhase::Diverged => {
+                Err(Error::StandbyDiverged(partition))
+            }
+            Role::Standby(standby) => Ok(*standby),
+            _ => Err(overtaken()),
+        }
+    }
+}
+
+/// See [`Standby::source`].
+pub(super) fn source_of(standby: &Standby) -> Result<PartitionState> {
+    standby.source().map_err(|error| Error::Refused(format!("use a newer program: {error}")))
+}
+
+pub(super) fn overtaken() -> Error {
+    Error::Unavailable("a client, another follower or a promotion has changed the standby".into())
+}

@@ -1,0 +1,131 @@
+//! Opens a standby for clients.
+//!
+//! It completes the last round, closes the first partition to further ones, and ends the transactions of the source by the rule of a
+//! restore. Only then do the partitions open. Each step may be repeated: a transaction that is finished in some partitions gets the
+//! same outcome in the others.
+
+use flin_data::keys::PartitionState;
+use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
+use flin_data::transaction::Phase;
+
+use super::cursor::Cursor;
+use super::partitions::{FIRST, Partitions, overtaken, source_of};
+use super::{Follower, Found, Moment, OnGap, Round};
+use crate::error::{Error, Result};
+use crate::restore::cut;
+
+/// The source may have given out ids and versions after the moment of the standby. A promotion skips those of so many entries in each
+/// partition, which is an hour of writes without a pause.
+const SKIPPED_INDEXES: u64 = 1 << 24;
+
+impl Follower<'_> {
+    /// Whether the cluster is being promoted, or was.
+    ///
+    /// # Errors
+    /// Those of the cluster.
+    pub fn has_begun_promotion(&mut self) -> Result<bool> {
+        Ok(matches!(self.inquire()?, Found::Promoting(..) | Found::Promoted(_)))
+    }
+
+    /// Checks that a follower has made the cluster a standby.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if none has, and those of the cluster.
+    pub fn check_standby(&self) -> Result<()> {
+        match Partitions::of(self.target)?.send(FIRST, StandbyWrite::Inquire)?.role {
+            Role::Standby(_) => Ok(()),
+            _ => Err(Error::Refused("the cluster is no standby".into())),
+        }
+    }
+
+    /// Whether the source was demoted at the moment of the standby, which then has all its writes.
+    ///
+    /// # Errors
+    /// Those of the cluster.
+    pub fn has_demotion(&self) -> Result<bool> {
+        let Some((partitions, _)) = &self.current else { return Ok(false) };
+        let sources = sources(&partitions.inquire()?)?;
+        Ok(sources.iter().all(|source| matches!(source.role, Role::Demoted { .. })))
+    }
+
+    /// Takes what the archive has up to `time_ms`. It never discards the data of the standby.
+    ///
+    /// # Errors
+    /// As [`Follower::round`].
+    pub fn catch_up(&mut self, time_ms: u64) -> Result<()> {
+        if matches!(self.inquire()?, Found::Following(..)) {
+            while self.next_round(OnGap::Stop)? == Round::Advanced
+                && self.moment.as_ref().is_some_and(|moment| moment.time_ms < time_ms)
+            {}
+        }
+        Ok(())
+    }
+
+    /// Promotes the standby with what it has, and returns that moment. It needs no store, and may be repeated.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the cluster has no complete moment of a source, and those of the cluster.
+    pub fn promote(&mut self) -> Result<Moment> {
+        self.current = None;
+        let (partitions, cursor) = loop {
+            match self.inquire()? {
+                Found::Following(partitions, cursor) => {
+                    self.complete(&partitions, &cursor, None)?;
+                    // If a follower has decided another round, that is completed next.
+                    partitions.step(FIRST, StandbyWrite::Close { round: cursor.round })?;
+                }
+                Found::Promoting(partitions, cursor) => break (partitions, cursor),
+                Found::Promoted(cursor) => return Ok(cursor.moment()),
+                Found::Unloaded => {
+                    return Err(Error::Refused(
+                        "the cluster is no standby, or has not loaded a whole backup yet".into(),
+                    ));
+                }
+            }
+        };
+        resolve(&partitions, &cursor)?;
+        open(&partitions, cursor.index_max + SKIPPED_INDEXES)?;
+        Ok(cursor.moment())
+    }
+}
+
+/// The records of the source. A partition that is open has no transaction of it left.
+fn sources(statuses: &[StandbyStatus]) -> Result<Vec<PartitionState>> {
+    let source = |status: &StandbyStatus| match &status.role {
+        Role::Standby(standby) => source_of(standby),
+        _ => Ok(PartitionState::blank()),
+    };
+    statuses.iter().map(source).collect()
+}
+
+fn resolve(partitions: &Partitions<'_>, cursor: &Cursor) -> Result<()> {
+    let statuses = partitions.inquire()?;
+    let committed = Vec::from_iter(cut::committed(&sources(&statuses)?, &cursor.forgotten_ids()));
+    partitions.map(|partition| {
+        let mut role = statuses[usize::from(partition.0)].role.clone();
+        while matches!(role, Role::Standby(_)) {
+            let standby = partitions.standby(partition, role)?;
+            let entries = source_of(&standby)?.transactions.entries;
+            if standby.phase == StandbyPhase::Promoting
+                && entries.values().all(|entry| entry.phase == Phase::Committed)
+            {
+                break;
+            }
+            let committed =
+                committed.iter().filter(|id| entries.contains_key(id)).copied().collect();
+            role = partitions.send(partition, StandbyWrite::Resolve { committed })?.role;
+        }
+        Ok(())
+    })?;
+    Ok(())
+}
+
+fn open(partitions: &Partitions<'_>, index_offset: u64) -> Result<()> {
+    let open =
+        |partition| match partitions.send(partition, StandbyWrite::Open { index_offset })?.role {
+            Role::Standby(_) => Err(overtaken()),
+            _ => Ok(()),
+        };
+    partitions.map(|partition| if partition == FIRST { Ok(()) } else { open(partition) })?;
+    open(FIRST)
+}

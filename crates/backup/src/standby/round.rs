@@ -1,0 +1,214 @@
+//! One round of a follower: from the archive to the staged log, and from there to the keys.
+
+use std::mem;
+
+use bytes::Bytes;
+use flin_data::standby::{StandbyWrite, append_staged_entry};
+use flin_storage::ids::PartitionId;
+use prost::Message;
+
+use super::cursor::Cursor;
+use super::logs::{is_from_future, new_checkpoints};
+use super::partitions::{FIRST, Partitions, overtaken, source_of};
+use super::{Follower, Round};
+use crate::error::{Error, Result};
+use crate::format::manifest::Manifest;
+use crate::format::payload::{Checkpoint, Users};
+use crate::objects::{ChunkName, LogSpan, Objects};
+use crate::restore::{Log, Scratch, cut};
+
+/// The bytes of a piece of the staged log.
+const PIECE_BYTES: usize = 256 << 10;
+
+impl<'a> Follower<'a> {
+    /// Takes the round after `cursor`, in the first log that continues it. `completed` says whether the standby has reached `cursor`.
+    pub(super) fn advance(
+        &mut self,
+        partitions: Partitions<'a>,
+        cursor: &Cursor,
+        completed: Result<()>,
+    ) -> Result<Round> {
+        let source = &cursor.cluster_id;
+        if let Some(other) = self.cluster_id.as_ref().filter(|wanted| *wanted != source) {
+            return Err(Error::Refused(format!(
+                "this standby follows cluster {source}: make a new one for {other}"
+            )));
+        }
+        let news = self.backups.news(cursor);
+        completed?;
+
+        let mut problem = None;
+        for (backup, span) in news? {
+            match self.follow_log(&partitions, cursor, &backup, span) {
+                Ok(Round::Idle) => {}
+                Err(error) if !error.is_transient() && self.moment.is_some() => {
+                    self.backups.forget();
+                    problem = Some(error);
+                }
+                result => return result,
+            }
+        }
+        self.current = problem.is_none().then(|| (partitions, cursor.clone()));
+        problem.map_or(Ok(Round::Idle), Err)
+    }
+
+    /// Takes a round that reads `span`, or what comes before a damaged part of it.
+    fn follow_log(
+        &mut self,
+        partitions: &Partitions<'a>,
+        cursor: &Cursor,
+        backup: &Manifest,
+        mut span: LogSpan,
+    ) -> Result<Round> {
+        partitions.check_level(backup)?;
+        let objects = self.backups.open(backup)?;
+        let first = new_checkpoints(cursor, backup, &span.chunks).first().map_or(0, |at| at + 1);
+        match self.take_round(partitions, cursor, (&objects, backup), &span) {
+            Err(Error::Damaged { .. }) if (1..span.chunks.len()).contains(&first) => {
+                span.chunks.truncate(first);
+                self.take_round(partitions, cursor, (&objects, backup), &span)
+            }
+            result => result,
+        }
+    }
+
+    /// Stages, decides and completes the round that reads `span`.
+    pub(super) fn take_round(
+        &mut self,
+        partitions: &Partitions<'a>,
+        cursor: &Cursor,
+        (objects, backup): (&Objects<'_>, &Manifest),
+        span: &LogSpan,
+    ) -> Result<Round> {
+        let scratch = Scratch::create(self.scratch, &self.repository.progress)?;
+        let time_ms = span.chunks.last().and_then(|chunk| chunk.time_ms).unwrap_or_default();
+        let mut seen = Vec::new();
+        let note =
+            |name: &ChunkName, checkpoint: &Checkpoint| seen.push((*name, checkpoint.clone()));
+        let mut log = Log::download(&scratch, (objects, backup), span, time_ms, note)?;
+        cut::make_consistent(&mut log)?;
+        let Some(mut next) = next_cursor(cursor, backup, &log, &seen)? else {
+            return Ok(Round::Idle);
+        };
+        if next.users_path != cursor.users_path {
+            next.users =
+                next.users_path.as_ref().map(|path| objects.get::<Users>(path)).transpose()?;
+        }
+
+        next.offsets = partitions.map(|partition| {
+            stage(partitions, &log, partition, cursor.offsets[usize::from(partition.0)])
+        })?;
+        drop(scratch);
+
+        // Another follower may have decided this round.
+        let decide =
+            StandbyWrite::Decide { round: next.round, cursor: next.encode_to_vec().into() };
+        let status = partitions.send(FIRST, decide)?;
+        if partitions.standby(FIRST, status.role)?.round != next.round {
+            return Err(overtaken());
+        }
+        let decided = Cursor::parse(status.cursor.ok_or_else(overtaken)?)?;
+        self.complete(partitions, &decided, Some(cursor))?;
+        self.current = Some((partitions.clone(), decided));
+        Ok(Round::Advanced)
+    }
+
+    /// Brings the standby to the cut of `cursor`, perhaps from the `reached` one.
+    pub(super) fn complete(
+        &mut self,
+        partitions: &Partitions<'_>,
+        cursor: &Cursor,
+        reached: Option<&Cursor>,
+    ) -> Result<()> {
+        let progress = &self.repository.progress;
+        let applied = partitions.map(|partition| {
+            let at = usize::from(partition.0);
+            let (until, mut index) = (cursor.cut[at], reached.map(|reached| reached.cut[at]));
+            while index < Some(until) {
+                progress.check()?;
+                let standby = partitions.step(partition, StandbyWrite::Apply { until })?;
+                let now = Some(source_of(&standby)?.applied.0);
+                if mem::replace(&mut index, now) == now {
+                    return Err(overtaken());
+                }
+            }
+            Ok(())
+        });
+        if matches!(applied, Err(Error::StandbyDiverged(_))) {
+            self.moment = None;
+        }
+        applied?;
+
+        self.users.mirror(cursor.users.as_ref(), self.target)?;
+        self.moment = Some(cursor.moment());
+        Ok(())
+    }
+}
+
+/// The cursor at the cut of `log`, with the offsets and users of `last`; `None` if the last of the `checkpoints` is not ahead of that.
+fn next_cursor(
+    last: &Cursor,
+    backup: &Manifest,
+    log: &Log<'_>,
+    checkpoints: &[(ChunkName, Checkpoint)],
+) -> Result<Option<Cursor>> {
+    let (name, Checkpoint { ends, users, .. }) = checkpoints.last().expect("a span ends in one");
+    let mut both = ends.iter().zip(&last.ends);
+    if log.has_restore || both.clone().any(|(new, old)| new.term != old.term) {
+        return Err(Error::Refused(
+            "the source was restored or recovered, and its log does not continue what the standby has: make a full backup".into(),
+        ));
+    }
+    // It would not reach the commits that `forgotten` relies on.
+    if both.any(|(new, old)| new.index < old.index) {
+        return Ok(None);
+    }
+
+    let is_applied =
+        |it: &Checkpoint| it.ends.iter().zip(&log.cut).all(|(end, cut)| end.index <= *cut);
+    let (resume_sequence, resume_writer) = match checkpoints.iter().rfind(|(_, it)| is_applied(it))
+    {
+        Some((name, _)) => (name.sequence + 1, name.writer),
+        None if backup.id == last.backup_id => (last.resume_sequence, last.resume_writer),
+        None => (0, 0),
+    };
+    let earlier_ms = Some(last.time_ms).filter(|time_ms| !is_from_future(*time_ms));
+    let forgotten = cut::forgotten(log, &last.forgotten_ids())?;
+    Ok(Some(Cursor {
+        round: last.round + 1,
+        backup_id: backup.id.clone(),
+        backup_time_ms: backup.time_ms,
+        time_ms: name.time_ms.max(earlier_ms).unwrap_or_default(),
+        sequence: name.sequence,
+        ends: ends.clone(),
+        resume_sequence,
+        resume_writer,
+        cut: log.cut.clone(),
+        forgotten: forgotten.iter().flat_map(|id| [id.started.0, id.nonce]).collect(),
+        index_max: log.index_max.max(last.index_max),
+        users_path: users.clone(),
+        ..last.clone()
+    }))
+}
+
+/// Stages the entries of a partition up to the cut from `offset` on, and returns the offset behind them.
+fn stage(
+    partitions: &Partitions<'_>,
+    log: &Log<'_>,
+    partition: PartitionId,
+    mut offset: u64,
+) -> Result<u64> {
+    let mut send = |piece: &[u8]| {
+        let step = StandbyWrite::Stage { offset, bytes: Bytes::copy_from_slice(piece) };
+        offset += piece.len() as u64;
+        if partitions.step(partition, step)?.log.end < offset { Err(overtaken()) } else { Ok(()) }
+    };
+    let mut unsent = Vec::new();
+    log.encoded_entries(partition, |entry| {
+        append_staged_entry(&mut unsent, entry);
+        let whole = unsent.len() / PIECE_BYTES * PIECE_BYTES;
+        unsent.drain(..whole).as_slice().chunks(PIECE_BYTES).try_for_each(&mut send)
+    })?;
+    unsent.chunks(PIECE_BYTES).try_for_each(send)?;
+    Ok(offset)
+}

@@ -1,0 +1,50 @@
+//! Gives a standby the users of its source.
+//!
+//! As in a restore, `default` and the users that have a manager stay as they are. So does the follower's own, which it needs to go on.
+
+use crate::cluster::StandbyTarget;
+use crate::error::{Error, Result};
+use crate::format::payload::{User, Users};
+use crate::restore::DEFAULT_USER;
+
+pub(super) struct UserMirror {
+    own_user: Option<String>,
+    /// The users that the standby has got last.
+    mirrored: Option<Users>,
+    /// Those of them that it does not accept, each with its reason.
+    pub refused: Vec<(String, String)>,
+}
+
+impl UserMirror {
+    pub fn new(own_user: Option<String>) -> Self {
+        UserMirror { own_user, mirrored: None, refused: Vec::new() }
+    }
+
+    /// Creates, changes and deletes users of `target` until it has those of the source. A user that it refuses does not hold the keys back.
+    pub fn mirror(&mut self, of_source: Option<&Users>, target: &dyn StandbyTarget) -> Result<()> {
+        let Some(wanted) = of_source.filter(|it| Some(*it) != self.mirrored.as_ref()) else {
+            return Ok(());
+        };
+        let (existing, mut refused) = (target.users()?.unwrap_or_default(), Vec::new());
+        let may_change = |user: &&User| {
+            let is_managed = |other: &User| other.name == user.name && !other.managed_by.is_empty();
+            user.name != DEFAULT_USER
+                && Some(&user.name) != self.own_user.as_ref()
+                && !existing.iter().chain(&wanted.users).any(is_managed)
+        };
+
+        for user in existing.iter().filter(may_change) {
+            if wanted.users.iter().all(|other| other.name != user.name) {
+                target.delete_user(&user.name)?;
+            }
+        }
+        for user in wanted.users.iter().filter(|user| !existing.contains(user)).filter(may_change) {
+            match target.put_user(user) {
+                Err(Error::Refused(reason)) => refused.push((user.name.clone(), reason)),
+                put => put?,
+            }
+        }
+        (self.mirrored, self.refused) = (Some(wanted.clone()), refused);
+        Ok(())
+    }
+}

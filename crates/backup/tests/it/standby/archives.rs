@@ -1,0 +1,189 @@
+//! Archives that go on in other logs, have gaps, or are the wrong ones.
+
+use flin_backup::{Archiver, Error, Round, Selection};
+use flin_data::operation::Write;
+
+use super::{Regions, follow, follower};
+use crate::cluster::Cluster;
+use crate::store::MemoryStore;
+use crate::transactions::steps;
+
+/// A standby that has `a`, as of 10.
+fn following() -> Regions {
+    let regions = Regions::new();
+    regions.set_and_archive("a", 10);
+    regions.follow();
+    regions
+}
+
+fn assert_keeps_its_moment(regions: &Regions, error: &Error, cause: &str) {
+    assert!(error.to_string().contains(cause), "{error}");
+    assert_eq!((regions.promote(), regions.standby.existing("abc")), (10, "a".into()));
+}
+
+fn lose_the_chunk_with_b(regions: &Regions) {
+    regions.set_and_archive("b", 20);
+    regions.set_and_archive("c", 30);
+    regions.store.lock().objects.retain(|name, _| !name.ends_with("-20"));
+}
+
+#[test]
+fn standby_goes_on_in_the_log_of_a_new_backup_without_its_snapshots() {
+    let regions = following();
+    let (source, mut follower) = (&regions.source, regions.follower());
+    let mut archiver = Archiver::new(&regions.repository, source);
+    archiver.round(|gap| panic!("{gap}")).unwrap();
+    source.at(20).write(Write::set("b", "1"));
+    regions.repository.create(source.at(25), None).unwrap();
+    regions.store.lock().objects.retain(|name, _| !name.contains("/rows/"));
+    follow(&mut follower);
+
+    for (key, time_ms) in [("c", 30), ("d", 40)] {
+        source.at(time_ms).write(Write::set(key, "1"));
+        archiver.round(|gap| panic!("{gap}")).unwrap();
+    }
+    follow(&mut follower);
+    assert_eq!((follower.reloaded_because(), regions.promote()), (None, 40));
+    assert_eq!(regions.standby.rows(), source.rows());
+}
+
+#[test]
+fn gap_leaves_the_standby_as_it_is() {
+    let regions = following();
+    lose_the_chunk_with_b(&regions);
+    let mut follower = regions.follower();
+    let error = follower.round().unwrap_err();
+    assert_eq!(follower.moment().unwrap().time_ms, 10);
+    assert_keeps_its_moment(&regions, &error, "a chunk is missing");
+}
+
+#[test]
+fn standby_takes_the_checkpoints_before_a_gap() {
+    let regions = following();
+    regions.set_and_archive("d", 15);
+    lose_the_chunk_with_b(&regions);
+    regions.follower().catch_up(u64::MAX).unwrap_err();
+    assert_eq!(regions.promote_and_compare("before the gap"), 15);
+}
+
+#[test]
+fn standby_begins_again_after_a_gap_once_there_is_a_newer_backup_and_says_so() {
+    let regions = following();
+    lose_the_chunk_with_b(&regions);
+    regions.repository.create(regions.source.at(35), None).unwrap();
+    regions.archive_at(36);
+    let mut follower = regions.follower();
+    follow(&mut follower);
+    assert!(follower.reloaded_because().unwrap().contains("a chunk is missing"));
+
+    // A transaction that creates its keys finds the stamps of removals that the source has.
+    steps(&regions.source, 1, ["{a}new", "{b}new"]).iter().for_each(|(partition, write)| {
+        regions.source.write_to(*partition, write.clone());
+    });
+    regions.archive_at(40);
+    follow(&mut follower);
+    assert_eq!(regions.promote_and_compare("begun again"), 40);
+}
+
+#[test]
+fn standby_begins_again_neither_with_a_damaged_backup_nor_for_a_forced_promotion() {
+    for is_damaged in [true, false] {
+        let regions = following();
+        lose_the_chunk_with_b(&regions);
+        regions.repository.create(regions.source.at(35), None).unwrap();
+        regions.archive_at(36);
+        let error = if is_damaged {
+            regions.store.lock().objects.retain(|name, _| !name.contains("/rows/0001"));
+            regions.follower().round().unwrap_err()
+        } else {
+            regions.follower().catch_up(u64::MAX).unwrap_err()
+        };
+        assert_keeps_its_moment(&regions, &error, "is missing");
+    }
+}
+
+#[test]
+fn standby_begins_again_if_retention_or_a_recovery_has_taken_its_log() {
+    for is_recovered in [false, true] {
+        let regions = following();
+        let [first] =
+            regions.repository.list(&Selection::default()).unwrap().backups.try_into().unwrap();
+        if is_recovered {
+            regions.source.lock().term += 1;
+        } else {
+            regions.source.write(Write::set("b", "1"));
+        }
+        regions.repository.create(regions.source.at(20), None).unwrap();
+        regions.repository.delete(None, &first.name).unwrap();
+        regions.set_and_archive("c", 30);
+
+        let mut follower = regions.follower();
+        follow(&mut follower);
+        assert!(follower.reloaded_because().is_some());
+        assert_eq!(regions.promote_and_compare("without its log"), 30);
+    }
+}
+
+#[test]
+fn wrong_passphrase_another_cluster_and_a_newer_version_are_named_and_change_nothing() {
+    for cause in ["is not encrypted", "no backup of cluster", "use a newer version"] {
+        let regions = following();
+        let repository = match cause {
+            "is not encrypted" => {
+                regions.set_and_archive("b", 20);
+                regions.store.open(Some("a wrong passphrase"))
+            }
+            "no backup of cluster" => {
+                let other = MemoryStore::default().open(None);
+                other.create(Cluster::new(2).with_id(9).at(50), None).unwrap();
+                other
+            }
+            _ => {
+                let mut store = regions.store.lock();
+                let manifest = store.objects.keys().find(|name| name.ends_with(".json")).unwrap();
+                let newer = manifest.replace(".json", "-newer.json");
+                store.objects.insert(newer, r#"{"format": 99}"#.into());
+                regions.store.open(None)
+            }
+        };
+        let error = follower(&repository, &regions.standby).round().unwrap_err();
+        assert_keeps_its_moment(&regions, &error, cause);
+    }
+}
+
+#[test]
+fn cluster_with_keys_or_other_partitions_becomes_no_standby() {
+    let regions = Regions::new();
+    regions.standby.write(Write::set("a", "own"));
+    assert!(regions.follower().round().unwrap_err().to_string().contains("in use"));
+    assert_eq!(regions.standby.write(Write::set("b", "own")), flin_data::operation::Reply::Ok);
+
+    let larger = Cluster::new(3).with_id(9);
+    let error = follower(&regions.repository, &larger).round().unwrap_err();
+    assert!(error.to_string().contains("needs the 2 partitions"), "{error}");
+}
+
+#[test]
+fn long_archive_takes_several_rounds_and_a_second_archiver_that_is_behind_leaves_no_gap() {
+    let regions = Regions::new();
+    let [mut ahead, mut behind] =
+        [(); 2].map(|()| Archiver::new(&regions.repository, &regions.source));
+    let archive = |archiver: &mut Archiver<'_>, times: std::ops::Range<u64>| {
+        for time_ms in times {
+            regions.source.at(time_ms).write(Write::Increment { key: "a".into(), by: 1 });
+            archiver.round(|gap| panic!("{gap}")).unwrap();
+        }
+    };
+    archive(&mut behind, 1..2);
+    archive(&mut ahead, 2..40);
+    let mut follower = regions.follower();
+    assert_eq!(
+        [(); 3].map(|()| follower.round().unwrap()),
+        [Round::Advanced, Round::Advanced, Round::Idle]
+    );
+
+    archive(&mut behind, 40..90);
+    follow(&mut follower);
+    assert_eq!(regions.promote(), 89);
+    assert_eq!(regions.standby.rows(), regions.source.rows());
+}

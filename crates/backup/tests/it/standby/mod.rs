@@ -1,0 +1,83 @@
+//! A standby has what a restore to the same moment has, whatever happens to its follower and its store.
+
+mod archives;
+mod promotions;
+
+use std::path::Path;
+
+use flin_backup::{Archiver, Follower, Repository, Round, Until};
+use flin_data::keys::Space;
+use flin_data::operation::Write;
+
+use crate::cluster::Cluster;
+use crate::store::MemoryStore;
+
+/// A source of two partitions, its store, and a cluster for its standby. `b` is in the first partition, and `a` in the second.
+struct Regions {
+    source: Cluster,
+    store: MemoryStore,
+    repository: Repository,
+    standby: Cluster,
+}
+
+fn follower<'a>(repository: &'a Repository, standby: &'a Cluster) -> Follower<'a> {
+    Follower::new(
+        repository,
+        None,
+        (standby, Some("own".into())),
+        Path::new(env!("CARGO_TARGET_TMPDIR")),
+    )
+}
+
+fn follow(follower: &mut Follower<'_>) {
+    while follower.round().unwrap() == Round::Advanced {}
+}
+
+impl Regions {
+    /// With a backup of the empty source.
+    fn new() -> Regions {
+        Regions::of(Cluster::new(2))
+    }
+
+    fn of(source: Cluster) -> Regions {
+        let store = MemoryStore::default();
+        let repository = store.open(None);
+        repository.create(&source, None).unwrap();
+        Regions { source, store, repository, standby: Cluster::new(2).with_id(8) }
+    }
+
+    fn follower(&self) -> Follower<'_> {
+        follower(&self.repository, &self.standby)
+    }
+
+    /// Follows the archive to its end with a new follower.
+    fn follow(&self) {
+        follow(&mut self.follower());
+    }
+
+    fn archive_at(&self, time_ms: u64) {
+        let source = self.source.at(time_ms);
+        Archiver::new(&self.repository, source).round(|gap| panic!("{gap}")).unwrap();
+    }
+
+    fn set_and_archive(&self, key: &'static str, time_ms: u64) {
+        self.source.at(time_ms).write(Write::set(key, "1"));
+        self.archive_at(time_ms);
+    }
+
+    /// Promotes the standby without a store, and returns its moment.
+    fn promote(&self) -> u64 {
+        follower(&MemoryStore::default().open(None), &self.standby).promote().unwrap().time_ms
+    }
+
+    /// Promotes the standby, compares it with a restore to its moment, and returns that.
+    fn promote_and_compare(&self, case: &str) -> u64 {
+        let time_ms = self.promote();
+        let (rows, restored) =
+            (self.standby.rows(), Cluster::restored(&self.repository, Until::Time(time_ms)));
+        assert!(rows == restored.rows(), "{case}: {} rows at {time_ms}", rows.len());
+        assert!(![Space::Standby, Space::Intent].iter().any(|it| self.standby.has_rows_in(*it)));
+        self.standby.assert_follower_agrees();
+        time_ms
+    }
+}

@@ -1,0 +1,222 @@
+//! Transactions, kills and the planned switch.
+
+use flin_backup::{Error, Round, StandbyTarget, Until};
+use flin_data::operation::{Read, Refusal, Reply, Write};
+use flin_data::restore::RestoreWrite;
+use flin_data::standby::StandbyWrite;
+use flin_storage::ids::PartitionId;
+
+use super::{Regions, follow, follower};
+use crate::cluster::{Cluster, put_field, user};
+use crate::transactions::{cluster_to_flush, flush_steps, in_turn, rename_steps, steps, take};
+
+fn tell(cluster: &Cluster, partitions: &[u16], step: &StandbyWrite) {
+    for partition in partitions {
+        let write = Write::Restore { id: 5, write: RestoreWrite::Standby(step.clone()) };
+        cluster.restore_in(PartitionId(*partition), write).unwrap();
+    }
+}
+
+#[test]
+fn transaction_is_whole_wherever_the_cut_is_and_however_many_rounds_a_clock_holds_it_back() {
+    for early in (0..4).flat_map(|first| (0..4).map(move |second| [first, second])) {
+        let regions = Regions::new();
+        for (number, step) in steps(&regions.source, 1, ["a", "b"]).iter().enumerate() {
+            take(regions.source.at(if number / 2 < early[number % 2] { 10 } else { 30 }), step);
+        }
+        for time_ms in [20, 21] {
+            regions.archive_at(time_ms);
+            regions.follow();
+        }
+        assert_eq!(regions.promote_and_compare(&format!("{early:?}")), 21);
+        assert_eq!(regions.standby.existing("ab"), if early.contains(&0) { "" } else { "ab" });
+    }
+}
+
+#[test]
+fn flush_is_whole_wherever_the_snapshots_and_the_cut_are() {
+    for (in_snapshots, cut) in [(0, 1), (0, 2), (0, 3), (1, 5), (3, 4), (3, 8)] {
+        let (source, steps) = (cluster_to_flush(), flush_steps(2));
+        steps[..in_snapshots].iter().for_each(|step| take(&source, step));
+        let regions = Regions::of(source);
+        regions.follow();
+        steps[in_snapshots..cut].iter().for_each(|step| take(&regions.source, step));
+        regions.archive_at(10);
+        regions.follow();
+        regions.promote_and_compare(&format!("{in_snapshots} and {cut} steps"));
+        assert_eq!(regions.standby.rows().len(), if cut == 1 { 2_402 } else { 2 });
+    }
+}
+
+#[test]
+fn rename_in_pages_leaves_no_staged_element() {
+    for (in_snapshots, cut) in [(0, 3), (3, 5), (5, 8), (5, 12)] {
+        let source = Cluster::new(2);
+        ["1", "2"].into_iter().for_each(|field| drop(source.write(put_field("a", field))));
+        in_turn(0, Vec::new()).iter().for_each(|step| take(&source, step));
+        let (steps, committed) = rename_steps(&source);
+        steps[..in_snapshots].iter().for_each(|step| take(&source, step));
+        let regions = Regions::of(source);
+        steps[in_snapshots..cut].iter().for_each(|step| take(&regions.source, step));
+        regions.archive_at(10);
+        regions.follow();
+        regions.promote_and_compare(&format!("{in_snapshots} and {cut} steps"));
+        assert_eq!(regions.standby.existing("ab"), if cut < committed { "a" } else { "b" });
+    }
+}
+
+/// Adds a value that takes several pieces of the staged log, a transaction that is committed in one partition only, and a user.
+fn write_and_archive(regions: &Regions) {
+    regions.source.at(10).write(Write::set("{a}long", vec![7; 600_000]));
+    regions.source.write(Write::Increment { key: "c".into(), by: 1 });
+    steps(&regions.source, 1, ["a", "b"])[..3].iter().for_each(|step| take(&regions.source, step));
+    regions.source.lock().users = Some(vec![user("shop", "+get")]);
+    regions.archive_at(20);
+}
+
+#[test]
+fn follower_and_promotion_may_be_killed_at_every_step() {
+    let mut moments = Vec::new();
+    for steps_left in 0.. {
+        let regions = Regions::new();
+        regions.follow();
+        write_and_archive(&regions);
+
+        regions.standby.lock().restore_writes_left = Some(steps_left);
+        let mut follower = regions.follower();
+        let result = follower.round().and_then(|_| follower.promote());
+        regions.standby.lock().restore_writes_left = None;
+
+        let time_ms = regions.promote_and_compare(&format!("killed after {steps_left} steps"));
+        assert_eq!(regions.standby.lock().users.is_some(), time_ms == 20);
+        moments.push(time_ms);
+        match result {
+            Ok(_) => break,
+            Err(error) => assert!(matches!(error, Error::Cancelled), "{error}"),
+        }
+    }
+    assert!(moments.is_sorted() && moments[0] == 0 && moments.ends_with(&[20; 9]), "{moments:?}");
+}
+
+#[test]
+fn follower_goes_on_after_a_kill_at_every_step_of_its_load_and_first_round() {
+    for steps_left in 0.. {
+        let source = Cluster::new(2);
+        ["a", "b"].into_iter().for_each(|key| drop(source.write(put_field(key, "old"))));
+        let regions = Regions::of(source);
+        write_and_archive(&regions);
+
+        regions.standby.lock().restore_writes_left = Some(steps_left);
+        let result = regions.follower().round();
+        regions.standby.lock().restore_writes_left = None;
+        regions.follow();
+        assert_eq!(regions.promote_and_compare(&format!("killed after {steps_left} steps")), 20);
+        if result.is_ok() {
+            break;
+        }
+    }
+}
+
+#[test]
+fn late_follower_changes_nothing_after_another_one_or_a_promotion() {
+    let regions = Regions::new();
+    let [mut late, mut last] = [(); 2].map(|()| regions.follower());
+    follow(&mut late);
+    write_and_archive(&regions);
+    follow(&mut last);
+    regions.set_and_archive("d", 30);
+    while !matches!(late.round(), Ok(Round::Idle)) {}
+    assert_eq!(regions.promote_and_compare("two followers"), 30);
+
+    regions.set_and_archive("e", 40);
+    assert!(last.round().unwrap_err().is_transient());
+    assert_eq!(last.round().unwrap(), Round::Promoted);
+    assert_eq!(regions.standby.existing("de"), "d");
+}
+
+#[test]
+fn standby_refuses_clients_and_restores_until_it_is_promoted() {
+    let regions = Regions::new();
+    regions.set_and_archive("a", 10);
+    assert!(regions.follower().promote().unwrap_err().to_string().contains("no standby"));
+    regions.follow();
+
+    let (standby, refusal) = (&regions.standby, Reply::from(Refusal::Standby));
+    assert_eq!(standby.read(Read::Get { key: "a".into() }), refusal);
+    assert_eq!(standby.write(Write::set("a", "2")), refusal);
+    assert_eq!(standby.write_to(PartitionId(1), Write::Flush), refusal);
+    standby.restore_from(&regions.repository, Until::Backup).unwrap_err();
+    regions.repository.create(standby, None).unwrap_err();
+
+    regions.promote_and_compare("refusals");
+    let version = |cluster: &Cluster| cluster.rows()[0].1.clone();
+    regions.source.write(Write::set("a", "1"));
+    assert_eq!(standby.write(Write::set("a", "1")), Reply::Ok);
+    assert!(version(standby) != version(&regions.source));
+}
+
+#[test]
+fn planned_switch_has_every_prepared_transaction_and_the_old_source_follows_the_new() {
+    let regions = Regions::new();
+    let (source, mut new) = (&regions.source, regions.follower());
+    source.write(Write::Delete { keys: vec!["c".into()] });
+    steps(source, 1, ["a", "b"])[..2].iter().for_each(|step| take(source, step));
+    for (partition, time_ms) in [(0, 10), (1, 20)] {
+        assert!(!new.has_demotion().unwrap());
+        tell(source, &[partition], &StandbyWrite::Demote);
+        regions.archive_at(time_ms);
+        follow(&mut new);
+    }
+    assert_eq!(source.write(Write::set("d", "1")), Refusal::Demoted.into());
+    assert!(new.has_demotion().unwrap());
+    regions.promote_and_compare("planned");
+
+    // Both use one store, each under its own id.
+    let mut old = follower(&regions.repository, source);
+    assert!(old.round().unwrap_err().to_string().contains("no backup"));
+    regions.standby.at(30).write(Write::set("e", "1"));
+    regions.repository.create(&regions.standby, None).unwrap();
+    follow(&mut old);
+    old.promote().unwrap();
+    assert_eq!(source.existing("abde"), "abe");
+    source.assert_follower_agrees();
+}
+
+#[test]
+fn cluster_keeps_data_that_its_would_be_source_lacks() {
+    let regions = Regions::new();
+    tell(&regions.source, &[0, 1], &StandbyWrite::Demote);
+    regions.archive_at(10);
+    regions.follow();
+    regions.promote();
+    regions.repository.create(&regions.standby, None).unwrap();
+
+    tell(&regions.source, &[0, 1], &StandbyWrite::Resume);
+    regions.source.write(Write::set("a", "1"));
+    let round = || follower(&regions.repository, &regions.source).round().unwrap_err().to_string();
+    assert!(round().contains("in use"));
+    tell(&regions.source, &[0, 1], &StandbyWrite::Demote);
+    assert!(round().contains("keeps its data"));
+    tell(&regions.source, &[0, 1], &StandbyWrite::Resume);
+    assert_eq!(regions.source.existing("a"), "a");
+}
+
+#[test]
+fn users_follow_those_of_the_source_except_default_managed_ones_and_the_own() {
+    let regions = Regions::new();
+    let managed = flin_backup::User { managed_by: "FlinUser".into(), ..user("managed", "+set") };
+    regions.standby.lock().users = Some(vec![user("own", "+@all"), managed]);
+    let names = ["default", "managed", "gone", "shop"];
+    regions.source.lock().users = Some(names.map(|name| user(name, "+get")).into());
+    regions.archive_at(10);
+    regions.follow();
+    regions.source.lock().users = Some(vec![user("odd", "+unknown"), user("shop", "+ping")]);
+    regions.archive_at(20);
+
+    let mut follower = regions.follower();
+    follow(&mut follower);
+    let users = regions.standby.lock().users.clone().unwrap();
+    let rules = Vec::from_iter(users.iter().map(|user| format!("{} {}", user.name, user.rules[0])));
+    assert_eq!(rules, ["own +@all", "managed +set", "shop +ping"]);
+    assert_eq!(follower.refused_users()[0].0, "odd");
+}

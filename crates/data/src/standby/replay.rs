@@ -1,0 +1,126 @@
+//! Applies entries of the source within an entry of the standby.
+
+use std::mem;
+
+use flin_storage::engine::Result;
+use flin_storage::ids::{FeatureLevel, Timestamp};
+
+use crate::apply::Digest;
+use crate::apply::context::ApplyContext;
+use crate::command::Command;
+use crate::keys::unreadable_record;
+use crate::operation::Write;
+use crate::reply::Reply;
+use crate::standby::{ArchivedEntry, Role, Standby, StandbyPhase};
+use crate::transaction::{Phase, TransactionId, TransactionWrite};
+
+/// One step ends once its entries have changed so many records, or keep so many bytes of values. Unlike the memory of a run, these
+/// are the same on all replicas.
+const STEP_RECORDS: usize = 4_000;
+const STEP_VALUE_BYTES: usize = 8 << 20;
+
+/// A partition with the record that it has in the source.
+struct Replay<'c, 'a> {
+    context: &'c mut ApplyContext<'a>,
+    /// That of the standby's own entry.
+    level: FeatureLevel,
+    /// That of all entries so far.
+    digest: Digest,
+    records: usize,
+    value_bytes: usize,
+    has_diverged: bool,
+}
+
+/// Applies the first of the staged entries up to the index `until`.
+pub(super) fn apply(
+    context: &mut ApplyContext<'_>,
+    standby: &mut Standby,
+    until: u64,
+) -> Result<()> {
+    let mut window = standby.log.window(context)?;
+    as_source(context, standby, |replay| {
+        while replay.context.state.applied.0 < until
+            && !replay.is_over()
+            && let Some(encoded) = window.peek()
+        {
+            match ArchivedEntry::decode(replay.context.partition, encoded) {
+                Ok(entry) if entry.level <= replay.level => replay.entry(entry)?,
+                _ => replay.has_diverged = true,
+            }
+            window.advance();
+        }
+        Ok(())
+    })?;
+    standby.log.remove_taken(context, &window);
+    Ok(())
+}
+
+/// Finishes the transactions of the source in one more entry of its log. A flush takes several.
+pub(super) fn resolve(
+    context: &mut ApplyContext<'_>,
+    standby: &mut Standby,
+    committed: &[TransactionId],
+) -> Result<()> {
+    as_source(context, standby, |replay| {
+        let (entries, mut writes) = (&replay.context.state.transactions.entries, Vec::new());
+        for phase in [Phase::Prepared, Phase::Running] {
+            for (&id, _) in entries.iter().filter(|(_, entry)| entry.phase == phase) {
+                let write = TransactionWrite::Finish { commit: committed.contains(&id) };
+                writes.push(Write::Transaction { id, write });
+            }
+        }
+        let command = Some(Command { stamp: Timestamp(0), writes });
+        replay.entry(ArchivedEntry { level: replay.level, command, link: 0, digest: None })
+    })
+}
+
+/// Runs `work` with the source's record in place of the partition's own. Clients of the standby learn nothing of it.
+fn as_source(
+    context: &mut ApplyContext<'_>,
+    standby: &mut Standby,
+    work: impl FnOnce(&mut Replay<'_, '_>) -> Result<()>,
+) -> Result<()> {
+    let source = standby.source().map_err(|_| unreadable_record(context.partition))?;
+    let state = mem::replace(context.state, source);
+    let (command, event_log) = (mem::take(context.command), mem::take(context.buffer.event_log));
+
+    let (level, digest) = (context.buffer.ledger.level, command.replies);
+    let mut replay =
+        Replay { context, level, digest, records: 0, value_bytes: 0, has_diverged: false };
+    work(&mut replay)?;
+    let Replay { digest, has_diverged, .. } = replay;
+
+    standby.source = mem::replace(context.state, state).encode();
+    (*context.command, *context.buffer.event_log) = (command, event_log);
+    context.command.replies = digest;
+    if has_diverged {
+        standby.phase = StandbyPhase::Diverged;
+    }
+    Ok(())
+}
+
+impl Replay<'_, '_> {
+    fn is_over(&self) -> bool {
+        self.has_diverged || self.records >= STEP_RECORDS || self.value_bytes >= STEP_VALUE_BYTES
+    }
+
+    fn entry(&mut self, ArchivedEntry { level, command, digest, .. }: ArchivedEntry) -> Result<()> {
+        let context = &mut *self.context;
+        let index = context.state.applied.next();
+        if let Some(Command { stamp, writes }) = command {
+            context.begin_command(level, index, stamp);
+            writes.into_iter().try_for_each(|write| context.next_write(write).map(drop))?;
+
+            let found = context.digest();
+            self.digest = self.digest.with_reply(&Reply::Int(found.0.cast_signed()));
+            self.records += context.buffer.changed_by_entry().count();
+            self.value_bytes += context.command.value_bytes;
+            // The rows of a restore would have to end the run.
+            let is_replaced =
+                context.state.restore.is_running || matches!(context.state.role, Role::Standby(_));
+            self.has_diverged = is_replaced || digest.is_some_and(|logged| logged != found);
+        }
+        context.end_entry(index, context.state.applied_term);
+        Ok(())
+    }
+}

@@ -1,0 +1,199 @@
+//! A standby of another size follows a source through S3 while that scales. It takes over by a planned switch, and the old source
+//! becomes its standby. Then it is destroyed without warning, and the old source takes over again.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use redis::from_redis_value;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::data::Session;
+use super::settings::create_secret;
+use crate::client::Reply as _;
+use crate::harness::{
+    FlinCluster, Kubernetes, Resource, S3Server, condition, small_spec, small_spec_with,
+    with_namespace,
+};
+
+const S3_SECRET: &str = "s3-keys";
+const ACCOUNTS: usize = 16;
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+const LOSS_MAX: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(180);
+const TRANSFER_INTERVAL: Duration = Duration::from_millis(20);
+/// How long the new source takes writes before it is lost. That is longer than [`LOSS_MAX`].
+const SERVICE_TIME: Duration = Duration::from_secs(25);
+
+/// Moves money, and reports that in a queue and a topic. It may be repeated.
+const TRANSFER: &str = "if redis.call('SADD', 'done', ARGV[1]) == 1 then
+    redis.call('DECRBY', KEYS[1], ARGV[1]) redis.call('INCRBY', KEYS[2], ARGV[1])
+    redis.call('Q.PUSH', 'jobs', ARGV[1]) redis.call('T.PUBLISH', 'events', KEYS[1], 'amount', ARGV[1])
+end";
+
+/// When each transfer was acknowledged. Its number is also its amount.
+#[derive(Default)]
+struct Bank(Vec<Instant>);
+
+pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> {
+    let s3 = S3Server::new(kubernetes).await?;
+    let result = with_namespace(kubernetes, "e2e-standby", async |namespace| {
+        create_secret(namespace, S3_SECRET, s3.replace_keys().await?).await?;
+        let store = json!({"s3": s3.store(S3_SECRET), "path": "shop"});
+        let spec = json!({"replicas": 2, "replicationFactor": 1, "standby": {"store": store}});
+        let west = FlinCluster::create(namespace, "west", small_spec_with(spec)).await?;
+        let east = FlinCluster::create_available(namespace, "east", small_spec()).await?;
+        for name in ["east", "west"] {
+            let spec =
+                json!({"cluster": name, "schedule": "@yearly", "store": store, "logArchive": {}});
+            Resource::new(kubernetes, &namespace.name, "FlinBackupSchedule", name)
+                .create(spec)
+                .await?;
+        }
+
+        let mut bank = Bank::default();
+        let pause = switch(&mut bank, &east, &west).await?;
+        let (lost, loss) = lose(&mut bank, &west, &east, &store).await?;
+        Ok(format!(
+            "{} transfers; the planned switch lost none and paused them for {pause:.1?}; \
+             the loss of the source took the last {lost}, of {loss:.1?}",
+            bank.0.len()
+        ))
+    })
+    .await;
+    let removed = s3.remove().await;
+    result.and_then(|summary| removed.map(|()| summary))
+}
+
+/// Returns for how long no transfer was acknowledged.
+async fn switch(bank: &mut Bank, source: &FlinCluster, standby: &FlinCluster) -> Result<Duration> {
+    let mut session = Session::open(source).await?;
+    session.call("T.CREATE events 1").await?;
+    let steps = async {
+        await_standby(standby, "Following").await?;
+        source.scale(4).await?;
+        let has_scaled = |it: &Value| it["status"]["ready"] == "4/4" && is_ready(it);
+        source.await_status("it has four nodes", TIMEOUT, has_scaled).await?;
+
+        standby.change(json!({"standby": {"promote": "Planned"}})).await?;
+        source.change(json!({"demoted": true})).await?;
+        let is_demoted = |it: &Value| it["status"]["demotion"] == "Complete";
+        source.await_status("it is demoted", TIMEOUT, is_demoted).await.map(drop)
+    };
+    bank.transfer_during(&mut session, steps).await?;
+
+    let (acknowledged, mut session) = (bank.0.len(), Session::open(standby).await?);
+    let paused = *bank.0.last().context("no transfer was acknowledged")?;
+    while !bank.transfer(&mut session).await? {
+        ensure!(paused.elapsed() < PAUSE_MAX, "writes pause for more than {PAUSE_MAX:?}");
+    }
+    let (pause, found) = (paused.elapsed(), audit(&mut session).await?);
+    ensure!(found == acknowledged + 1, "the standby had {} of {acknowledged} transfers", found - 1);
+
+    let standby = await_standby(standby, "Promoted").await?;
+    ensure!(standby["reloadedBecause"].is_null(), "the standby has begun again: {standby}");
+    Ok(pause)
+}
+
+/// Returns how many transfers are missing after a forced promotion, and in what time they were acknowledged.
+async fn lose(
+    bank: &mut Bank,
+    source: &FlinCluster,
+    standby: &FlinCluster,
+    store: &Value,
+) -> Result<(usize, Duration)> {
+    let steps = async {
+        standby.change(json!({"demoted": false, "standby": {"store": store}})).await?;
+        await_standby(standby, "Following").await?;
+        sleep(SERVICE_TIME).await;
+        Ok(())
+    };
+    bank.transfer_during(&mut Session::open(source).await?, steps).await?;
+
+    // The archive goes first, so that it gets nothing from nodes that are ending.
+    let namespace = &source.namespace;
+    namespace
+        .delete(&format!("apis/flin.io/v1alpha1/{{ns}}/flinbackupschedules/{}", source.name))
+        .await?;
+    source.delete().await?;
+    standby.change(json!({"standby": {"promote": "Forced"}})).await?;
+    await_standby(standby, "Promoted").await?;
+
+    let lost = &bank.0[audit(&mut Session::open(standby).await?).await?..];
+    let loss = lost.first().zip(lost.last()).map_or(Duration::ZERO, |(first, last)| *last - *first);
+    ensure!(loss <= LOSS_MAX, "the transfers of {loss:.1?} are lost");
+    Ok((lost.len(), loss))
+}
+
+fn is_ready(cluster: &Value) -> bool {
+    condition(cluster, "Ready")["status"] == "True"
+}
+
+/// Returns `status.standby` once the cluster is ready in this phase.
+async fn await_standby(cluster: &FlinCluster, phase: &str) -> Result<Value> {
+    let holds = |it: &Value| it["status"]["standby"]["phase"] == phase && is_ready(it);
+    let object = cluster.await_status(&format!("the standby is {phase}"), TIMEOUT, holds).await?;
+    Ok(object["status"]["standby"].clone())
+}
+
+/// The accounts that a transfer takes from, and gives to.
+fn accounts(number: usize) -> [usize; 2] {
+    [number % ACCOUNTS, (number * 7 + 3) % ACCOUNTS]
+}
+
+impl Bank {
+    /// Tries the next transfer, and returns whether it was acknowledged.
+    async fn transfer(&mut self, session: &mut Session) -> Result<bool> {
+        sleep(TRANSFER_INTERVAL).await;
+        let (number, [from, to]) =
+            (self.0.len(), accounts(self.0.len()).map(|it| format!("account{it}")));
+        let number = number.to_string();
+        let words = ["EVAL", TRANSFER, "2", &from, &to, &number].map(str::as_bytes);
+        let Some(error) = session.0.call(&words, TIMEOUT).await?.error() else {
+            self.0.push(Instant::now());
+            return Ok(true);
+        };
+        let codes = ["TRYAGAIN", "CLUSTERDOWN", "UNKNOWNOUTCOME"];
+        ensure!(codes.iter().any(|code| error.starts_with(code)), "transfer {number}: {error}");
+        Ok(false)
+    }
+
+    async fn transfer_during(
+        &mut self,
+        session: &mut Session,
+        steps: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let is_over = Cell::new(false);
+        let load = async {
+            while !is_over.get() {
+                self.transfer(session).await?;
+            }
+            Ok(())
+        };
+        futures::try_join!(load, async { steps.await.map(|()| is_over.set(true)) }).map(drop)
+    }
+}
+
+/// Checks that accounts, queue and topic have exactly the first so many transfers, and returns their number.
+async fn audit(session: &mut Session) -> Result<usize> {
+    let count: usize = from_redis_value(session.call("SCARD done").await?)?;
+    let mut expected = [0; ACCOUNTS];
+    for number in 0..count {
+        let [from, to] = accounts(number);
+        expected[from] -= number as i64;
+        expected[to] += number as i64;
+    }
+    for (account, expected) in expected.into_iter().enumerate() {
+        let found: i64 =
+            from_redis_value(session.call(&format!("INCRBY account{account} 0")).await?)?;
+        ensure!(found == expected, "account {account} has {found}, not {expected}");
+    }
+
+    let jobs: BTreeMap<String, usize> = from_redis_value(session.call("Q.LEN jobs").await?)?;
+    let events: usize = from_redis_value(session.call("XLEN events[0]").await?)?;
+    let is_complete = jobs.get("ready") == Some(&count) && events == count;
+    ensure!(is_complete, "{count} transfers have left {events} events, and the jobs {jobs:?}");
+    Ok(count)
+}

@@ -1,0 +1,149 @@
+//! A standby of real nodes, and the switch to it and back.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Instant;
+
+use flin_backup::{Archiver, Follower, Repository, Round};
+use flin_proto::admin::SetDemotedRequest;
+use flin_proto::admin::backup_client::BackupClient;
+use redis::Value;
+use redis::aio::MultiplexedConnection;
+use tokio::task::block_in_place;
+
+use super::backup::{Remote, TRANSFER, connect, say, say_all, start};
+use super::cluster::{Cluster, TIMEOUT};
+use super::place::Place;
+use super::version::Version;
+use crate::processes::stored_data::backup::{READS, WRITES, command, encrypted};
+use crate::processes::stored_data::format_4;
+
+const PARTITIONS: u16 = 8;
+/// One of each way on which a request reaches its keys.
+const REQUESTS: [&str; 11] = [
+    "GET a",
+    "MGET a b c",
+    "SET a 1",
+    "DEL absent",
+    "MSET a 1 b 2 c 3 d 4",
+    "EVAL return~redis.call('INCR','a') 0",
+    "BLPOP absent 0.1",
+    "Q.TAKE jobs",
+    "SCAN 0",
+    "DBSIZE",
+    "FLUSHALL",
+];
+
+async fn start_standby() -> (Cluster, Remote, MultiplexedConnection) {
+    let places = (0..3).map(|_| Place::default()).collect();
+    let mut cluster = Cluster::new(Version::Current, places, PARTITIONS, &[]);
+    cluster.id = "5f1c0000-0000-4000-8000-000000000002";
+    cluster.form().await;
+    connect(cluster, 3).await
+}
+
+async fn demote(cluster: &Cluster) {
+    let request = SetDemotedRequest { demoted: true };
+    BackupClient::new(cluster.channel(0)).set_demoted(request).await.expect("it is demoted");
+}
+
+async fn assert_refuses(redis: &MultiplexedConnection, reason: &str) {
+    for request in REQUESTS {
+        let reply = command(request).query_async::<Value>(&mut redis.clone()).await;
+        assert!(
+            reply.as_ref().is_err_and(|it| it.to_string().contains(reason)),
+            "{request}: {reply:?}"
+        );
+    }
+}
+
+/// Archives and follows until the standby `is_done`. Its nodes may be electing leaders.
+fn follow_until(
+    (repository, source): (&Repository, &Remote),
+    follower: &mut Follower<'_>,
+    is_done: impl Fn(&Follower<'_>) -> bool,
+) {
+    let deadline = Instant::now() + TIMEOUT;
+    block_in_place(|| {
+        loop {
+            Archiver::new(repository, source).round(|_| {}).expect("it is archived");
+            match follower.round() {
+                Ok(Round::Advanced) if is_done(follower) => return,
+                round => assert!(Instant::now() < deadline, "{round:?}"),
+            }
+        }
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_again() {
+    let ((old, old_remote, old_redis), folder) =
+        (start(1, PARTITIONS).await, tempfile::tempdir().unwrap());
+    let (mut new, new_remote, new_redis) = start_standby().await;
+    let (repository, reads) = (encrypted(folder.path()), [&READS[..], &format_4::READS].concat());
+    let archive = (&repository, &old_remote);
+    let mut follower = Follower::new(&repository, None, (&new_remote, None), folder.path());
+    say_all(&old_redis, &WRITES).await;
+    follow_until(archive, &mut follower, |_| true);
+    say_all(&old_redis, &format_4::WRITES).await;
+    let expected = say_all(&old_redis, &reads).await;
+    assert_refuses(&new_redis, "is a standby").await;
+
+    let acknowledged = Arc::new(AtomicUsize::new(0));
+    let (count, mut redis) = (acknowledged.clone(), old_redis.clone());
+    let load = tokio::spawn(async move {
+        loop {
+            let transfer = command(&format!("{TRANSFER} {}", count.load(SeqCst)));
+            match transfer.query_async::<()>(&mut redis).await {
+                Ok(()) => _ = count.fetch_add(1, SeqCst),
+                Err(error) if error.to_string().contains("is demoted") => return,
+                Err(_) => {}
+            }
+        }
+    });
+    for groups in [4, 1, 2] {
+        old.regroup(groups).await;
+        let before = acknowledged.load(SeqCst);
+        follow_until(archive, &mut follower, |_| acknowledged.load(SeqCst) > before + 20);
+    }
+    new.kill(2);
+    demote(&old).await;
+    load.await.unwrap();
+    assert_refuses(&old_redis, "is demoted").await;
+    follow_until(archive, &mut follower, |it| it.has_demotion().unwrap());
+    block_in_place(|| follower.promote()).unwrap();
+    new.launch(2);
+
+    let done = acknowledged.load(SeqCst) as isize;
+    assert_eq!(say::<[isize; 2]>(&new_redis, "MGET a b").await, [-done, done]);
+    assert_eq!(say_all(&new_redis, &reads).await, expected);
+    assert_eq!(follower.reloaded_because(), None);
+
+    let archive = (&repository, &new_remote);
+    let mut follower = Follower::new(&repository, None, (&old_remote, None), folder.path());
+    follow_until(archive, &mut follower, |_| true);
+    say::<()>(&new_redis, &format!("{TRANSFER} {done}")).await;
+    demote(&new).await;
+    follow_until(archive, &mut follower, |it| it.has_demotion().unwrap());
+    block_in_place(|| follower.promote()).unwrap();
+
+    // Each message has a greater id than those that another cluster has given before.
+    say::<()>(&old_redis, &format!("{TRANSFER} {}", done + 1)).await;
+    let mut journal = Vec::new();
+    while journal.len() < done as usize + 2 {
+        let page: Vec<Vec<Value>> =
+            say(&old_redis, "Q.TAKE journal COUNT 1000 VISIBLE 3600000").await;
+        assert!(!page.is_empty(), "{} of {done} messages", journal.len());
+        journal.extend(page);
+    }
+    let column = |at: usize| {
+        journal.iter().map(move |it| redis::from_redis_value_ref::<isize>(&it[at]).unwrap())
+    };
+    assert!(column(0).is_sorted_by(|a, b| a < b) && column(2).eq(0..done + 2));
+
+    // The archive of its earlier life is not continued.
+    let mut archiver = Archiver::new(&repository, &old_remote);
+    let mut has_gap = false;
+    block_in_place(|| archiver.round(|_| has_gap = true)).unwrap();
+    assert!(has_gap);
+}

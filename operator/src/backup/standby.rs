@@ -1,0 +1,216 @@
+//! `spec.standby`, as a step of the pass over a FlinCluster.
+//!
+//! One Deployment runs `flin backup restore --follow`, and then `flin backup promote`. The nodes keep the state of both, and refuse to
+//! give up data that is in use. So a status that is lost or late does no harm: the pod reports the truth again.
+
+use flin_crds::StandbyPhase::{Following, Loading, Pending, Promoted, Promoting};
+use flin_crds::{
+    BootstrapPhase, FlinCluster, Promotion, StandbySpec, StandbyStatus, TransferProgress,
+};
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+use serde::Deserialize;
+
+use super::deployment::{current_pod, deployment, diagnose};
+use super::fingerprint::fingerprint;
+use super::job::Error;
+use super::pod::{PodBuilder, Scratch, Task, short_hash, unique_name};
+use super::{Closure, guards, output};
+use crate::apply::Applier;
+use crate::observe::{Observed, read};
+use crate::plan::{DesiredState, Mode};
+
+/// The feature level from which a cluster can be a standby, or be demoted.
+pub(crate) const FEATURE_LEVEL_MIN: i32 = 4;
+
+/// What the pod prints after each change, and leaves as its result.
+#[derive(Deserialize)]
+struct Report {
+    promoted: bool,
+    source: Option<String>,
+    data_time: Option<Time>,
+    problem: Option<String>,
+    reloaded_because: Option<String>,
+}
+
+/// Whether the Services of a new standby still keep clients away.
+pub(crate) fn is_closed(state: &DesiredState, observed: &Observed) -> bool {
+    state.standby.as_ref().is_some_and(|status| status.phase == Loading) && is_new(state, observed)
+}
+
+fn is_new(state: &DesiredState, observed: &Observed) -> bool {
+    state.bootstrap.phase == BootstrapPhase::Forming || Closure::UNTIL_LOADED.is_observed(observed)
+}
+
+/// Runs or stops the follower of a cluster, and returns its status.
+pub(crate) async fn reconcile(
+    applier: Applier<'_>,
+    cluster: &FlinCluster,
+    state: &DesiredState,
+    observed: &Observed,
+) -> Result<Option<StandbyStatus>, Error> {
+    let prior = cluster.status.as_ref().and_then(|status| status.standby.as_ref());
+    let spec = cluster.spec.standby.as_ref();
+    if (prior, spec) == (None, None) {
+        return Ok(None);
+    }
+
+    let (namespace, name) = (cluster.namespace().unwrap_or_default(), name(cluster));
+    let running = read::<Deployment>((applier.client, &namespace), name).await?;
+    let first = if is_new(state, observed) { Loading } else { Pending };
+    // A promoted cluster follows again only after a demotion of its own.
+    let returns = state.demotion.is_some() && spec.is_some_and(|spec| spec.promote.is_none());
+    let status = prior.filter(|prior| prior.phase != Promoted || !returns).cloned();
+    let status = status.unwrap_or(StandbyStatus { phase: first, ..StandbyStatus::default() });
+
+    let status = match (spec, status.phase, state.mode) {
+        (_, _, Mode::Paused) => return Ok(Some(status)),
+        (None, Pending | Promoted, _) => None,
+        (None, ..) if state.bootstrap.phase == BootstrapPhase::Forming => None,
+        (None, ..) => Some(stalled(
+            status,
+            "spec.standby was removed before a promotion: add it again, or delete the cluster",
+        )),
+        (Some(_), Promoted, _) | (Some(_), _, Mode::Hibernated) => Some(status),
+        (Some(spec), ..) => {
+            let pods = pod_builder(cluster, state, observed);
+            return Ok(Some(match pods {
+                Ok(pods) => follow(applier, (&pods, spec), running.as_ref(), status).await?,
+                Err(waiting) => StandbyStatus { message: waiting.to_owned(), ..status },
+            }));
+        }
+    };
+    if let Some(running) = running {
+        applier.delete_observed::<Deployment>(&running.metadata).await?;
+    }
+    Ok(status)
+}
+
+fn name(cluster: &FlinCluster) -> String {
+    unique_name(cluster, "-standby")
+}
+
+/// The builder, once the follower can start.
+fn pod_builder(
+    cluster: &FlinCluster,
+    state: &DesiredState,
+    observed: &Observed,
+) -> Result<PodBuilder, &'static str> {
+    const FORMING: &str = "waiting until the cluster is formed";
+    if state.bootstrap.phase == BootstrapPhase::Forming || cluster.is_restoring() {
+        return Err(FORMING);
+    }
+    if state.upgrade.status.feature_level < FEATURE_LEVEL_MIN {
+        return Err("waiting for feature level 4, which needs nodes of version 0.4.0 or later");
+    }
+    observed.statefulset.as_ref().and_then(|nodes| PodBuilder::new(cluster, nodes)).ok_or(FORMING)
+}
+
+async fn follow(
+    applier: Applier<'_>,
+    (pods, spec): (&PodBuilder, &StandbySpec),
+    running: Option<&Deployment>,
+    mut status: StandbyStatus,
+) -> Result<StandbyStatus, Error> {
+    let (client, cluster, name) = (applier.client, &pods.cluster, name(&pods.cluster));
+    let patch = match guards::parse(spec.pod_template.as_ref()) {
+        Ok(patch) => patch,
+        Err(invalid) => return Ok(stalled(status, format!("spec.standby.{invalid}"))),
+    };
+    let promotion = spec.promote.filter(|_| matches!(status.phase, Following | Promoting));
+    if promotion.is_some() {
+        status.phase = Promoting;
+    }
+
+    // Only a pod with these arguments shows that a promotion was called off.
+    let arguments = arguments(spec, promotion);
+    let fingerprint = fingerprint(client, cluster, &spec.store).await?.unwrap_or_default();
+    let fingerprint = format!("{fingerprint}-{}", short_hash(&arguments.join(" ")));
+    let task = Task {
+        name: &name,
+        store: &spec.store,
+        arguments,
+        patch: patch.as_ref(),
+        scratch: Some(Scratch { claim_name: None, size: spec.scratch_size.as_ref() }),
+    };
+    if let Err(error) =
+        applier.apply(&deployment(cluster, pods, task, &fingerprint)?, running).await
+    {
+        return Ok(stalled(status, error.refusal().ok_or(error)?));
+    }
+
+    let all = output::pods(client, &cluster.namespace().unwrap_or_default(), &name).await?;
+    let pod = current_pod(&all, &fingerprint);
+    let result = pod.and_then(output::result::<Report>).filter(|report| report.promoted);
+    let report = match result {
+        None => output::last_report::<Report>(client, pod).await,
+        result => result,
+    };
+    if let Some(report) = report {
+        return Ok(reported(status, report, promotion));
+    }
+    if let Some(done) = output::last_report::<TransferProgress>(client, pod).await {
+        let (done, all) = (done.partitions_done, done.partitions);
+        let message = format!("reading a full backup: {done} of {all} partitions");
+        return Ok(StandbyStatus {
+            phase: if promotion.is_some() { Promoting } else { Loading },
+            message,
+            problem: None,
+            followed_until: None,
+            ..status
+        });
+    }
+    Ok(match diagnose(client, running, pod).await {
+        Some(problem) => stalled(status, problem),
+        None => StandbyStatus { message: format!("waiting for Deployment {name}"), ..status },
+    })
+}
+
+fn arguments(spec: &StandbySpec, promotion: Option<Promotion>) -> Vec<String> {
+    let words: &[&str] = match promotion {
+        None => &["restore", "--follow"],
+        Some(Promotion::Planned) => &["promote"],
+        Some(Promotion::Forced) => &["promote", "--force"],
+    };
+    let source = spec.cluster_id.iter().map(|id| format!("--cluster-id={id}"));
+    words.iter().map(|word| (*word).to_owned()).chain(source).collect()
+}
+
+fn reported(prior: StandbyStatus, report: Report, promotion: Option<Promotion>) -> StandbyStatus {
+    // The status stores whole seconds.
+    let time = report.data_time.and_then(|time| Timestamp::from_second(time.0.as_second()).ok());
+    let (phase, mut message) = match (time, promotion) {
+        (Some(time), _) if report.promoted => {
+            (Promoted, format!("promoted with the data as of {time}"))
+        }
+        (None, _) if prior.phase == Pending => {
+            (Pending, "the cluster keeps its own data".to_owned())
+        }
+        (None, Some(_)) => (Promoting, "the promotion waits for a whole backup".to_owned()),
+        (None, None) => (Loading, "the standby cannot be promoted yet".to_owned()),
+        (Some(_), None) => (Following, "the standby can be promoted".to_owned()),
+        (Some(_), Some(Promotion::Planned)) => {
+            (Promoting, "waiting until the archive has the demotion of the source".to_owned())
+        }
+        (Some(_), Some(Promotion::Forced)) => {
+            (Promoting, "the standby is being promoted".to_owned())
+        }
+    };
+    message.extend(report.problem.iter().map(|problem| format!("; {problem}")));
+    StandbyStatus {
+        phase,
+        message,
+        problem: report.problem,
+        source: report.source.or(prior.source),
+        followed_until: time.filter(|_| phase != Promoted).map(Time),
+        promoted_as_of: time.filter(|_| phase == Promoted).map(Time),
+        reloaded_because: report.reloaded_because.or(prior.reloaded_because),
+    }
+}
+
+fn stalled(status: StandbyStatus, problem: impl Into<String>) -> StandbyStatus {
+    let problem = problem.into();
+    StandbyStatus { message: problem.clone(), problem: Some(problem), ..status }
+}

@@ -1,0 +1,64 @@
+//! How a standby and a demotion show in the phase, the conditions and the events.
+
+use flin_crds::StandbyPhase::{Following, Loading, Pending, Promoted, Promoting};
+use flin_crds::{Demotion, FlinClusterStatus, Phase, reason};
+
+use super::conditions::ConditionStatus::{False, True};
+use super::conditions::{ConditionState, ConditionStates};
+use super::event::ClusterEvent;
+use crate::plan::DesiredState;
+
+/// Changes and problems of the nodes come first.
+pub(super) fn phase(of_nodes: Phase, state: &DesiredState) -> Phase {
+    match state.standby.as_ref().map(|standby| standby.phase) {
+        _ if of_nodes != Phase::Running => of_nodes,
+        Some(Loading | Following | Promoting) => Phase::Standby,
+        _ if state.demotion.is_some() => Phase::Demoted,
+        _ => of_nodes,
+    }
+}
+
+/// A standby is available, and so ready, if a promotion would work.
+pub(super) fn amend(mut conditions: ConditionStates, state: &DesiredState) -> ConditionStates {
+    if conditions.available.status != True {
+        return conditions;
+    }
+
+    if let Some(demotion) = state.demotion {
+        let message = match demotion {
+            Demotion::Partial => "some partitions may refuse clients because of spec.demoted",
+            Demotion::Complete => "the cluster is demoted, and refuses clients",
+        };
+        conditions.available = ConditionState::new(False, reason::DEMOTED, message);
+    }
+    let Some(standby) = &state.standby else { return conditions };
+    let with = |status, reason| ConditionState::new(status, reason, &standby.message);
+    match standby.phase {
+        Pending => conditions.progressing = with(True, reason::STANDBY_LOADING),
+        Loading => conditions.available = with(False, reason::STANDBY_LOADING),
+        Following => conditions.available.message.clone_from(&standby.message),
+        Promoting => conditions.progressing = with(True, reason::PROMOTING),
+        Promoted => {}
+    }
+    conditions
+}
+
+pub(super) fn events(
+    old: Option<&FlinClusterStatus>,
+    new: &FlinClusterStatus,
+) -> Vec<ClusterEvent> {
+    let (Some(new), mut events) = (&new.standby, Vec::new()) else { return Vec::new() };
+    let old = old.and_then(|old| old.standby.clone()).unwrap_or_default();
+    if let Some(problem) = new.problem.as_ref().filter(|_| new.problem != old.problem) {
+        events.push(ClusterEvent::problem(reason::STANDBY_STALLED, problem));
+    }
+    let cause = new.reloaded_because.as_ref();
+    if let Some(cause) = cause.filter(|_| new.reloaded_because != old.reloaded_because) {
+        let message = format!("the standby has begun again with a full backup, after: {cause}");
+        events.push(ClusterEvent::problem(reason::STANDBY_RELOADED, &message));
+    }
+    if new.phase == Promoted && old.phase != Promoted {
+        events.push(ClusterEvent::normal(reason::PROMOTED, new.message.clone()));
+    }
+    events
+}

@@ -1,0 +1,141 @@
+//! `flin backup restore --follow` and `flin backup promote`. They block.
+
+use std::path::Path;
+use std::sync::mpsc::sync_channel;
+use std::thread;
+use std::time::Duration;
+
+use flin_backup::{Error, Follower, GrpcCluster, Round};
+use jiff::Timestamp;
+
+use super::job::Job;
+use super::report::{Report, Standby, rfc_3339};
+use crate::connection::AuthInterceptor;
+use crate::failure::Failure;
+use crate::output::print_item;
+
+/// The pause after a look that has found nothing. Each lists three folders of the store.
+const IDLE_PAUSE: Duration = Duration::from_secs(2);
+/// The same while clients wait for a planned switch.
+const SWITCH_PAUSE: Duration = Duration::from_millis(250);
+/// The pause after a problem. A gap is found only by reading up to it.
+const PROBLEM_PAUSE: Duration = Duration::from_secs(10);
+/// How long a forced promotion waits for the first answer of the store.
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+type Cluster = GrpcCluster<AuthInterceptor>;
+
+impl Job {
+    pub fn follow(&self, scratch: &Path) -> Result<Report, Failure> {
+        let cluster = self.connect()?;
+        let mut follower = self.follower(&cluster, scratch);
+        let ended = self.follow_until(&mut follower, &cluster, IDLE_PAUSE, |_| Ok(false));
+        match ended {
+            Err(Failure::Backup(Error::Cancelled)) => Ok(Report::Standby(state(&follower, None))),
+            ended => ended.and_then(|()| promoted(&mut follower)),
+        }
+    }
+
+    pub fn promote(&self, is_forced: bool, scratch: &Path) -> Result<Report, Failure> {
+        let (cluster, begun_ms) =
+            (self.connect()?, Timestamp::now().as_millisecond().unsigned_abs());
+        let mut follower = self.follower(&cluster, scratch);
+        if follower.has_begun_promotion()? {
+            return promoted(&mut follower);
+        }
+
+        follower.check_standby()?;
+        if is_forced {
+            match self.probe_store().and_then(|()| follower.catch_up(begun_ms)) {
+                Err(Error::Cancelled) => return Err(Error::Cancelled.into()),
+                Err(error) => eprintln!("flin: {error}; going on with what the standby has"),
+                Ok(()) => {}
+            }
+            if follower.recover().is_err() || follower.moment().is_none() {
+                eprintln!("waiting until the standby has a whole backup");
+                let has_moment = |follower: &Follower<'_>| Ok(follower.moment().is_some());
+                self.follow_until(&mut follower, &cluster, IDLE_PAUSE, has_moment)?;
+            }
+        } else {
+            eprintln!("waiting until the archive has the demotion of the source");
+            // An earlier demotion may have been undone since.
+            self.follow_until(&mut follower, &cluster, SWITCH_PAUSE, |follower| {
+                let is_recent = follower.moment().is_some_and(|it| it.time_ms >= begun_ms);
+                Ok(is_recent && follower.has_demotion()?)
+            })?;
+        }
+        promoted(&mut follower)
+    }
+
+    fn follower<'a>(&'a self, cluster: &'a Cluster, scratch: &'a Path) -> Follower<'a> {
+        let (source, user) =
+            (self.options.cluster_id.clone(), self.target.user().map(str::to_owned));
+        Follower::new(&self.repository, source, (cluster, user), scratch)
+    }
+
+    /// Takes rounds and prints each change, until the standby `is_done` or somebody else has promoted it.
+    fn follow_until(
+        &self,
+        follower: &mut Follower<'_>,
+        cluster: &Cluster,
+        idle_pause: Duration,
+        is_done: impl Fn(&Follower<'_>) -> flin_backup::Result<bool>,
+    ) -> Result<(), Failure> {
+        let mut shown = None;
+        let mut show = |state: Standby| match shown.replace(state.clone()) {
+            Some(before) if before == state => Ok(()),
+            _ => print_item(&Report::Standby(state), self.output),
+        };
+        // The first round may wait minutes for a store that is away.
+        if follower.recover().is_ok() {
+            show(state(follower, None))?;
+        }
+
+        loop {
+            let round = follower.round().and_then(|round| match round {
+                Round::Advanced | Round::Idle if is_done(follower)? => Ok(Round::Promoted),
+                round => Ok(round),
+            });
+            let (pause, problem) = match round {
+                Ok(Round::Promoted) => return Ok(()),
+                Ok(Round::Advanced) => (Duration::ZERO, None),
+                Ok(Round::Idle) => (idle_pause, None),
+                // Only a new process gets the current secrets.
+                Err(error @ (Error::Cancelled | Error::Denied(_))) => return Err(error.into()),
+                Err(error @ Error::Unavailable(_)) => {
+                    self.reconnect(cluster)?;
+                    (idle_pause, Some(error))
+                }
+                Err(error) => (PROBLEM_PAUSE, Some(error)),
+            };
+            show(state(follower, problem.as_ref()))?;
+            self.repository.progress.pause(pause)?;
+        }
+    }
+
+    /// The store repeats a request for minutes, and the thread may stay behind.
+    fn probe_store(&self) -> flin_backup::Result<()> {
+        let (store, (sender, answer)) = (self.repository.store.clone(), sync_channel(1));
+        thread::spawn(move || sender.send(store.list("").map(drop)));
+        let away = || Error::Storage { act: "read the store".into(), reason: "no answer".into() };
+        answer.recv_timeout(STORE_TIMEOUT).unwrap_or_else(|_| Err(away()))
+    }
+}
+
+fn promoted(follower: &mut Follower<'_>) -> Result<Report, Failure> {
+    let moment = follower.promote()?;
+    let (source, data_time) = (Some(moment.cluster_id), Some(rfc_3339(moment.time_ms)));
+    Ok(Report::Standby(Standby { promoted: true, source, data_time, ..state(follower, None) }))
+}
+
+fn state(follower: &Follower<'_>, error: Option<&Error>) -> Standby {
+    let refused = follower.refused_users().first();
+    let refused = refused.map(|(name, reason)| format!("the user {name} is missing: {reason}"));
+    Standby {
+        promoted: false,
+        source: follower.moment().map(|moment| moment.cluster_id.clone()),
+        data_time: follower.moment().map(|moment| rfc_3339(moment.time_ms)),
+        problem: error.map(Error::to_string).or(refused),
+        reloaded_because: follower.reloaded_because().map(str::to_owned),
+    }
+}

@@ -1,0 +1,49 @@
+//! `flin cluster demote`: ends the service of a cluster, so that its standby can take over.
+
+use clap::Args;
+use flin_proto::admin::SetDemotedRequest;
+use flin_proto::admin::backup_client::BackupClient;
+use serde::Serialize;
+
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::{Format, Printable, print};
+
+/// The options of the command.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Serve clients again. Do this only if the standby was not promoted
+    #[arg(long)]
+    undo: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Demotion {
+    demoted: bool,
+}
+
+/// Makes all partitions refuse clients, or serve them again.
+///
+/// # Errors
+/// Those of the connection, and a refusal of a standby or of an older cluster.
+pub(crate) async fn run(
+    connection: &Connection,
+    format: Format,
+    options: &Options,
+) -> Result<(), Failure> {
+    let (mut node, demoted) = (BackupClient::new(connection.channel()), !options.undo);
+    connection.answer(node.set_demoted(SetDemotedRequest { demoted }).await)?;
+    print(&Demotion { demoted }, format)
+}
+
+impl Printable for Demotion {
+    fn table(&self) -> String {
+        match self.demoted {
+            true => {
+                "the cluster refuses clients; keep its archive running, and promote the standby\n"
+            }
+            false => "the cluster serves clients\n",
+        }
+        .into()
+    }
+}
