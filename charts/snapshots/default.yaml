@@ -72,6 +72,10 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Status
       type: string
+    - description: How far a standby is behind its source
+      jsonPath: .status.standby.followedUntil
+      name: Lag
+      type: date
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -365,6 +369,11 @@ spec:
                   Whether the API server refuses to delete the FlinCluster and its namespace. It needs the
                   admission policies that come with the definitions; the condition DeletionProtected says whether
                   they exist.
+                type: boolean
+              demoted:
+                description: |-
+                  Whether the cluster refuses all clients, so that its standby can take over without losing a
+                  write. It keeps its data, and its archive goes on.
                 type: boolean
               externalAccess:
                 description: |-
@@ -737,6 +746,122 @@ spec:
                   rule: '!has(self.externalTrafficPolicy) || self.type != ''ClusterIP'''
                 - message: service.loadBalancerSourceRanges and service.loadBalancerClass need service.type LoadBalancer
                   rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerSourceRanges) && !has(self.loadBalancerClass))
+              standby:
+                description: |-
+                  Follow the archive of another cluster with as many partitions, and refuse clients until a
+                  promotion. It works in a new cluster, and in a `demoted` one whose standby has taken over.
+                nullable: true
+                properties:
+                  clusterId:
+                    description: The id of the source, if the store has backups of several other clusters.
+                    maxLength: 128
+                    nullable: true
+                    pattern: ^[-.\w]+$
+                    type: string
+                  podTemplate:
+                    description: |-
+                      A strategic merge patch of the pod that follows the archive: resources, variables, volumes,
+                      labels, annotations and so on. The container is named `flin`.
+                    nullable: true
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  promote:
+                    description: How a standby is promoted.
+                    enum:
+                    - Planned
+                    - Forced
+                    nullable: true
+                    type: string
+                  scratchSize:
+                    description: |-
+                      How much of the machine's disk is reserved and may be used for the log of one round. By
+                      default 1Gi is reserved and 20Gi may be used.
+                    nullable: true
+                    pattern: ^[0-9]+(\.[0-9]+)?(m|Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    x-kubernetes-int-or-string: true
+                  store:
+                    description: The `store` of the source's FlinBackupSchedule, which needs `logArchive`. It is only read.
+                    properties:
+                      bytesPerSecond:
+                        description: The highest rate in bytes per second, for example `50Mi`. There is no limit by default.
+                        maxLength: 12
+                        nullable: true
+                        pattern: ^[1-9][0-9]*(Mi|Gi)$
+                        type: string
+                      encryptionSecretName:
+                        description: |-
+                          The name of a Secret with the key `passphrase`, which encrypts the backups. They cannot be
+                          restored without it, so keep a copy outside of Kubernetes.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      path:
+                        description: The folder in the bucket or on the volume, for example `flin/daily`.
+                        maxLength: 512
+                        nullable: true
+                        pattern: ^\w[-.\w]*(/\w[-.\w]*)*/?$
+                        type: string
+                      s3:
+                        description: A bucket of S3 or of a compatible service.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: The name of the bucket.
+                            maxLength: 255
+                            pattern: ^[-.\w]+$
+                            type: string
+                          credentialsSecretName:
+                            description: |-
+                              The name of a Secret with the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, and
+                              optionally `AWS_SESSION_TOKEN`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The URL of a service other than AWS, for example `https://s3.example.com`.
+                            maxLength: 512
+                            nullable: true
+                            pattern: ^https?://[^\s$]+$
+                            type: string
+                          region:
+                            description: The region of the bucket.
+                            maxLength: 64
+                            nullable: true
+                            pattern: ^[-\w]+$
+                            type: string
+                          serviceAccountName:
+                            description: The name of a ServiceAccount whose pods get credentials from the cloud provider.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - message: s3 needs either credentialsSecretName or serviceAccountName
+                          rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
+                      volume:
+                        description: A volume.
+                        nullable: true
+                        properties:
+                          claimName:
+                            description: The name of a PersistentVolumeClaim in the same namespace.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a store needs either s3 or volume
+                      rule: has(self.s3) != has(self.volume)
+                required:
+                - store
+                type: object
               storage:
                 description: The volume of each node.
                 properties:
@@ -977,6 +1102,13 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              demotion:
+                description: How far `spec.demoted` has taken effect.
+                enum:
+                - Partial
+                - Complete
+                nullable: true
+                type: string
               lastValidSpec:
                 description: |-
                   The last spec that the operator and Kubernetes accepted, as JSON. The cluster runs with it while
@@ -1066,6 +1198,8 @@ spec:
                 - FoundExistingData
                 - Forming
                 - Restoring
+                - Standby
+                - Demoted
                 - Running
                 - Scaling
                 - RollingOut
@@ -1272,6 +1406,47 @@ spec:
                 description: The label selector of the pods, for autoscalers.
                 nullable: true
                 type: string
+              standby:
+                description: The state of `spec.standby`.
+                nullable: true
+                properties:
+                  followedUntil:
+                    description: The moment of the source that a promotion would give now. Its age is the lag.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  message:
+                    default: ''
+                    description: What it does or waits for.
+                    type: string
+                  phase:
+                    default: Pending
+                    description: The current phase.
+                    enum:
+                    - Pending
+                    - Loading
+                    - Following
+                    - Promoting
+                    - Promoted
+                    type: string
+                  problem:
+                    description: Why it does not go on, such as a gap in the archive. The message repeats it.
+                    nullable: true
+                    type: string
+                  promotedAsOf:
+                    description: The moment of the source that the promotion has given.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  reloadedBecause:
+                    description: Why it has last discarded its data, and begun again with a full backup.
+                    nullable: true
+                    type: string
+                  source:
+                    description: The cluster id of the source.
+                    nullable: true
+                    type: string
+                type: object
               storage:
                 description: The volumes.
                 nullable: true

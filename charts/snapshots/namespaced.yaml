@@ -571,7 +571,7 @@ spec:
               not serve all its keys.
           expr: |
             min by (namespace, flin_cluster) (flin_partitions_leaderless) > 0
-            or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Available", reason!~"Forming|Hibernated|Restoring"}) == 0
+            or max by (namespace, flin_cluster) (flin_operator_cluster_condition{condition="Available", reason!~"Demoted|Forming|Hibernated|Restoring|StandbyLoading"}) == 0
           for: 2m
           labels:
             severity: critical
@@ -782,6 +782,20 @@ spec:
               or flin_operator_backup_schedule_ready{reason="ArchiveBehind"}
             )
             unless on (namespace, flin_cluster, schedule) flin_operator_backup_schedule_ready{reason=~"Suspended|ClusterNotAvailable"}
+          for: 10m
+          labels:
+            severity: warning
+            team: storage
+        - alert: FlinStandbyBehind
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinstandbybehind
+            summary: The standby {{ $labels.namespace }}/{{ $labels.flin_cluster }} lacks
+              recent writes of its source, or cannot be promoted.
+          expr: |
+            max by (namespace, flin_cluster) (
+              time() - flin_operator_standby_timestamp_seconds > 10 * 60
+              or flin_operator_standby_promotable == 0
+            )
           for: 10m
           labels:
             severity: warning

@@ -128,6 +128,8 @@ impl Store for S3 {
         let (path, offset) = (self.path(folder), self.path(&format!("{folder}/{after}")));
         let objects = self.client.list_with_offset(Some(&path), &offset);
         let names = objects.map_ok(|object| object.location.filename().unwrap_or("").to_owned());
+        // Some servers ignore the offset.
+        let names = names.try_filter(|name| future::ready(**name > *after));
         self.run("list", &path, names.try_collect())
     }
 

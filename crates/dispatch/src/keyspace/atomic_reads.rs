@@ -11,7 +11,7 @@ use flin_data::transaction::TransactionRead;
 use flin_groups::routing::requests::{Batch, Operations, Requests};
 use flin_storage::ids::PartitionId;
 
-use super::{Keyspace, OperationError, checked, only, reply};
+use super::{Keyspace, OperationError, checked, only};
 
 /// How often reads are tried before a transaction has to do them.
 const ATTEMPTS: usize = 3;
@@ -48,7 +48,7 @@ impl Keyspace<'_> {
             let (mut after, mut replies) = (Vec::new(), Vec::new());
             for ((partition, _), result) in reads.iter().zip(results) {
                 let found = checked(result, 2, false)?;
-                let Reply::Int(commits) = found[0] else { return Err(reply::unexpected()) };
+                let commits = found[0].to_integer()?;
                 count(partition).store(commits, Ordering::Release);
                 after.push(commits);
                 replies.push(only(found)?);

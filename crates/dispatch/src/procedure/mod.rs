@@ -82,8 +82,7 @@ impl Context<'_> {
         let read = |key: &Bytes| Operations::Reads(vec![Read::Mark { key: key.clone() }]);
         let results = self.redirecting().run_each(keys.iter().map(read).collect()).await;
         let version = |replies: Vec<Reply>| {
-            let mark = replies.first().and_then(|reply| reply.to_integer().ok());
-            mark.map(i64::cast_unsigned).ok_or_else(unexpected)
+            Ok(replies.first().ok_or_else(unexpected)?.to_integer()?.cast_unsigned())
         };
         results.into_iter().map(|replies| version(replies?)).collect()
     }

@@ -20,7 +20,8 @@ use crate::processes::stored_data::format_4;
 
 const PARTITIONS: u16 = 8;
 /// One of each way on which a request reaches its keys.
-const REQUESTS: [&str; 11] = [
+const REQUESTS: [&str; 12] = [
+    "WATCH a",
     "GET a",
     "MGET a b c",
     "SET a 1",
