@@ -80,13 +80,13 @@ use crate::tls::{MetricsEndpoint, Tls};
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason",
         description = "Reason of the condition Ready, which is true with Settled"
     ),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(
         name = "Lag",
         type_ = "date",
         json_path = ".status.standby.followedUntil",
         description = "How far a standby is behind its source"
     ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(
         name = "Message",
         type_ = "string",

@@ -61,7 +61,7 @@ fn columns(definition: &CustomResourceDefinition) -> String {
 #[test]
 fn printed_columns_are_these() {
     let of_clusters =
-        "Ready Replicas Partitions Phase Scale Version Groups Status Age Message Progress";
+        "Ready Replicas Partitions Phase Scale Version Groups Status Age Lag Message Progress";
     assert_eq!(columns(&FlinCluster::crd()), of_clusters);
     let of_queues = "Ready Cluster Waiting Leased Delayed Dead Age Message";
     assert_eq!(columns(&FlinQueue::crd()), of_queues);

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::{Client, Resource, ResourceExt};
 
-use super::history::ANNOTATION_FINGERPRINT;
+use super::fingerprint::ANNOTATION_FINGERPRINT;
 use super::output;
 use super::pod::{LABEL_TASK, PodBuilder, Task, labels, task_metadata};
 use crate::apply;

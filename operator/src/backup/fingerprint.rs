@@ -15,6 +15,9 @@ use crate::backup::pod::{KEY_PASSPHRASE, KEYS_S3};
 use crate::observe::{Error, read};
 use crate::secrets::text;
 
+/// The annotation of a backup or a pod, with the fingerprint of its settings.
+pub(super) const ANNOTATION_FINGERPRINT: &str = "flin.io/backup-fingerprint";
+
 const FINGERPRINT_BYTES: usize = 16;
 
 /// The fingerprint; `None` while the cluster lacks the operator's password.

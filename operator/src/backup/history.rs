@@ -16,13 +16,12 @@ use kube::{Client, ResourceExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::fingerprint::ANNOTATION_FINGERPRINT;
 use super::pod::{owned_by, short_hash};
 use crate::apply::Applier;
 use crate::observe::{self, read};
 use crate::reconcile::Error;
 
-/// The annotation of what a schedule starts, with the fingerprint of its settings.
-pub(super) const ANNOTATION_FINGERPRINT: &str = "flin.io/backup-fingerprint";
 /// The annotation of a FlinBackup that a schedule starts between its times.
 pub(super) const ANNOTATION_EXTRA: &str = "flin.io/extra-backup";
 /// The annotation of a finished FlinBackup, with a [`Record`].

@@ -87,7 +87,8 @@ impl<'a> Partitions<'a> {
 
 /// See [`Standby::source`].
 pub(super) fn source_of(standby: &Standby) -> Result<PartitionState> {
-    standby.source().map_err(|error| Error::Refused(format!("use a newer program: {error}")))
+    PartitionState::decode(standby.source.clone())
+        .map_err(|error| Error::Refused(format!("use a newer program: {error}")))
 }
 
 pub(super) fn overtaken() -> Error {

@@ -48,7 +48,7 @@ use crate::read::read_buffered;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::restore::{self, RestoreWrite};
-use crate::standby::StandbyWrite;
+use crate::standby::{self, StandbyWrite};
 use crate::{list, members, queue, sorted_set, stream, string, timers, topic, transaction};
 use flin_storage::engine::{Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Term, Timestamp};
@@ -367,6 +367,9 @@ impl ApplyContext<'_> {
             }
             Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. } => {
                 Ok(Refusal::NestedBatch.into())
+            }
+            Write::Restore { id, write: RestoreWrite::Standby(write) } => {
+                standby::apply::apply(context, id, write)
             }
             Write::Restore { id, write } => restore::apply::apply(context, id, write),
             Write::IndexTimers => timers::apply::index_older(context).map(|()| Reply::Ok),

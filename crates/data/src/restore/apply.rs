@@ -10,13 +10,11 @@ use crate::reply::Reply;
 use crate::restore::RestoreState;
 use crate::restore::operation::{RestoreStatus, RestoreWrite};
 use crate::restore::row::Row;
-use crate::standby;
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, id: u64, write: RestoreWrite) -> Result<Reply> {
     match (write, status(context, id)) {
-        (RestoreWrite::Standby(write), _) => return standby::apply::apply(context, id, write),
         (
             RestoreWrite::Begin { index_offset },
             RestoreStatus::Free | RestoreStatus::FinishedEmpty,

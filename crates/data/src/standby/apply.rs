@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::apply::context::ApplyContext;
 use crate::keys::{EngineKey, PartitionState, Space, space_range, unreadable_record};
+use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::restore::{self, RestoreState, Row};
 use crate::standby::StandbyPhase::{Diverged, Following, Loading, Promoting};
@@ -18,16 +19,19 @@ use crate::transaction::Phase;
 use crate::transaction::intents::Intents;
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, id: u64, write: StandbyWrite) -> Result<Reply> {
+    if !context.allows_format_4() {
+        return Ok(Refusal::NeedsUpgrade.into());
+    }
     let mut cursor = match (&write, &context.state.role) {
         (StandbyWrite::Inquire, _) | (StandbyWrite::Decide { .. }, Role::Standby(_)) => {
             context.buffer.reader.get(&cursor_key(context.partition))?
         }
         _ => None,
     };
-    let is_free = is_empty(context);
+    let was_empty = is_empty(context);
 
     let role = match (mem::take(&mut context.state.role), write) {
-        (role, StandbyWrite::Begin { replaces }) if may_begin(&role, id, replaces, is_free) => {
+        (role, StandbyWrite::Begin { replaces }) if may_begin(&role, id, replaces, was_empty) => {
             begin(context, id)
         }
         (Role::Primary | Role::Promoted { .. }, StandbyWrite::Demote)
@@ -135,7 +139,8 @@ fn start(context: &mut ApplyContext<'_>, standby: &mut Standby, record: Bytes) {
 }
 
 fn open(context: &mut ApplyContext<'_>, standby: Box<Standby>, index_offset: u64) -> Result<Role> {
-    let source = standby.source().map_err(|_| unreadable_record(context.partition))?;
+    let source = PartitionState::decode(standby.source.clone())
+        .map_err(|_| unreadable_record(context.partition))?;
     let mut phases = source.transactions.entries.values().map(|entry| entry.phase);
     if standby.phase != Promoting || phases.any(|phase| phase != Phase::Committed) {
         return Ok(Role::Standby(standby));

@@ -8,7 +8,7 @@ use flin_storage::ids::{FeatureLevel, Timestamp};
 use crate::apply::Digest;
 use crate::apply::context::ApplyContext;
 use crate::command::Command;
-use crate::keys::unreadable_record;
+use crate::keys::{PartitionState, unreadable_record};
 use crate::operation::Write;
 use crate::reply::Reply;
 use crate::standby::{ArchivedEntry, Role, Standby, StandbyPhase};
@@ -80,7 +80,8 @@ fn as_source(
     standby: &mut Standby,
     work: impl FnOnce(&mut Replay<'_, '_>) -> Result<()>,
 ) -> Result<()> {
-    let source = standby.source().map_err(|_| unreadable_record(context.partition))?;
+    let source = PartitionState::decode(standby.source.clone())
+        .map_err(|_| unreadable_record(context.partition))?;
     let state = mem::replace(context.state, source);
     let (command, event_log) = (mem::take(context.command), mem::take(context.buffer.event_log));
 
@@ -107,6 +108,9 @@ impl Replay<'_, '_> {
     fn entry(&mut self, ArchivedEntry { level, command, digest, .. }: ArchivedEntry) -> Result<()> {
         let context = &mut *self.context;
         let index = context.state.applied.next();
+        if level >= FeatureLevel::THIRD {
+            context.state.separate();
+        }
         if let Some(Command { stamp, writes }) = command {
             context.begin_command(level, index, stamp);
             writes.into_iter().try_for_each(|write| context.next_write(write).map(drop))?;

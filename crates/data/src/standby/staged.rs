@@ -8,22 +8,10 @@ use flin_storage::engine::{Edit, Result};
 use flin_storage::ids::PartitionId;
 
 use crate::apply::context::ApplyContext;
-use crate::codec::wire;
 use crate::keys::{EngineKey, Space, space_range, unreadable_record};
+use crate::standby::StagedLog;
 
 const LENGTH_BYTES: usize = size_of::<u32>();
-
-/// Offsets in the staged log of a partition.
-#[wire]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct StagedLog {
-    /// That of the first row.
-    first_row: u64,
-    /// That of the next entry to apply.
-    applied: u64,
-    /// That of the next byte to store.
-    pub end: u64,
-}
 
 /// The first rows of a staged log.
 pub(super) struct Window {

@@ -25,7 +25,7 @@ use kube::{Api, Client, ResourceExt};
 
 use super::context::Context;
 use super::deployment::deployment;
-use super::fingerprint::fingerprint;
+use super::fingerprint::{ANNOTATION_FINGERPRINT, fingerprint};
 use super::pod::{PodBuilder, Task, is_owned_by, labels, owned_by};
 use super::{guards, history};
 use crate::apply::{self, Applier};
@@ -203,7 +203,7 @@ fn new_backup(
     if let Some(class) = schedule.labels().get(names::LABEL_OPERATOR_CLASS) {
         backup.labels_mut().insert(names::LABEL_OPERATOR_CLASS.to_owned(), class.clone());
     }
-    backup.annotations_mut().extend(labels([(history::ANNOTATION_FINGERPRINT, fingerprint)]));
+    backup.annotations_mut().extend(labels([(ANNOTATION_FINGERPRINT, fingerprint)]));
     let has_count = of_schedule.retention.is_some_and(|retention| retention.count.is_some());
     if occasion == Occasion::Extra && has_count {
         backup.annotations_mut().extend(labels([(history::ANNOTATION_EXTRA, "true")]));

@@ -6,7 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::cron;
-use crate::backup::history::ANNOTATION_FINGERPRINT;
+use crate::backup::fingerprint::ANNOTATION_FINGERPRINT;
 use crate::collection::NotReady;
 
 /// The most finished FlinBackups of a schedule. The store keeps what the retention says.

@@ -8,7 +8,6 @@ use std::path::Path;
 use flin_backup::{Archiver, Follower, Repository, Round, Until};
 use flin_data::keys::Space;
 use flin_data::operation::Write;
-use flin_storage::ids::PartitionId;
 
 use crate::cluster::Cluster;
 use crate::store::MemoryStore;
@@ -41,12 +40,6 @@ impl Regions {
     }
 
     fn of(source: Cluster) -> Regions {
-        // A node does this before the snapshot of a partition that was never written.
-        for partition in [0, 1].map(PartitionId) {
-            if !source.lock().groups[usize::from(partition.0)].0.is_separate() {
-                source.write_to(partition, Write::ExpireDue { limit: 1 });
-            }
-        }
         let store = MemoryStore::default();
         let repository = store.open(None);
         repository.create(&source, None).unwrap();
