@@ -53,12 +53,12 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Status
       type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
     - description: How far a standby is behind its source
       jsonPath: .status.standby.followedUntil
       name: Lag
-      type: date
-    - jsonPath: .metadata.creationTimestamp
-      name: Age
       type: date
     - description: Message of the condition Available
       jsonPath: .status.conditions[?(@.type=="Available")].message

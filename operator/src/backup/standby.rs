@@ -5,7 +5,7 @@
 
 use flin_crds::StandbyPhase::{Following, Loading, Pending, Promoted, Promoting};
 use flin_crds::{
-    BootstrapPhase, FlinCluster, Promotion, StandbySpec, StandbyStatus, TransferProgress,
+    BootstrapPhase, Demotion, FlinCluster, Promotion, StandbySpec, StandbyStatus, TransferProgress,
 };
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -61,7 +61,8 @@ pub(crate) async fn reconcile(
     let running = read::<Deployment>((applier.client, &namespace), name).await?;
     let first = if is_new(state, observed) { Loading } else { Pending };
     // A promoted cluster follows again only after a demotion of its own.
-    let returns = state.demotion.is_some() && spec.is_some_and(|spec| spec.promote.is_none());
+    let returns = state.demotion == Some(Demotion::Complete)
+        && spec.is_some_and(|spec| spec.promote.is_none());
     let status = prior.filter(|prior| prior.phase != Promoted || !returns).cloned();
     let status = status.unwrap_or(StandbyStatus { phase: first, ..StandbyStatus::default() });
 

@@ -35,7 +35,7 @@ impl<'a> Follower<'a> {
         let cursor = Cursor::at_snapshots(backup);
         let span = logs::next_span(&cursor, backup, objects.chunks()?);
         let span = span.ok_or_else(|| objects.incomplete())?;
-        self.take_round(&partitions, &cursor, (&objects, backup), &span).map(drop)
+        self.follow_log(&partitions, &cursor, backup, span).map(drop)
     }
 
     /// Empties the partitions that have not begun with `backup`, and returns the phases of all.

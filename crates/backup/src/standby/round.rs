@@ -53,7 +53,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Takes a round that reads `span`, or what comes before a damaged part of it.
-    fn follow_log(
+    pub(super) fn follow_log(
         &mut self,
         partitions: &Partitions<'a>,
         cursor: &Cursor,
@@ -73,7 +73,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Stages, decides and completes the round that reads `span`.
-    pub(super) fn take_round(
+    fn take_round(
         &mut self,
         partitions: &Partitions<'a>,
         cursor: &Cursor,

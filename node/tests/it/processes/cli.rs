@@ -26,7 +26,7 @@ async fn run(cluster: &Cluster, line: &str) -> Output {
 }
 
 /// What `flin` prints for a command that goes well.
-async fn answer(cluster: &Cluster, line: &str) -> String {
+pub async fn answer(cluster: &Cluster, line: &str) -> String {
     let output = run(cluster, line).await;
     assert!(output.status.success(), "flin {line}: {output:?}");
     String::from_utf8(output.stdout).expect("text")

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use flin_backup::{Archiver, Follower, Repository, Round};
-use flin_proto::admin::SetDemotedRequest;
-use flin_proto::admin::backup_client::BackupClient;
+use flin_backup::{Archiver, Folder, Follower, Repository, Round};
 use redis::Value;
 use redis::aio::MultiplexedConnection;
 use tokio::task::block_in_place;
 
 use super::backup::{Remote, TRANSFER, connect, say, say_all, start};
+use super::cli::answer;
 use super::cluster::{Cluster, TIMEOUT};
 use super::place::Place;
 use super::version::Version;
@@ -35,17 +34,16 @@ const REQUESTS: [&str; 12] = [
     "FLUSHALL",
 ];
 
-async fn start_standby() -> (Cluster, Remote, MultiplexedConnection) {
-    let places = (0..3).map(|_| Place::default()).collect();
+async fn start_standby(nodes: usize) -> (Cluster, Remote, MultiplexedConnection) {
+    let places = (0..nodes).map(|_| Place::default()).collect();
     let mut cluster = Cluster::new(Version::Current, places, PARTITIONS, &[]);
     cluster.id = "5f1c0000-0000-4000-8000-000000000002";
     cluster.form().await;
-    connect(cluster, 3).await
+    connect(cluster, nodes).await
 }
 
 async fn demote(cluster: &Cluster) {
-    let request = SetDemotedRequest { demoted: true };
-    BackupClient::new(cluster.channel(0)).set_demoted(request).await.expect("it is demoted");
+    answer(cluster, "cluster demote").await;
 }
 
 async fn assert_refuses(redis: &MultiplexedConnection, reason: &str) {
@@ -80,7 +78,7 @@ fn follow_until(
 async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_again() {
     let ((old, old_remote, old_redis), folder) =
         (start(1, PARTITIONS).await, tempfile::tempdir().unwrap());
-    let (mut new, new_remote, new_redis) = start_standby().await;
+    let (mut new, new_remote, new_redis) = start_standby(3).await;
     let (repository, reads) = (encrypted(folder.path()), [&READS[..], &format_4::READS].concat());
     let archive = (&repository, &old_remote);
     let mut follower = Follower::new(&repository, None, (&new_remote, None), folder.path());
@@ -147,4 +145,31 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     let mut has_gap = false;
     block_in_place(|| archiver.round(|_| has_gap = true)).unwrap();
     assert!(has_gap);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn planned_promotion_does_not_take_a_demotion_that_was_undone() {
+    let ((source, remote, redis), folder) =
+        (start(1, PARTITIONS).await, tempfile::tempdir().unwrap());
+    let (standby, standby_remote, standby_redis) = start_standby(1).await;
+    let repository = Repository::new(Folder::new(folder.path()));
+    let mut follower = Follower::new(&repository, None, (&standby_remote, None), folder.path());
+    demote(&source).await;
+    follow_until((&repository, &remote), &mut follower, |it| it.has_demotion().unwrap());
+    answer(&source, "cluster demote --undo").await;
+    say::<()>(&redis, "SET late 1").await;
+
+    let line = format!("backup promote --store {}", folder.path().display());
+    let mut promotion = std::pin::pin!(answer(&standby, &line));
+    let mut ends_within = async |time| tokio::time::timeout(time, &mut promotion).await.is_ok();
+    assert!(!ends_within(Duration::from_secs(1)).await, "it is promoted without the last write");
+    demote(&source).await;
+    while !ends_within(Duration::from_millis(200)).await {
+        block_in_place(|| Archiver::new(&repository, &remote).round(|gap| panic!("{gap}")))
+            .unwrap();
+    }
+    assert_eq!(say::<u8>(&standby_redis, "GET late").await, 1);
+
+    let again = answer(&standby, "backup promote --force --store absent").await;
+    assert!(again.starts_with("promoted with the data as of"), "{again}");
 }
