@@ -1,6 +1,6 @@
 //! A collection that is being changed.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
@@ -17,7 +17,7 @@ use flin_storage::merge::Direction;
 /// About the memory that a changed element takes besides its bytes.
 const CHANGE_BYTES: usize = 96;
 /// So many elements are worth a range tombstone, which slows down later reads a little.
-const RANGE_ELEMENTS_MIN: usize = 2_048;
+const RANGE_ELEMENTS_MIN: u64 = 2_048;
 
 /// The collection at a key. [`Collection::finish`] writes its record.
 pub(crate) struct Collection<'o> {
@@ -167,8 +167,7 @@ impl Collection<'_> {
         first: &[(T, usize)],
         element: impl Fn(T) -> Bytes,
     ) {
-        // A `Prepare` names each element.
-        if first.len() < RANGE_ELEMENTS_MIN || self.entry.ledger.is_workspace {
+        if !self.removes_as_range(first.len() as u64) {
             for (element, bytes) in first.iter().map(|(it, bytes)| (element(*it), bytes)) {
                 let value_bytes = bytes - element.len();
                 self.remove_existing(element, value_bytes);
@@ -177,9 +176,20 @@ impl Collection<'_> {
         }
 
         let end = successor(&element(first[first.len() - 1].0));
-        self.entry.element_changes_mut().remove_range(start..end.into());
-        self.extent.count = self.extent.count.saturating_sub(first.len() as u64);
-        self.subtract_bytes(first.iter().map(|(_, bytes)| bytes).sum());
+        let bytes = first.iter().map(|(_, bytes)| bytes).sum();
+        self.remove_range(start..end.into(), first.len() as u64, bytes);
+    }
+
+    /// Whether so many elements may be [removed as a range](Collection::remove_range). A `Prepare` names each element instead.
+    pub fn removes_as_range(&self, count: u64) -> bool {
+        count >= RANGE_ELEMENTS_MIN && !self.entry.ledger.is_workspace
+    }
+
+    /// Removes the `count` elements of `range`, which have so many `bytes` with their values. It begins alike in all calls.
+    pub fn remove_range(&mut self, range: Range<Bytes>, count: u64, bytes: usize) {
+        self.entry.element_changes_mut().remove_range(range);
+        self.extent.count = self.extent.count.saturating_sub(count);
+        self.subtract_bytes(bytes);
         self.is_changed = true;
     }
 

@@ -2,7 +2,9 @@
 
 use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
-use flin_data::operation::{NewEntryId, Reply, StreamWrite, Trim, TrimStrategy, Write};
+use flin_data::operation::{
+    ENTRIES_MAX, EntryId, NewEntryId, Reply, StreamWrite, Trim, TrimStrategy, Write,
+};
 use flin_data::transaction::Status;
 use flin_storage::engine::WriteBatch;
 use flin_storage::ids::{Term, Timestamp};
@@ -67,4 +69,30 @@ fn large_trim_in_a_workspace_removes_its_rows() {
     assert_eq!(step(&mut partition, 1, prepare), Status::Prepared);
     step(&mut partition, 1, COMMIT);
     assert!(partition.store.0.len() < 20);
+}
+
+#[test]
+fn trim_that_keeps_few_leaves_the_rows_of_small_ones_also_after_deletions() {
+    for kept in [0, 1, 700] {
+        let [large, small] = [1, 10].map(|steps| {
+            let mut partition = with_entries(4_000);
+            let ids = [0, 17, 3_500, 4_998, 4_999].map(|sequence| EntryId { ms: NOW, sequence });
+            let write = StreamWrite::Delete { ids: ids.into() };
+            let trims = Vec::from_iter((0..steps).rev().map(|step| trim(kept + step * 500)));
+            let writes = [add(1_000), vec![Write::Stream { key: "k".into(), write }], trims];
+            partition.run(writes.map(command));
+            partition.store
+        });
+        assert!(large == small, "{kept} stay");
+        assert!((kept..kept + 10).contains(&(large.0.len() as u32)));
+    }
+}
+
+#[test]
+fn trim_that_keeps_few_has_no_limit_from_feature_level_4_on() {
+    let count = ENTRIES_MAX as usize + 500;
+    for (mut partition, left) in [(Partition::of_format_4(), 3), (Partition::of_format_3(), 500)] {
+        partition.run([command(add(count)), command(vec![trim(3)])]);
+        assert!((left..left + 10).contains(&partition.store.0.len()));
+    }
 }

@@ -31,8 +31,6 @@ const PAUSE: Duration = Duration::from_millis(1);
 const AFTERMATH: Duration = Duration::from_millis(300);
 /// The pause between two syncs that watch the disk.
 const SYNC_PAUSE: Duration = Duration::from_millis(20);
-/// One `XTRIM` of Flin removes at most so many entries.
-const TRIMMED_MAX: i64 = 100_000;
 /// Values of this size push everything else out of the table in memory.
 const PADDING_BYTES: usize = 16 << 20;
 
@@ -120,7 +118,6 @@ pub(crate) fn run(Options { local, elements }: &Options) -> Result<()> {
         let (fresh, flushed) = (measure(&flin, false)?, measure(&flin, true)?);
         for (at, (redis, count)) in measure(&redis, false)?.into_iter().enumerate() {
             let (kind, command) = (kind.to_owned(), commands[at].to_owned());
-            let count = if command.starts_with("XTRIM") { count.min(TRIMMED_MAX) } else { count };
             ensure!(
                 [fresh[at].1, flushed[at].1] == [count; 2],
                 "`{command}` counts unlike in Redis"

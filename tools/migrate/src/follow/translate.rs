@@ -8,7 +8,7 @@ use flin_rdb::commands::Request;
 use flin_rdb::request;
 use flin_resp::Value;
 
-/// Flin trims at most this many entries of a stream at a time.
+/// A trim that is not complete has removed exactly so many entries.
 const TRIMMED_MAX: i64 = 100_000;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl Expected {
         match (self, reply) {
             (Self::Success, reply) => !reply.is_error(),
             (Self::Count(expected), Value::Integer(count)) => *count == expected,
-            (Self::CompleteTrim, Value::Integer(count)) => *count < TRIMMED_MAX,
+            (Self::CompleteTrim, Value::Integer(count)) => *count != TRIMMED_MAX,
             (Self::NoExpiringField, Value::Array(times)) => {
                 times.iter().all(|time| matches!(time, Value::Integer(..0)))
             }

@@ -37,7 +37,7 @@ pub(super) const COMMANDS: &[Command] = {
         command("xreadgroup", -7, &[Write, Blocking, MovableKeys], Stream).runs(reads::xreadgroup).over(Keys::BehindStreams, Scope::Key).says("GROUP group consumer [COUNT count] [BLOCK ms] [CLAIM min-idle-ms] [NOACK] STREAMS key [key ...] id [id ...]", "Returns entries that were not delivered to the group yet (`>`), or the pending entries of this consumer after an id. With `CLAIM` it first takes over entries that were pending for so long."),
         command("xrevrange", -4, &[ReadOnly], Stream).runs(|tx, args| range(tx, args, true)).over(ONE_KEY, Scope::Key).says("key end start [COUNT count]", "The same as `XRANGE` in reverse order."),
         command("xsetid", -3, &[Write, DenyOom, Fast], Stream).runs(xsetid).over(ONE_KEY, Scope::Key).says("key id [ENTRIESADDED count] [MAXDELETEDID id]", "Sets the id after which new entries follow."),
-        command("xtrim", -4, &[Write], Stream).runs(xtrim).over(ONE_KEY, Scope::Key).says("key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]", "Removes the oldest entries, at most 100,000 at a time, and returns how many."),
+        command("xtrim", -4, &[Write], Stream).runs(xtrim).over(ONE_KEY, Scope::Key).says("key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]", "Removes the oldest entries, and returns how many. At most 100,000 go at a time, unless few stay."),
     ]
 };
 

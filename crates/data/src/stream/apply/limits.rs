@@ -3,13 +3,18 @@
 use std::ops::ControlFlow;
 
 use super::Stream;
+use crate::collection::ReversibleElements;
+use crate::keys::successor;
 use crate::stream::entries::visit_ids;
-use crate::stream::layout::{StreamState, entry};
+use crate::stream::layout::{StreamState, entry, id_of};
 use crate::stream::operation::{EntryId, Trim, TrimStrategy};
 use crate::timers::record::at_once;
 use flin_storage::engine::Result;
 
-/// How much to remove: entries are removed until one of both is reached.
+/// The smallest id that an entry can have.
+const FIRST_ID: EntryId = EntryId { ms: 0, sequence: 1 };
+
+/// How much to remove: entries are removed until one of both is reached. The `count` is at most that of the stream.
 struct Excess {
     count: u64,
     bytes: u64,
@@ -80,6 +85,10 @@ impl Stream<'_> {
 
     /// Removes the oldest entries up to `end` and returns how many. Part of a batch is removed only if `splits` is set.
     fn remove_oldest(&mut self, excess: Excess, end: EntryId, splits: bool) -> Result<u64> {
+        if let Some(state) = self.state.filter(|state| self.keeps_few(state, &excess, end)) {
+            return self.keep_newest(state, state.entries - excess.count);
+        }
+
         let count = excess.count.min(self.removals_max);
         let Some(state) = self.state.as_mut().filter(|_| count > 0) else { return Ok(0) };
         let (mut oldest, mut removed, mut freed) = (Vec::new(), 0, 0);
@@ -110,6 +119,38 @@ impl Stream<'_> {
         state.bytes = state.bytes.saturating_sub(freed);
         self.elements.remove_first(entry(EntryId::default()), &oldest, entry);
         oldest.into_iter().try_for_each(|(id, _)| self.remove_key(id))?;
+        Ok(removed)
+    }
+
+    /// Whether it is less work to read the entries that stay than the `excess`. That tells how many elements go only if each is one entry.
+    fn keeps_few(&self, state: &StreamState, excess: &Excess, end: EntryId) -> bool {
+        let is_counted = excess.bytes == u64::MAX && end >= state.last;
+        let are_single = state.keys == 0 && state.last_batched < state.first.max(FIRST_ID);
+        self.is_format_4
+            && is_counted
+            && are_single
+            && state.entries - excess.count < excess.count.min(self.removals_max)
+            && self.elements.removes_as_range(excess.count)
+    }
+
+    /// Removes all but the `kept` newest entries without reading them, and returns how many.
+    fn keep_newest(&mut self, state: StreamState, kept: u64) -> Result<u64> {
+        let (mut last_removed, mut entries, mut bytes) = (state.last, 0, 0);
+        let end = successor(&entry(state.last));
+        self.elements.visit_back(&entry(state.first), &end, &mut |element, value| {
+            if entries == kept {
+                last_removed = id_of(element);
+                return ControlFlow::Break(());
+            }
+            (entries, bytes) = (entries + 1, bytes + (element.len() + value.len()) as u64);
+            ControlFlow::Continue(())
+        })?;
+
+        let (removed, freed) = (state.entries - entries, state.bytes.saturating_sub(bytes));
+        let range = entry(EntryId::default())..successor(&entry(last_removed)).into();
+        self.elements.remove_range(range, removed, freed as usize);
+        let first = last_removed.next().unwrap_or(EntryId::MAX);
+        self.state = Some(StreamState { first, entries, bytes, ..state });
         Ok(removed)
     }
 }

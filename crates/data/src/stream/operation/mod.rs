@@ -15,7 +15,7 @@ use std::str::FromStr;
 use crate::codec::{ZeroIsNone, wire};
 use crate::refusal::Refusal;
 
-/// The most entries that one operation delivers, claims or trims, whatever count it has.
+/// The most entries that one operation delivers, claims or trims, whatever count it has. A trim that keeps fewer may remove more.
 pub const ENTRIES_MAX: u32 = 100_000;
 
 /// The id of an entry. Entries are ordered by it.
@@ -48,7 +48,7 @@ pub struct Trim {
     pub keep: TrimStrategy,
     /// Approximate: up to a hundred surplus entries may stay, which costs less.
     pub roughly: bool,
-    /// The most entries to remove; 0: as many as possible, which is [`ENTRIES_MAX`].
+    /// The most entries to remove; 0: as many as possible, see [`ENTRIES_MAX`].
     pub most: u64,
 }
 
