@@ -30,7 +30,7 @@ use super::cursors::{Cursors, closed};
 use super::sections::SectionIndex;
 use crate::transport::handshake::Credentials;
 
-/// The size at which a response with entries is complete.
+/// The size at which a response with entries from before feature level 3 is complete.
 const ENTRIES_BYTES: u64 = 1 << 20;
 
 /// The replicas of this node.
@@ -139,7 +139,7 @@ impl LocalReplicas {
         let mut index = lock(&self.sections);
         // A compaction may come in between. The next attempt knows whether it has taken these entries.
         index.update(&*self.engine, &*self.log).map_err(unavailable)?;
-        index.read(&*self.log, partition, wanted, ENTRIES_BYTES as usize).map_err(unavailable)
+        index.read(&*self.log, partition, wanted).map_err(unavailable)
     }
 }
 

@@ -2,9 +2,13 @@
 //!
 //! A partition numbers its sections itself, and they lie among those of other partitions, in the log of whichever group owned it
 //! at the time. So the logs are indexed page by page, as far as backups ask for them.
+//!
+//! A backup asks for the partitions in turns. Each answer ends with a *window* of pages, so the partitions go through a log together,
+//! and the last pages stay decoded. A busy log is thus read once for all partitions, and not once for each.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_data::envelope::Envelope;
@@ -15,19 +19,35 @@ use flin_storage::log::{Entry, EntryKind, GroupRecord, Log, LogError};
 
 /// A page is complete with so many bytes of entries.
 const PAGE_BYTES: u64 = 256 << 10;
+/// The same for a window. With its last page, which may end in the largest entry, it has to fit a message between nodes.
+const WINDOW_BYTES: u64 = 3 << 20;
+/// The bytes of the pages that stay decoded.
+const DECODED_BYTES_MAX: u64 = 8 << 20;
+
+type LogId = (GroupId, ReplicaId);
 
 /// Where the sections of each partition are.
 #[derive(Default)]
 pub(super) struct SectionIndex {
-    logs: BTreeMap<(GroupId, ReplicaId), VecDeque<Page>>,
+    logs: BTreeMap<LogId, VecDeque<Page>>,
+    /// The one that was used last is first.
+    decoded: VecDeque<DecodedPage>,
 }
 
 /// Some entries of a log.
 struct Page {
     entries: RangeInclusive<LogIndex>,
+    /// The bytes of all pages that the log has had before it.
+    offset: u64,
     bytes: u64,
     /// The indexes of their sections.
     sections: BTreeMap<PartitionId, RangeInclusive<LogIndex>>,
+}
+
+struct DecodedPage {
+    entries: (LogId, RangeInclusive<LogIndex>),
+    bytes: u64,
+    envelopes: Arc<[Envelope]>,
 }
 
 impl SectionIndex {
@@ -51,27 +71,28 @@ impl SectionIndex {
         Ok(())
     }
 
-    /// The first of the sections `wanted` of `partition`, each as an entry of its own, until they exceed `bytes_max`. None if the
+    /// Those of the sections `wanted` of `partition` that are in the window of the first, each as an entry of its own. None if the
     /// first one is in no log.
     pub(super) fn read(
-        &self,
+        &mut self,
         log: &dyn Log,
         partition: PartitionId,
         wanted: RangeInclusive<LogIndex>,
-        bytes_max: usize,
     ) -> Result<Vec<Bytes>, LogError> {
-        let (mut found, mut next, mut bytes) = (Vec::new(), *wanted.start(), 0);
-        while let Some((group, page)) =
-            self.page_of(partition, next).filter(|_| wanted.contains(&next) && bytes < bytes_max)
+        let (mut found, mut next, mut first_window) = (Vec::new(), *wanted.start(), None);
+        while wanted.contains(&next)
+            && let Some((id, page)) = self.page_of(partition, next)
+            && let window = (id, page.offset / WINDOW_BYTES)
+            && *first_window.get_or_insert(window) == window
         {
-            let (from, before) = (log.first_index(group).max(*page.entries.start()), next);
-            for entry in log.entries(group, from, page.entries.end().next(), u64::MAX)? {
-                let Some(mut envelope) = envelope(entry) else { continue };
-                envelope.sections.retain(|it| (it.partition, it.index) == (partition, next));
-                if !envelope.sections.is_empty() && wanted.contains(&next) {
-                    let encoded = envelope.encode();
-                    (next, bytes) = (next.next(), bytes + encoded.len());
-                    found.push(encoded);
+            let entries = log.first_index(id.0).max(*page.entries.start())..=*page.entries.end();
+            let before = next;
+            for envelope in &*self.decode(log, (id, entries), page.bytes)? {
+                let section = envelope.section(partition).filter(|it| it.index == next);
+                if let Some(section) = section.filter(|_| wanted.contains(&next)) {
+                    let sections = vec![section.clone()];
+                    found.push(Envelope { sections, step: None, ..*envelope }.encode());
+                    next = next.next();
                 }
             }
             if next == before {
@@ -81,11 +102,38 @@ impl SectionIndex {
         Ok(found)
     }
 
-    fn page_of(&self, partition: PartitionId, index: LogIndex) -> Option<(GroupId, &Page)> {
+    fn page_of(&self, partition: PartitionId, index: LogIndex) -> Option<(LogId, &Page)> {
         let has_it = |page: &&Page| {
             page.sections.get(&partition).is_some_and(|range| range.contains(&index))
         };
-        self.logs.iter().find_map(|((group, _), pages)| Some((*group, pages.iter().rfind(has_it)?)))
+        self.logs.iter().find_map(|(id, pages)| Some((*id, pages.iter().rfind(has_it)?)))
+    }
+
+    /// The envelopes among the `entries` of a page, which are committed and so never change.
+    fn decode(
+        &mut self,
+        log: &dyn Log,
+        entries: (LogId, RangeInclusive<LogIndex>),
+        bytes: u64,
+    ) -> Result<Arc<[Envelope]>, LogError> {
+        let known = self.decoded.iter().position(|page| page.entries == entries);
+        let envelopes = match known.and_then(|at| self.decoded.remove(at)) {
+            Some(page) => page.envelopes,
+            None => {
+                let ((group, _), range) = &entries;
+                let read = log.entries(*group, *range.start(), range.end().next(), u64::MAX)?;
+                read.into_iter().filter_map(envelope).collect()
+            }
+        };
+
+        self.decoded.push_front(DecodedPage { entries, bytes, envelopes: envelopes.clone() });
+        let mut total = 0;
+        self.decoded.retain(|page| {
+            // Small pages count more, so that their number has a limit too.
+            total += page.bytes.max(PAGE_BYTES / 8);
+            total <= DECODED_BYTES_MAX
+        });
+        Ok(envelopes)
     }
 }
 
@@ -104,7 +152,9 @@ fn extend(
             // A partition may leave the group and come back, and the sections of a page must have no gap.
             let is_step = entry.kind == EntryKind::Command && Envelope::is_step(&entry.data);
             if is_step || pages.back().is_none_or(|page| page.bytes >= PAGE_BYTES) {
-                pages.push_back(Page { entries: next..=next, bytes: 0, sections: BTreeMap::new() });
+                let offset = pages.back().map_or(0, |page| page.offset + page.bytes);
+                let sections = BTreeMap::new();
+                pages.push_back(Page { entries: next..=next, offset, bytes: 0, sections });
             }
             let page = pages.back_mut().expect("one was just added");
             (page.entries, page.bytes) =
@@ -122,4 +172,117 @@ fn extend(
 
 fn envelope(entry: Entry) -> Option<Envelope> {
     (entry.kind == EntryKind::Command).then(|| Envelope::decode(entry.data).ok())?
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+    use flin_data::apply::Digest;
+    use flin_data::envelope::Section;
+    use flin_data::operation::Write;
+    use flin_storage::ids::{FeatureLevel, Term, Timestamp};
+    use flin_storage::log::{HardState, LogEdit};
+
+    use super::*;
+
+    const PARTITIONS: u16 = 16;
+    const ENTRIES: u64 = 1_000;
+
+    /// Each entry has 1 KiB for each partition. It counts the entries that are read.
+    #[derive(Default)]
+    struct BusyLog(AtomicU64);
+
+    fn envelope_at(index: u64, partitions: impl Iterator<Item = u16>) -> Bytes {
+        let writes = [Write::Rename { key: vec![0; 1_024].into(), to: Bytes::new() }];
+        let section =
+            |number| Section::new(PartitionId(number), LogIndex(index), Digest(index), &writes);
+        let (level, sections) = (FeatureLevel::THIRD, partitions.map(section).collect());
+        Envelope { level, stamp: Timestamp(index), sections, step: None }.encode()
+    }
+
+    impl Log for BusyLog {
+        fn entries(
+            &self,
+            _: GroupId,
+            from: LogIndex,
+            to: LogIndex,
+            _: u64,
+        ) -> Result<Vec<Entry>, LogError> {
+            self.0.fetch_add(to.0 - from.0, Relaxed);
+            let entry = |index| {
+                let data = envelope_at(index, 0..PARTITIONS);
+                Entry { index: LogIndex(index), term: Term(1), kind: EntryKind::Command, data }
+            };
+            Ok((from.0..to.0).map(entry).collect())
+        }
+
+        fn first_index(&self, _: GroupId) -> LogIndex {
+            LogIndex(1)
+        }
+
+        fn prefetched_entries(
+            &self,
+            _: GroupId,
+            _: LogIndex,
+            _: LogIndex,
+            _: u64,
+        ) -> Result<Vec<Entry>, LogError> {
+            unreachable!()
+        }
+        fn write(&self, _: &[LogEdit]) -> Result<(), LogError> {
+            unreachable!()
+        }
+        fn sync(&self) -> Result<(), LogError> {
+            unreachable!()
+        }
+        fn groups(&self) -> Vec<(GroupId, GroupRecord)> {
+            unreachable!()
+        }
+        fn hard_state(&self, _: GroupId) -> HardState {
+            unreachable!()
+        }
+        fn last_index(&self, _: GroupId) -> LogIndex {
+            unreachable!()
+        }
+        fn term(&self, _: GroupId, _: LogIndex) -> Result<Term, LogError> {
+            unreachable!()
+        }
+        fn size_bytes(&self) -> u64 {
+            unreachable!()
+        }
+        fn reclaim(&self) -> Result<(), LogError> {
+            unreachable!()
+        }
+        fn reclaim_within(&self, _: u64) -> Result<(), LogError> {
+            unreachable!()
+        }
+        fn older_than(&self, _: u64) -> Vec<(GroupId, LogIndex)> {
+            unreachable!()
+        }
+    }
+
+    #[test]
+    fn partitions_that_take_turns_read_a_log_once() {
+        let (log, mut index, group) = (BusyLog::default(), SectionIndex::default(), GroupId(1));
+        let pages = index.logs.entry((group, ReplicaId(1))).or_default();
+        extend(pages, &log, group, LogIndex(ENTRIES)).unwrap();
+        log.0.store(0, Relaxed);
+
+        let mut reached = [0; PARTITIONS as usize];
+        while reached[0] < ENTRIES - 1 {
+            for (number, last) in (0..).zip(&mut reached) {
+                let wanted = LogIndex(*last + 1)..=LogIndex(ENTRIES - 1);
+                let found = index.read(&log, PartitionId(number), wanted).unwrap();
+                assert!(!found.is_empty());
+                for entry in found {
+                    *last += 1;
+                    assert_eq!(entry, envelope_at(*last, [number].into_iter()));
+                }
+            }
+        }
+        assert_eq!(reached, [ENTRIES - 1; PARTITIONS as usize]);
+        assert_eq!(log.0.load(Relaxed), ENTRIES);
+        assert!(index.decoded.iter().map(|page| page.bytes).sum::<u64>() <= DECODED_BYTES_MAX);
+    }
 }

@@ -1,6 +1,6 @@
 //! The work of each command. It blocks.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use flin_backup::{Archiver, Error, GrpcCluster, Repository};
 use tokio::runtime::Handle;
@@ -129,6 +129,7 @@ impl Job {
         let cluster = self.connect()?;
         let (mut archiver, mut archived_until) = (Archiver::new(&self.repository, &cluster), None);
         loop {
+            let begun = Instant::now();
             match archiver.round(|reason| eprintln!("making a full backup: {reason}")) {
                 Ok(time_ms) => {
                     archived_until = Some(rfc_3339(time_ms));
@@ -147,12 +148,9 @@ impl Job {
                 Err(error) if error.is_transient() => eprintln!("flin: {error}; trying again"),
                 Err(error) => return Err(error.into()),
             }
-            if self
-                .repository
-                .progress
-                .pause(Duration::from_millis(every_ms.max(PAUSE_MS_MIN)))
-                .is_err()
-            {
+            let pause_ms = every_ms.saturating_sub(begun.elapsed().as_millis() as u64);
+            let pause = Duration::from_millis(pause_ms.max(PAUSE_MS_MIN));
+            if self.repository.progress.pause(pause).is_err() {
                 return Ok(Report::Archived { archived_until });
             }
         }

@@ -58,7 +58,7 @@ pub(crate) enum Task {
     },
     /// Copy the log to the newest backup until you interrupt it, so that any later time can be restored
     Archive {
-        /// The pause between two rounds
+        /// The time from the start of one round to that of the next
         #[arg(long = "every", default_value = "10s", value_name = "TIME", value_parser = parse_ms)]
         every_ms: u64,
     },
