@@ -66,6 +66,8 @@ enum Command {
     BenchElements(bench::local::elements::Options),
     /// Measures how long commands on a whole large key hold up another client, beside Redis.
     BenchWholeKeys(bench::local::whole_keys::Options),
+    /// Measures the lag of a standby under load, and its promotion.
+    BenchStandby(bench::local::Options),
     /// Measures the hit rate of a cache, beside Redis.
     BenchCache(bench::local::Options),
     /// Measures a node whose data are larger than its memory, beside Kvrocks.
@@ -114,6 +116,7 @@ async fn run(place: Place, command: Command) -> Result<()> {
         Command::BenchLocal(options) => bench::local::run(&options),
         Command::BenchRedis(options) => bench::local::redis::run(&options),
         Command::BenchElements(options) => bench::local::elements::run(&options),
+        Command::BenchStandby(options) => bench::local::standby::run(&options),
         Command::BenchWholeKeys(options) => bench::local::whole_keys::run(&options),
         Command::BenchCache(options) => bench::local::cache::run(&options),
         Command::BenchLargerThanMemory(options) => bench::local::larger_than_memory::run(&options),

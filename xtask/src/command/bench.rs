@@ -29,8 +29,17 @@ const ETCD: &str = "go.etcd.io/etcd/server/v3";
 const SECONDS: u32 = 5;
 
 /// The benchmarks that do not take the options of `--scaling`.
-const OTHER_THAN_SCALING: [&str; 8] =
-    ["kind", "local", "redis", "elements", "whole_keys", "cache", "larger_than_memory", "embedded"];
+const OTHER_THAN_SCALING: [&str; 9] = [
+    "kind",
+    "local",
+    "redis",
+    "elements",
+    "whole_keys",
+    "cache",
+    "larger_than_memory",
+    "standby",
+    "embedded",
+];
 
 /// Options of `bench`.
 #[derive(Debug, Args)]
@@ -66,6 +75,9 @@ pub(crate) struct Options {
     /// With --scaling: measure the nodes of the last release
     #[arg(long, conflicts_with_all = OTHER_THAN_SCALING)]
     released: bool,
+    /// Measure the lag of a standby under load, and its promotion
+    #[arg(long, conflicts_with_all = ["peers", "only", "rounds"])]
+    standby: bool,
     /// Measure the embedded library beside RocksDB; there is nothing else to choose but --rounds
     #[arg(long, conflicts_with_all = ["peers", "only", "seconds", "out"])]
     embedded: bool,
@@ -75,7 +87,7 @@ pub(crate) struct Options {
     /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1, T1 or T2 with --local, a row such as set-pipe with --redis, a data type with --elements or --whole-keys, values, keys or collections with --scaling
     #[arg(long)]
     only: Option<String>,
-    /// Length of each measurement; 20 with --kind, 10 with --local, else 5. With --scaling, the most that a step may take: 600
+    /// Length of each measurement; 20 with --kind, 10 with --local, 600 with --standby, else 5. With --scaling, the most that a step may take: 600
     #[arg(long)]
     seconds: Option<u32>,
     /// How often everything is measured, in alternation
@@ -125,7 +137,7 @@ fn refuse_unknown(peers: &[String], local: bool) -> Result<()> {
 fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<Run> {
     let purpose = match options {
         _ if options.has_messaging_peer() => Purpose::CompareMessaging,
-        Options { embedded: true, .. } | Options { scaling: true, .. } => Purpose::Build,
+        _ if options.embedded || options.scaling || options.standby => Purpose::Build,
         _ => Purpose::Compare,
     };
     progress.step("packages", |step| packages::ensure(step, purpose))?;
@@ -144,6 +156,9 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     };
     if options.embedded {
         return Ok(program("embedded", SECONDS));
+    }
+    if options.standby {
+        return Ok(program("standby", 600));
     }
 
     progress.step("Redis 8", |step| conda::ensure(workspace, step))?;
@@ -289,6 +304,7 @@ impl Options {
             scaling: false,
             percent: 100,
             released: false,
+            standby: false,
             embedded: false,
             peers: vec!["etcd".to_owned(), "nats".to_owned()],
             only: None,

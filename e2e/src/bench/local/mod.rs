@@ -20,6 +20,7 @@ mod program;
 pub(crate) mod redis;
 mod report;
 pub(crate) mod scaling;
+pub(crate) mod standby;
 mod store;
 mod system;
 mod table;

@@ -1,0 +1,240 @@
+//! The lag and the memory of a standby whose source is under load, and the time of its promotion.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::process::memory_kib;
+use super::store::Store;
+use super::system::System;
+use super::{Options, beside};
+use crate::bench::document::{Part, STRINGS};
+use crate::bench::environment::Host;
+use crate::bench::{output, write};
+
+/// Its part of the page.
+const PART: Part = Part("cargo xtask bench --standby");
+
+const LOAD: &str = "--keys 100000 --reads 0 --value-size 256 --connections 64 --warm-up 0";
+/// The sizes of the standbys that are promoted, in values of 4 KiB.
+const PROMOTED_MIB: [u32; 2] = [100, 2_048];
+/// How long a standby may take to reach a moment.
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Everything that one run found: the JSON of `--out`.
+#[derive(Debug, Serialize, Deserialize)]
+struct Report {
+    #[serde(flatten)]
+    host: Host,
+    flin: String,
+    #[serde(flatten)]
+    load: UnderLoad,
+    promotion_ms: [u64; PROMOTED_MIB.len()],
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct UnderLoad {
+    highest_per_second: u64,
+    per_second: u64,
+    minutes: Vec<Minute>,
+    /// From the demotion to the end of the promotion.
+    switch_ms: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Minute {
+    /// The least and the greatest.
+    lag_ms: [i64; 2],
+    /// Of source, standby, archive and follower.
+    memory_mib: [u64; 4],
+}
+
+/// A source, its standby, and the folder with their store.
+struct Regions {
+    source: Store,
+    standby: Store,
+    folder: PathBuf,
+}
+
+/// A `flin` that runs until it is dropped.
+struct Background(Child);
+
+/// Measures, prints the tables and writes the files.
+///
+/// # Errors
+/// When a command fails, or a promoted standby has other keys than its source.
+pub(crate) fn run(local: &Options) -> Result<()> {
+    local.prepare()?;
+    ensure!(local.only.is_none(), "this benchmark has no parts to choose from");
+    ensure!(local.seconds >= 60, "the load has to last for a minute or more");
+
+    let load = under_load(&Regions::start(local)?, local.seconds)?;
+    let [small, large] = PROMOTED_MIB.map(|mib| promotion_ms(&Regions::start(local)?, mib));
+    let flin = env!("CARGO_PKG_VERSION").to_owned();
+    let report = Report { host: Host::read()?, flin, load, promotion_ms: [small?, large?] };
+    write(&report, local.out.as_deref(), (&*local.page, PART), &figures(&report))
+}
+
+fn under_load(regions: &Regions, seconds: u32) -> Result<UnderLoad> {
+    let Regions { source, standby, .. } = regions;
+    let address = format!("127.0.0.1:{}", source.leader_port()?);
+    let load = |more: &str| {
+        let words = format!("bench -o json {address} {LOAD} {more}");
+        let figures = output(Command::new(beside("flin")?).args(words.split(' ')))?;
+        let rate =
+            serde_json::from_str::<serde_json::Value>(&figures)?["all"]["perSecond"].as_f64();
+        anyhow::Ok(rate.context("`flin bench` reports its rate")? as u64)
+    };
+    let highest_per_second = load("--seconds 10")?;
+    let programs = regions.follow()?;
+
+    let more = format!("--no-fill --seconds {seconds} --rate {}", highest_per_second / 2);
+    let (minutes, per_second) = scope(|scope| {
+        let load = scope.spawn(|| load(&more));
+        let minutes = (0..seconds / 60).map(|_| watch_a_minute(regions, &programs));
+        anyhow::Ok((minutes.collect::<Result<_>>()?, load.join().expect("no panic")?))
+    })?;
+
+    let (keys, began) = (count_keys(source)?, Instant::now());
+    output(&mut regions.flin("cluster demote", source)?)?;
+    output(&mut regions.flin("backup promote", standby)?)?;
+    let switch_ms = began.elapsed().as_millis() as u64;
+    ensure!(count_keys(standby)? == keys, "the standby has other keys than its source");
+    Ok(UnderLoad { highest_per_second, per_second, minutes, switch_ms })
+}
+
+fn watch_a_minute(regions: &Regions, [archive, follower]: &[Background; 2]) -> Result<Minute> {
+    let (mut minute, began) =
+        (Minute { lag_ms: [i64::MAX, 0], memory_mib: [0; 4] }, Instant::now());
+    while began.elapsed() < Duration::from_secs(60) {
+        sleep(Duration::from_secs(1));
+        let moment = regions.moment()?.context("the standby has lost its moment")?;
+        let lag_ms = Timestamp::now().as_millisecond() - moment.as_millisecond();
+        minute.lag_ms = [minute.lag_ms[0].min(lag_ms), minute.lag_ms[1].max(lag_ms)];
+
+        let nodes = [regions.source.leader_process()?, regions.standby.leader_process()?];
+        let processes = nodes.into_iter().chain([archive.0.id(), follower.0.id()]);
+        for (peak, process) in minute.memory_mib.iter_mut().zip(processes) {
+            *peak = (*peak).max(memory_kib(process, "RssAnon")? >> 10);
+        }
+    }
+    println!("{minute:?}");
+    Ok(minute)
+}
+
+fn promotion_ms(regions: &Regions, mib: u32) -> Result<u64> {
+    regions.source.fill("key:", mib * 256, 4_096)?;
+    drop(regions.follow()?);
+    fs::remove_dir_all(regions.folder.join("store"))?;
+    regions.source.await_idle()?;
+    regions.standby.await_idle()?;
+
+    let began = Instant::now();
+    output(&mut regions.flin("backup promote --force", &regions.standby)?)?;
+    let time = began.elapsed();
+    ensure!(count_keys(&regions.standby)? == mib * 256, "the standby lacks keys");
+    Ok(time.as_millis() as u64)
+}
+
+fn count_keys(store: &Store) -> Result<u32> {
+    Ok(redis::cmd("DBSIZE").query(&mut store.connect()?)?)
+}
+
+impl Regions {
+    fn start(local: &Options) -> Result<Regions> {
+        let (mut programs, folder) = (local.programs.clone(), local.data.join("regions"));
+        programs.node_flags = vec!["--memory-bytes=512MiB".into()];
+        // What an earlier run left.
+        fs::remove_dir_all(&folder).ok();
+        fs::create_dir_all(folder.join("store"))?;
+        let start = |name| Store::start(System::FlinOne, &folder.join(name), &programs);
+        Ok(Regions { source: start("source")?, standby: start("standby")?, folder })
+    }
+
+    fn flin(&self, words: &str, cluster: &Store) -> Result<Command> {
+        let mut command = Command::new(beside("flin")?);
+        // The port for gRPC follows that for Redis clients.
+        let address = format!("127.0.0.1:{}", cluster.leader_port()? + 1);
+        command.args(words.split(' ')).args(["-o", "json", "--address", &address]);
+        command.env("FLIN_BACKUP_STORE", self.folder.join("store"));
+        command.env("FLIN_BACKUP_SCRATCH", &self.folder);
+        Ok(command)
+    }
+
+    /// Makes a backup, starts the archive and the follower, and returns them once the standby has a moment.
+    fn follow(&self) -> Result<[Background; 2]> {
+        let start = |words, cluster, log| {
+            let log = File::create(self.folder.join(log))?;
+            anyhow::Ok(Background(self.flin(words, cluster)?.stdout(log).spawn()?))
+        };
+        output(&mut self.flin("backup create", &self.source)?)?;
+        let archive = start("backup archive", &self.source, "archive.json")?;
+        let follower = start("backup restore --follow", &self.standby, "follower.json")?;
+
+        let deadline = Instant::now() + TIMEOUT;
+        while self.moment()?.is_none() {
+            ensure!(Instant::now() < deadline, "the standby does not load its backup");
+            sleep(Duration::from_millis(200));
+        }
+        Ok([archive, follower])
+    }
+
+    /// The last moment that the follower has printed.
+    fn moment(&self) -> Result<Option<Timestamp>> {
+        let moment = |line| {
+            serde_json::from_str::<serde_json::Value>(line).ok()?["data_time"]
+                .as_str()?
+                .parse()
+                .ok()
+        };
+        Ok(fs::read_to_string(self.folder.join("follower.json"))?.lines().rev().find_map(moment))
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn figures(Report { host, flin, load, promotion_ms }: &Report) -> String {
+    let UnderLoad { highest_per_second, per_second, minutes, switch_ms } = load;
+    let mut text = format!(
+        "{}; Flin {flin}.\n\n\
+         {per_second} writes a second, of at most {highest_per_second}.\n\n\
+         | minute | lag, s | source, MiB | standby, MiB | archive, MiB | follower, MiB |\n\
+         |---:|---:|---:|---:|---:|---:|\n",
+        host.summary(),
+    );
+    for (number, Minute { lag_ms, memory_mib }) in (1..).zip(minutes) {
+        let [least, greatest] = lag_ms.map(|ms| ms as f64 / 1e3);
+        let memory = memory_mib.map(|mib| mib.to_string()).join(" | ");
+        writeln!(text, "| {number} | {least:.1} to {greatest:.1} | {memory} |").expect(STRINGS);
+    }
+
+    writeln!(text, "\n| step | time, ms |\n|---|---:|\n| planned switch | {switch_ms} |")
+        .expect(STRINGS);
+    for (mib, ms) in PROMOTED_MIB.iter().zip(promotion_ms) {
+        writeln!(text, "| forced promotion of {mib} MiB | {ms} |").expect(STRINGS);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bench::document::tests::page_shows;
+
+    #[test]
+    fn committed_page_shows_the_committed_lags() {
+        page_shows("standby.json", PART, figures);
+    }
+}
