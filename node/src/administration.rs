@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_data::keys::PartitionState;
 use flin_data::operation::{DatabaseWrite, Reply, Write};
+use flin_data::standby::Role;
 use flin_groups::agreed_clock::PARTITION_TOLERANCE_MS;
 use flin_groups::clock::Clock;
 use flin_groups::membership::rebalance::RebalanceMetrics;
@@ -19,6 +21,7 @@ use flin_meta::{Change, ClusterState};
 use flin_proto::admin::{
     Cluster, ListPartitionsResponse, Node, RecoverResponse, ResetTimeResponse,
 };
+use flin_storage::engine::Engine;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId, PartitionId};
 use flin_storage::log::Log;
@@ -43,6 +46,7 @@ pub(crate) struct AdminHandler {
     pub(crate) groups: Groups,
     pub(crate) router: Router,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) engine: Arc<dyn Engine>,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) rebalance: RebalanceMetrics,
     pub(crate) recovery: Arc<RecoveryCoordinator>,
@@ -53,7 +57,10 @@ pub(crate) struct AdminHandler {
 impl Administration for AdminHandler {
     async fn get_cluster(&self) -> Result<Cluster, AdminError> {
         let state = self.state()?;
-        Ok(self.overview(&state).cluster(&self.rebalance))
+        Ok(Cluster {
+            role: self.role(&state).into(),
+            ..self.overview(&state).cluster(&self.rebalance)
+        })
     }
 
     async fn list_partitions(&self) -> Result<ListPartitionsResponse, AdminError> {
@@ -157,6 +164,16 @@ impl Administration for AdminHandler {
 }
 
 impl AdminHandler {
+    /// That of the first partition with a replica on this node, as [`Cluster::role`] names it.
+    fn role(&self, state: &ClusterState) -> &'static str {
+        let load = |number| PartitionState::load(&*self.engine, PartitionId(number)).ok()?;
+        match (0..state.partitions).find_map(load).map(|partition| partition.role) {
+            Some(Role::Standby(_)) => "standby",
+            Some(Role::Demoted { .. }) => "demoted",
+            _ => "",
+        }
+    }
+
     fn state(&self) -> Result<Arc<ClusterState>, AdminError> {
         self.cluster_view.topology().cluster.clone().ok_or_else(|| {
             AdminError::TryLater("this node does not know the cluster's state yet".into())

@@ -3,7 +3,7 @@
 use flin_storage::ids::ClusterId;
 
 use crate::error::{Error, Result};
-use crate::format::manifest::{CLOCK_SKEW_MS_MAX, EMBEDDED, Manifest};
+use crate::format::manifest::{EMBEDDED, Manifest, is_from_future};
 use crate::objects::checkpoints;
 use crate::parallel;
 use crate::repository::Repository;
@@ -127,7 +127,7 @@ impl Repository {
         // first backup with a new one.
         let is_useless = latest != newest
             && latest.is_some_and(|(backup, end_ms)| {
-                end_ms > now_ms() + CLOCK_SKEW_MS_MAX || self.has_other_key(backup)
+                is_from_future(end_ms, now_ms()) || self.has_other_key(backup)
             });
         Ok(if is_useless { newest } else { latest })
     }

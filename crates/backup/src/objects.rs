@@ -75,12 +75,6 @@ pub(crate) fn checkpoints(chunks: &[ChunkName]) -> Vec<(usize, u64)> {
     kept
 }
 
-fn sorted_chunks(names: &[String]) -> Vec<ChunkName> {
-    let mut chunks: Vec<_> = names.iter().filter_map(|name| ChunkName::parse(name)).collect();
-    chunks.sort_unstable();
-    chunks
-}
-
 pub(crate) fn part_path(snapshot: &Snapshot, number: u32) -> String {
     format!("rows/{:04}-{}-{number:06}", snapshot.partition.0, snapshot.index)
 }
@@ -122,13 +116,16 @@ impl<'a> Objects<'a> {
 
     /// The chunks of the log, in order.
     pub fn chunks(&self) -> Result<Vec<ChunkName>> {
-        Ok(sorted_chunks(&self.store.list(&format!("{}/log", self.folder))?))
+        self.chunks_from(0)
     }
 
     /// Those from this `sequence` on.
     pub fn chunks_from(&self, sequence: u64) -> Result<Vec<ChunkName>> {
         let (folder, after) = (format!("{}/log", self.folder), format!("{sequence:010}"));
-        Ok(sorted_chunks(&self.store.list_after(&folder, &after)?))
+        let names = self.store.list_after(&folder, &after)?;
+        let mut chunks = Vec::from_iter(names.iter().filter_map(|name| ChunkName::parse(name)));
+        chunks.sort_unstable();
+        Ok(chunks)
     }
 
     /// The paths of all objects with users.

@@ -55,6 +55,7 @@ impl Overview<'_> {
             exposed_to_zone: exposed_to_zone(state).unwrap_or_default(),
             spanning_per_second: loads.iter().map(|load| load.spanning_per_second).sum(),
             transactions_per_second: loads.iter().map(|load| load.transactions_per_second).sum(),
+            role: String::new(),
         }
     }
 

@@ -21,6 +21,8 @@ const ALL_CLASSES: &str = "g$lshzxetd";
 /// Nodes are told of a change at once. One that has missed it learns it after this time.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// A standby refuses the read until its promotion.
+const REFUSED_DELAY: Duration = Duration::from_secs(1);
 
 /// Which keyspace events are published.
 #[derive(Clone, Copy)]
@@ -68,24 +70,22 @@ impl EventSetting {
     pub(crate) async fn follow(&self, services: Arc<Services>) {
         loop {
             let before = self.get();
-            let stored = load(&services).await;
+            let reply = Keyspace::new(&services).read(Read::Get { key: Self::key() }).await;
+            let stored = match &reply {
+                Ok(Reply::Bytes(letters)) => EventFilter::parse(letters),
+                Ok(Reply::Refused(_)) | Err(_) => None,
+                Ok(_) => Some(EventFilter(0)),
+            };
             if let Some(stored) = stored {
                 // A change that has arrived meanwhile may be newer.
                 let _ = self.0.compare_exchange(before.0, stored.0, Relaxed, Relaxed);
             }
-            tokio::time::sleep(if stored.is_some() { RELOAD_INTERVAL } else { RETRY_DELAY }).await;
+            let pause = match (stored, reply) {
+                (Some(_), _) => RELOAD_INTERVAL,
+                (None, Ok(_)) => REFUSED_DELAY,
+                (None, Err(_)) => RETRY_DELAY,
+            };
+            tokio::time::sleep(pause).await;
         }
-    }
-}
-
-async fn load(services: &Arc<Services>) -> Option<EventFilter> {
-    match Keyspace::new(services).read(Read::Get { key: EventSetting::key() }).await.ok()? {
-        Reply::Bytes(letters) => EventFilter::parse(&letters),
-        // A standby refuses it until its promotion.
-        Reply::Refused(_) => {
-            tokio::time::sleep(RELOAD_INTERVAL / 5).await;
-            None
-        }
-        _ => Some(EventFilter(0)),
     }
 }

@@ -124,6 +124,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         groups: node.groups.clone(),
         router: node.router.clone(),
         clock: node.clock.clone(),
+        engine: node.data.engine.clone(),
         log: node.data.log.clone(),
         rebalance: node.metrics.rebalance.clone(),
         recovery: node.recovery.clone(),

@@ -92,7 +92,7 @@ impl Manifest {
 
     /// Whether a wrong clock has dated it ahead. Such a backup must not pass for the newest.
     pub(crate) fn is_from_future(&self, now_ms: u64) -> bool {
-        self.time_ms > now_ms.saturating_add(CLOCK_SKEW_MS_MAX)
+        is_from_future(self.time_ms, now_ms)
     }
 
     /// How many entries of all logs it includes. Unlike its time this depends on no clock, but a forced recovery can lower it.
@@ -185,4 +185,9 @@ pub(crate) fn begun_ms(id: &str) -> Option<u64> {
 
 fn checksum(seal: &str, manifest: &RawValue) -> String {
     format!("{:016x}", xxh3_64(format!("{seal}{manifest}").as_bytes()))
+}
+
+/// Whether a wrong clock has dated a backup or a checkpoint ahead.
+pub(crate) fn is_from_future(time_ms: u64, now_ms: u64) -> bool {
+    time_ms > now_ms.saturating_add(CLOCK_SKEW_MS_MAX)
 }

@@ -112,8 +112,12 @@ fn send_partitions(replay: &Replay<'_>, snapshots: &[Snapshot]) -> Result<()> {
         }
         Ok(state)
     })?;
-    let committed = cut::committed(&states, &cut::forgotten(replay.log, &BTreeSet::new())?);
     let waiting: Vec<_> = snapshots.iter().zip(&states).filter(|(_, state)| waits(state)).collect();
+    if waiting.is_empty() {
+        return Ok(());
+    }
+
+    let committed = cut::committed(&states, &cut::forgotten(replay.log, &BTreeSet::new())?);
     let finish = |(snapshot, state): &(&Snapshot, &PartitionState)| {
         replay.commit(snapshot.partition, (*state).clone(), &committed)?;
         replay.send(snapshot.partition)

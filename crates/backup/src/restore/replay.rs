@@ -17,7 +17,7 @@ use flin_data::database::Database;
 use flin_data::keys::{EngineKey, PartitionState, partition_range};
 use flin_data::operation::{DatabaseWrite, Write};
 use flin_data::restore::{RestoreState, RestoreWrite, Row, read_pages};
-use flin_data::standby::ArchivedEntry;
+use flin_data::standby::{ArchivedEntry, finishing_writes};
 use flin_data::transaction::{Phase, TransactionId, TransactionWrite};
 use flin_storage::engine::{Edit, Engine, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Timestamp};
@@ -88,13 +88,7 @@ impl Replay<'_> {
     ) -> Result<()> {
         // A flush takes several steps, and waits for the transactions before it.
         loop {
-            let finish = |(id, _): (&TransactionId, _)| Write::Transaction {
-                id: *id,
-                write: TransactionWrite::Finish { commit: committed.contains(id) },
-            };
-            let entries = state.transactions.entries.iter();
-            let steps: Vec<_> =
-                entries.filter(|(_, entry)| entry.phase == Phase::Prepared).map(finish).collect();
+            let steps = finishing_writes(&state, Phase::Prepared, |id| committed.contains(id));
             if steps.is_empty() {
                 return Ok(());
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::cursor::Cursor;
 use crate::catalog::{Catalog, Selection, check_one_cluster, now_ms};
 use crate::error::{Error, Result};
-use crate::format::manifest::{CLOCK_SKEW_MS_MAX, Manifest};
+use crate::format::manifest::{Manifest, is_from_future};
 use crate::objects::{ChunkName, LogSpan, Objects, checkpoints};
 use crate::repository::Repository;
 
@@ -143,12 +143,7 @@ pub(super) fn new_checkpoints(
 ) -> Vec<usize> {
     let is_new = |&(at, time_ms): &(usize, u64)| match backup.id == cursor.backup_id {
         true => cursor.round == 0 || chunks[at].sequence > cursor.sequence,
-        false => time_ms > cursor.time_ms || is_from_future(cursor.time_ms),
+        false => time_ms > cursor.time_ms || is_from_future(cursor.time_ms, now_ms()),
     };
     checkpoints(chunks).into_iter().filter(is_new).map(|(at, _)| at).collect()
-}
-
-/// Whether a wrong clock has dated a checkpoint ahead.
-pub(super) fn is_from_future(time_ms: u64) -> bool {
-    time_ms > now_ms() + CLOCK_SKEW_MS_MAX
 }

@@ -42,6 +42,7 @@ pub struct Follower<'a> {
     users: UserMirror,
     /// The last round, while it is known to be complete.
     current: Option<(Partitions<'a>, Cursor)>,
+    /// That of the last complete round. Unlike `current`, it stays when the next round fails.
     moment: Option<Moment>,
     reloaded_because: Option<String>,
     /// The id of the last backup that could not be read to its end, and why.
@@ -70,8 +71,9 @@ pub enum Round {
 
 /// What the first partition says about the cluster.
 enum Found<'a> {
+    NoStandby,
     /// It has no round to go on from.
-    Unloaded,
+    Loading,
     Following(Partitions<'a>, Cursor),
     Promoting(Partitions<'a>, Cursor),
     Promoted(Cursor),
@@ -93,18 +95,16 @@ impl<'a> Follower<'a> {
         (target, own_user): (&'a dyn StandbyTarget, Option<String>),
         scratch: &'a Path,
     ) -> Self {
-        let (backups, users) = (Backups::new(repository), UserMirror::new(own_user));
-        let (current, moment, reloaded_because) = (None, None, None);
         Follower {
             repository,
             target,
             cluster_id,
             scratch,
-            backups,
-            users,
-            current,
-            moment,
-            reloaded_because,
+            backups: Backups::new(repository),
+            users: UserMirror::new(own_user),
+            current: None,
+            moment: None,
+            reloaded_because: None,
             unreadable: None,
         }
     }
@@ -129,7 +129,9 @@ impl<'a> Follower<'a> {
     /// # Errors
     /// Those of the cluster.
     pub fn recover(&mut self) -> Result<()> {
-        if let Found::Following(partitions, cursor) = self.inquire()? {
+        if self.current.is_none()
+            && let Found::Following(partitions, cursor) = self.inquire()?
+        {
             self.complete(&partitions, &cursor, None)?;
             self.current = Some((partitions, cursor));
         }
@@ -149,7 +151,9 @@ impl<'a> Follower<'a> {
         let (partitions, cursor, completed) = match self.current.take() {
             Some((partitions, cursor)) => (partitions, cursor, Ok(())),
             None => match self.inquire()? {
-                Found::Unloaded => return self.load_newest().map(|()| Round::Advanced),
+                Found::NoStandby | Found::Loading => {
+                    return self.load_newest().map(|()| Round::Advanced);
+                }
                 Found::Following(partitions, cursor) => {
                     let completed = self.complete(&partitions, &cursor, None);
                     (partitions, cursor, completed)
@@ -182,9 +186,9 @@ impl<'a> Follower<'a> {
                 _ => Found::Following(partitions.with_id(standby.id), cursor),
             },
             (Role::Promoted { .. }, Some(cursor)) => Found::Promoted(cursor),
-            _ => {
+            (role, _) => {
                 self.moment = None;
-                Found::Unloaded
+                if matches!(role, Role::Standby(_)) { Found::Loading } else { Found::NoStandby }
             }
         })
     }

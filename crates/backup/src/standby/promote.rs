@@ -19,31 +19,25 @@ use crate::restore::cut;
 const SKIPPED_INDEXES: u64 = 1 << 24;
 
 impl Follower<'_> {
-    /// Whether the cluster is being promoted, or was.
+    /// Whether the standby is being promoted, or was.
     ///
     /// # Errors
-    /// Those of the cluster.
+    /// [`Error::Refused`] if no follower has made the cluster a standby, and those of the cluster.
     pub fn has_begun_promotion(&mut self) -> Result<bool> {
-        Ok(matches!(self.inquire()?, Found::Promoting(..) | Found::Promoted(_)))
-    }
-
-    /// Checks that a follower has made the cluster a standby.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] if none has, and those of the cluster.
-    pub fn check_standby(&self) -> Result<()> {
-        match Partitions::of(self.target)?.send(FIRST, StandbyWrite::Inquire)?.role {
-            Role::Standby(_) => Ok(()),
-            _ => Err(Error::Refused("the cluster is no standby".into())),
+        match self.inquire()? {
+            Found::NoStandby => Err(Error::Refused("the cluster is no standby".into())),
+            found => Ok(matches!(found, Found::Promoting(..) | Found::Promoted(_))),
         }
     }
 
-    /// Whether the source was demoted at the moment of the standby, which then has all its writes.
+    /// Whether the source was demoted at the moment of the standby, which then has all its writes. A moment before `since_ms` does
+    /// not count, because that demotion may have been undone.
     ///
     /// # Errors
     /// Those of the cluster.
-    pub fn has_demotion(&self) -> Result<bool> {
-        let Some((partitions, _)) = &self.current else { return Ok(false) };
+    pub fn has_demotion(&self, since_ms: u64) -> Result<bool> {
+        let recent = self.current.as_ref().filter(|(_, cursor)| cursor.time_ms >= since_ms);
+        let Some((partitions, _)) = recent else { return Ok(false) };
         let sources = sources(&partitions.inquire()?)?;
         Ok(sources.iter().all(|source| matches!(source.role, Role::Demoted { .. })))
     }
@@ -53,11 +47,11 @@ impl Follower<'_> {
     /// # Errors
     /// As [`Follower::round`].
     pub fn catch_up(&mut self, time_ms: u64) -> Result<()> {
-        if matches!(self.inquire()?, Found::Following(..)) {
-            while self.next_round(OnGap::Stop)? == Round::Advanced
-                && self.moment.as_ref().is_some_and(|moment| moment.time_ms < time_ms)
-            {}
-        }
+        self.recover()?;
+        while self.current.is_some()
+            && self.next_round(OnGap::Stop)? == Round::Advanced
+            && self.moment.as_ref().is_some_and(|moment| moment.time_ms < time_ms)
+        {}
         Ok(())
     }
 
@@ -66,17 +60,20 @@ impl Follower<'_> {
     /// # Errors
     /// [`Error::Refused`] if the cluster has no complete moment of a source, and those of the cluster.
     pub fn promote(&mut self) -> Result<Moment> {
-        self.current = None;
+        let complete =
+            self.current.take().map(|(partitions, cursor)| (partitions.id, cursor.round));
         let (partitions, cursor) = loop {
             match self.inquire()? {
                 Found::Following(partitions, cursor) => {
-                    self.complete(&partitions, &cursor, None)?;
+                    if complete != Some((partitions.id, cursor.round)) {
+                        self.complete(&partitions, &cursor, None)?;
+                    }
                     // If a follower has decided another round, that is completed next.
                     partitions.step(FIRST, StandbyWrite::Close { round: cursor.round })?;
                 }
                 Found::Promoting(partitions, cursor) => break (partitions, cursor),
                 Found::Promoted(cursor) => return Ok(cursor.moment()),
-                Found::Unloaded => {
+                Found::NoStandby | Found::Loading => {
                     return Err(Error::Refused(
                         "the cluster is no standby, or has not loaded a whole backup yet".into(),
                     ));

@@ -8,11 +8,12 @@ use flin_storage::ids::PartitionId;
 use prost::Message;
 
 use super::cursor::Cursor;
-use super::logs::{is_from_future, new_checkpoints};
+use super::logs::new_checkpoints;
 use super::partitions::{FIRST, Partitions, overtaken, source_of};
 use super::{Follower, Round};
+use crate::catalog::now_ms;
 use crate::error::{Error, Result};
-use crate::format::manifest::Manifest;
+use crate::format::manifest::{Manifest, is_from_future};
 use crate::format::payload::{Checkpoint, Users};
 use crate::objects::{ChunkName, LogSpan, Objects};
 use crate::restore::{Log, Scratch, cut};
@@ -172,7 +173,7 @@ fn next_cursor(
         None if backup.id == last.backup_id => (last.resume_sequence, last.resume_writer),
         None => (0, 0),
     };
-    let earlier_ms = Some(last.time_ms).filter(|time_ms| !is_from_future(*time_ms));
+    let earlier_ms = Some(last.time_ms).filter(|time_ms| !is_from_future(*time_ms, now_ms()));
     let forgotten = cut::forgotten(log, &last.forgotten_ids())?;
     Ok(Some(Cursor {
         round: last.round + 1,

@@ -8,7 +8,7 @@ use flin_storage::ids::Term;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::apply::context::ApplyContext;
-use crate::keys::{EngineKey, PartitionState, Space, space_range, unreadable_record};
+use crate::keys::{EngineKey, PartitionState, Space, space_range};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::restore::{self, RestoreState, Row};
@@ -139,8 +139,7 @@ fn start(context: &mut ApplyContext<'_>, standby: &mut Standby, record: Bytes) {
 }
 
 fn open(context: &mut ApplyContext<'_>, standby: Box<Standby>, index_offset: u64) -> Result<Role> {
-    let source = PartitionState::decode(standby.source.clone())
-        .map_err(|_| unreadable_record(context.partition))?;
+    let source = replay::source_of(context, &standby)?;
     let mut phases = source.transactions.entries.values().map(|entry| entry.phase);
     if standby.phase != Promoting || phases.any(|phase| phase != Phase::Committed) {
         return Ok(Role::Standby(standby));

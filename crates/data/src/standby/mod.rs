@@ -24,5 +24,6 @@ mod staged;
 
 pub use entry::{ArchivedEntry, UnreadableEntry};
 pub use operation::{StandbyStatus, StandbyWrite};
+pub use replay::finishing_writes;
 pub use role::{Role, StagedLog, Standby, StandbyPhase};
 pub use staged::append_staged_entry;

@@ -62,16 +62,31 @@ pub(super) fn resolve(
     committed: &[TransactionId],
 ) -> Result<()> {
     as_source(context, standby, |replay| {
-        let (entries, mut writes) = (&replay.context.state.transactions.entries, Vec::new());
-        for phase in [Phase::Prepared, Phase::Running] {
-            for (&id, _) in entries.iter().filter(|(_, entry)| entry.phase == phase) {
-                let write = TransactionWrite::Finish { commit: committed.contains(&id) };
-                writes.push(Write::Transaction { id, write });
-            }
-        }
+        let finish =
+            |phase| finishing_writes(replay.context.state, phase, |id| committed.contains(id));
+        let writes = [finish(Phase::Prepared), finish(Phase::Running)].concat();
         let command = Some(Command { stamp: Timestamp(0), writes });
         replay.entry(ArchivedEntry { level: replay.level, command, link: 0, digest: None })
     })
+}
+
+/// The writes that end those transactions of a partition that are in `phase`.
+pub fn finishing_writes(
+    state: &PartitionState,
+    phase: Phase,
+    is_committed: impl Fn(&TransactionId) -> bool,
+) -> Vec<Write> {
+    let finish = |id| Write::Transaction {
+        id,
+        write: TransactionWrite::Finish { commit: is_committed(&id) },
+    };
+    let entries = state.transactions.entries.iter();
+    entries.filter(|(_, entry)| entry.phase == phase).map(|(id, _)| finish(*id)).collect()
+}
+
+/// See [`Standby::source`].
+pub(super) fn source_of(context: &ApplyContext<'_>, standby: &Standby) -> Result<PartitionState> {
+    PartitionState::decode(standby.source.clone()).map_err(|_| unreadable_record(context.partition))
 }
 
 /// Runs `work` with the source's record in place of the partition's own. Clients of the standby learn nothing of it.
@@ -80,8 +95,7 @@ fn as_source(
     standby: &mut Standby,
     work: impl FnOnce(&mut Replay<'_, '_>) -> Result<()>,
 ) -> Result<()> {
-    let source = PartitionState::decode(standby.source.clone())
-        .map_err(|_| unreadable_record(context.partition))?;
+    let source = source_of(context, standby)?;
     let state = mem::replace(context.state, source);
     let (command, event_log) = (mem::take(context.command), mem::take(context.buffer.event_log));
 

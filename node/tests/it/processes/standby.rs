@@ -109,7 +109,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     demote(&old).await;
     load.await.unwrap();
     assert_refuses(&old_redis, "is demoted").await;
-    follow_until(archive, &mut follower, |it| it.has_demotion().unwrap());
+    follow_until(archive, &mut follower, |it| it.has_demotion(0).unwrap());
     block_in_place(|| follower.promote()).unwrap();
     new.launch(2);
 
@@ -123,7 +123,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     follow_until(archive, &mut follower, |_| true);
     say::<()>(&new_redis, &format!("{TRANSFER} {done}")).await;
     demote(&new).await;
-    follow_until(archive, &mut follower, |it| it.has_demotion().unwrap());
+    follow_until(archive, &mut follower, |it| it.has_demotion(0).unwrap());
     block_in_place(|| follower.promote()).unwrap();
 
     // Each message has a greater id than those that another cluster has given before.
@@ -155,8 +155,12 @@ async fn planned_promotion_does_not_take_a_demotion_that_was_undone() {
     let repository = Repository::new(Folder::new(folder.path()));
     let mut follower = Follower::new(&repository, None, (&standby_remote, None), folder.path());
     demote(&source).await;
-    follow_until((&repository, &remote), &mut follower, |it| it.has_demotion().unwrap());
+    follow_until((&repository, &remote), &mut follower, |it| it.has_demotion(0).unwrap());
+    assert!(answer(&source, "cluster status").await.contains("demoted, refuses clients"));
+    assert!(answer(&standby, "cluster status").await.contains("standby, refuses clients"));
+    assert!(!follower.has_demotion(u64::MAX).unwrap());
     answer(&source, "cluster demote --undo").await;
+    assert!(!answer(&source, "cluster status").await.contains("Role"));
     say::<()>(&redis, "SET late 1").await;
 
     let line = format!("backup promote --store {}", folder.path().display());

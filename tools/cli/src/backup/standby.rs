@@ -44,7 +44,6 @@ impl Job {
             return promoted(&mut follower);
         }
 
-        follower.check_standby()?;
         if is_forced {
             match self.probe_store().and_then(|()| follower.catch_up(begun_ms)) {
                 Err(Error::Cancelled) => return Err(Error::Cancelled.into()),
@@ -58,11 +57,8 @@ impl Job {
             }
         } else {
             eprintln!("waiting until the archive has the demotion of the source");
-            // An earlier demotion may have been undone since.
-            self.follow_until(&mut follower, &cluster, SWITCH_PAUSE, |follower| {
-                let is_recent = follower.moment().is_some_and(|it| it.time_ms >= begun_ms);
-                Ok(is_recent && follower.has_demotion()?)
-            })?;
+            let has_demotion = |follower: &Follower<'_>| follower.has_demotion(begun_ms);
+            self.follow_until(&mut follower, &cluster, SWITCH_PAUSE, has_demotion)?;
         }
         promoted(&mut follower)
     }

@@ -22,6 +22,8 @@ struct Status {
     /// Why it is not healthy.
     problems: Vec<String>,
     formed: bool,
+    /// `standby` or `demoted`. Such a cluster is healthy all the same.
+    role: Option<String>,
     revision: u64,
     members: usize,
     members_alive: usize,
@@ -65,6 +67,7 @@ impl Status {
             healthy: problems.is_empty(),
             problems,
             formed: cluster.formed,
+            role: known(cluster.role.clone()),
             revision: cluster.revision,
             members: cluster.members.len(),
             members_alive: cluster.members.iter().filter(|member| member.alive).count(),
@@ -113,6 +116,10 @@ impl Printable for Status {
             ("Meta leader", self.meta_leader_label.clone()),
             ("Balance", self.rebalance.summary()),
         ];
+        lines.splice(
+            2..2,
+            self.role.iter().map(|role| ("Role", format!("{role}, refuses clients"))),
+        );
         lines.extend(self.raft_groups.lines());
         lines.extend(self.zones.iter().map(|words| ("Zones", words.clone())));
         facts(&lines)
@@ -207,6 +214,12 @@ mod tests {
             assert_eq!(status.problems, expected);
             assert_eq!(status.healthy, expected.is_empty());
         }
+    }
+
+    #[test]
+    fn standby_is_healthy_and_says_that_it_refuses_clients() {
+        let table = Status::of(&Cluster { role: "standby".into(), ..healthy() }).table();
+        assert!(table.contains("Health       healthy\nRole         standby, refuses clients\n"));
     }
 
     #[test]

@@ -162,13 +162,13 @@ fn planned_switch_has_every_prepared_transaction_and_the_old_source_follows_the_
     source.write(Write::Delete { keys: vec!["c".into()] });
     steps(source, 1, ["a", "b"])[..2].iter().for_each(|step| take(source, step));
     for (partition, time_ms) in [(0, 10), (1, 20)] {
-        assert!(!new.has_demotion().unwrap());
+        assert!(!new.has_demotion(0).unwrap());
         tell(source, &[partition], &StandbyWrite::Demote);
         regions.archive_at(time_ms);
         follow(&mut new);
     }
     assert_eq!(source.write(Write::set("d", "1")), Refusal::Demoted.into());
-    assert!(new.has_demotion().unwrap());
+    assert!(new.has_demotion(0).unwrap());
     regions.promote_and_compare("planned");
 
     // Both use one store, each under its own id.
