@@ -161,7 +161,7 @@ impl Stream {
         self.client.ask(Request::of_key("XLEN", &self.key, Effect::ReadOnly)).await
     }
 
-    /// Removes the oldest entries except for `keep`, at most 100,000 at a time, and returns how many.
+    /// Removes the oldest entries except for `keep`, and returns how many. At most 100,000 go at a time, unless fewer stay.
     pub async fn trim(&self, keep: u64) -> Result<u64> {
         let request = Request::of_key("XTRIM", &self.key, Effect::NotIdempotent);
         self.client.ask(request.arg("MAXLEN").arg(keep)).await

@@ -21,7 +21,7 @@ use flin_storage::log::{Entry, EntryKind, GroupRecord, Log, LogError};
 const PAGE_BYTES: u64 = 256 << 10;
 /// The same for a window. With its last page, which may end in the largest entry, it has to fit a message between nodes.
 const WINDOW_BYTES: u64 = 3 << 20;
-/// The bytes of the pages that stay decoded.
+/// The bytes of the pages that stay decoded: a window of each of two groups whose partitions alternate.
 const DECODED_BYTES_MAX: u64 = 8 << 20;
 
 type LogId = (GroupId, ReplicaId);
@@ -126,7 +126,9 @@ impl SectionIndex {
             }
         };
 
-        self.decoded.push_front(DecodedPage { entries, bytes, envelopes: envelopes.clone() });
+        if bytes <= WINDOW_BYTES {
+            self.decoded.push_front(DecodedPage { entries, bytes, envelopes: envelopes.clone() });
+        }
         let mut total = 0;
         self.decoded.retain(|page| {
             // Small pages count more, so that their number has a limit too.

@@ -129,11 +129,8 @@ impl<'a> Follower<'a> {
     /// # Errors
     /// Those of the cluster.
     pub fn recover(&mut self) -> Result<()> {
-        if self.current.is_none()
-            && let Found::Following(partitions, cursor) = self.inquire()?
-        {
-            self.complete(&partitions, &cursor, None)?;
-            self.current = Some((partitions, cursor));
+        if let Found::Following(partitions, cursor) = self.inquire()? {
+            self.reach(partitions, cursor)?;
         }
         Ok(())
     }
@@ -145,6 +142,17 @@ impl<'a> Follower<'a> {
     /// the next round tries again.
     pub fn round(&mut self) -> Result<Round> {
         self.next_round(OnGap::Reload)
+    }
+
+    /// Completes the round of `cursor`, unless that is known to be done.
+    fn reach(&mut self, partitions: Partitions<'a>, cursor: Cursor) -> Result<()> {
+        let complete =
+            self.current.take().map(|(partitions, cursor)| (partitions.id, cursor.round));
+        if complete != Some((partitions.id, cursor.round)) {
+            self.complete(&partitions, &cursor, None)?;
+        }
+        self.current = Some((partitions, cursor));
+        Ok(())
     }
 
     fn next_round(&mut self, on_gap: OnGap) -> Result<Round> {
@@ -187,7 +195,7 @@ impl<'a> Follower<'a> {
             },
             (Role::Promoted { .. }, Some(cursor)) => Found::Promoted(cursor),
             (role, _) => {
-                self.moment = None;
+                (self.current, self.moment) = (None, None);
                 if matches!(role, Role::Standby(_)) { Found::Loading } else { Found::NoStandby }
             }
         })

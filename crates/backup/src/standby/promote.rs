@@ -60,14 +60,10 @@ impl Follower<'_> {
     /// # Errors
     /// [`Error::Refused`] if the cluster has no complete moment of a source, and those of the cluster.
     pub fn promote(&mut self) -> Result<Moment> {
-        let complete =
-            self.current.take().map(|(partitions, cursor)| (partitions.id, cursor.round));
         let (partitions, cursor) = loop {
             match self.inquire()? {
                 Found::Following(partitions, cursor) => {
-                    if complete != Some((partitions.id, cursor.round)) {
-                        self.complete(&partitions, &cursor, None)?;
-                    }
+                    self.reach(partitions.clone(), cursor.clone())?;
                     // If a follower has decided another round, that is completed next.
                     partitions.step(FIRST, StandbyWrite::Close { round: cursor.round })?;
                 }
@@ -80,6 +76,7 @@ impl Follower<'_> {
                 }
             }
         };
+        self.current = None;
         resolve(&partitions, &cursor)?;
         open(&partitions, cursor.index_max + SKIPPED_INDEXES)?;
         Ok(cursor.moment())
