@@ -1,16 +1,13 @@
 //! The command line of the program.
 
-use std::process::ExitCode;
-
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
-use tokio::runtime::Runtime;
 
 use crate::command::Command;
-use crate::connection::{Connection, GLOBAL_OPTIONS, Target};
-use crate::failure::{EXIT_CODES, Failure};
+use crate::connection::{Connection, Target};
+use crate::failure::{EXIT_CODES, Result};
 use crate::output::{Format, write};
 use crate::watch::Watch;
 use crate::{backup, bench, manual, migration, shell, top};
@@ -18,18 +15,12 @@ use crate::{backup, bench, manual, migration, shell, top};
 /// Administers Flin clusters, and reads and changes their data.
 #[derive(Debug, Parser)]
 #[command(name = "flin", version, arg_required_else_help = true, after_help = EXIT_CODES)]
+#[command(next_help_heading = "Global options")]
 struct Flin {
     #[command(flatten)]
     target: Target,
     /// The format of the output
-    #[arg(
-        short,
-        long,
-        global = true,
-        value_enum,
-        default_value_t,
-        help_heading = GLOBAL_OPTIONS
-    )]
+    #[arg(short, long, global = true, value_enum, default_value_t)]
     output: Format,
     #[command(subcommand)]
     task: Task,
@@ -76,37 +67,16 @@ enum Task {
     },
 }
 
-/// Runs the command line, and returns the exit code.
-pub(crate) fn main() -> ExitCode {
-    match run() {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            failure.report();
-            failure.exit_code().into()
-        }
-    }
-}
-
-fn run() -> Result<(), Failure> {
+/// Runs the command line.
+pub(crate) fn run() -> Result<()> {
     let Flin { target, output, task } = parse(&Flin::command().try_get_matches()?)?;
     let target = target.resolve()?;
+    let connect = || Connection::open(&target);
     match task {
-        Task::Command(command) => {
-            let (runtime, connection) = connect(&target)?;
-            runtime.block_on(command.run(&connection, output))
-        }
-        Task::Shell(options) => {
-            let (runtime, connection) = connect(&target)?;
-            shell::run(&runtime, &connection, output, options.redis(&connection, &target)?)
-        }
-        Task::Top(options) => {
-            let (runtime, connection) = connect(&target)?;
-            top::run(&runtime, &connection, output, &options)
-        }
-        Task::Watch(watch) => {
-            let (runtime, connection) = connect(&target)?;
-            runtime.block_on(watch.run(&connection, output))
-        }
+        Task::Command(command) => block_on(async { command.run(&connect().await?, output).await }),
+        Task::Shell(options) => block_on(shell::run(&target, output, options)),
+        Task::Top(options) => block_on(top::run(&target, output, &options)),
+        Task::Watch(watch) => block_on(async { watch.run(&connect().await?, output).await }),
         Task::Backup(options) => backup::run(target, output, options),
         Task::Bench(options) => bench::run(&target, output, &options),
         Task::Import(import) => migration::import(&target, output, import),
@@ -133,12 +103,11 @@ fn parse(matches: &ArgMatches) -> Result<Flin, clap::Error> {
     Ok(flin)
 }
 
-/// A connection, and a runtime whose own thread keeps it alive while this one waits for input.
-fn connect(target: &Target) -> Result<(Runtime, Connection), Failure> {
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let connection = runtime.block_on(Connection::open(target))?;
-    Ok((runtime, connection))
+/// Runs `task` on this thread. The task may block while it waits for input, because the thread of the runtime keeps its
+/// connection alive.
+fn block_on(task: impl Future<Output = Result<()>>) -> Result<()> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(1).enable_all().build()?.block_on(task)
 }
 
 #[cfg(test)]

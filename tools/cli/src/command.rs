@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use crate::connection::Connection;
-use crate::failure::{EXIT_CODES, Failure};
+use crate::failure::{EXIT_CODES, Result};
 use crate::input::Source;
 use crate::output::Format;
 use crate::{cluster, group, kv, queue, topic, user};
@@ -36,22 +36,17 @@ impl Command {
     ///
     /// # Errors
     /// Those of the command.
-    pub(crate) async fn run(self, connection: &Connection, output: Format) -> Result<(), Failure> {
-        match self.execute(connection, output).await {
-            Err(failure) => Err(connection.explain(failure).await),
-            done => done,
-        }
-    }
-
-    async fn execute(self, connection: &Connection, output: Format) -> Result<(), Failure> {
-        match self {
+    pub(crate) async fn run(self, connection: &Connection, output: Format) -> Result<()> {
+        let done = match self {
             Command::Cluster(task) => cluster::run(connection, output, task).await,
             Command::Kv(task) => kv::run(connection, output, task).await,
             Command::Queue(task) => queue::run(connection, output, task).await,
             Command::Topic(task) => topic::run(connection, output, task).await,
             Command::User(task) => user::run(connection, output, task).await,
             Command::Group(task) => group::run(connection, output, task).await,
-        }
+        };
+        let Err(failure) = done else { return Ok(()) };
+        Err(connection.explain(failure).await)
     }
 
     /// Whether it only reads.
@@ -59,19 +54,15 @@ impl Command {
         use cluster::Task::{Members, Partitions, RaftGroups, Status};
         match self {
             Command::Cluster(RaftGroups(options)) => options.count().is_none(),
-            Command::Cluster(task) => matches!(task, Status | Members | Partitions),
-            Command::Kv(task) => matches!(task, kv::Task::Get { .. } | kv::Task::Scan(_)),
-            Command::Queue(task) => {
-                matches!(
-                    task,
-                    queue::Task::Status { .. } | queue::Task::Dead(_) | queue::Task::Peek(_)
-                )
-            }
-            Command::User(task) => matches!(task, user::Task::List),
-            Command::Topic(task) => matches!(task, topic::Task::Show { .. }),
-            Command::Group(task) => {
-                matches!(task, group::Task::List { .. } | group::Task::Show(_))
-            }
+            Command::Cluster(Status | Members | Partitions)
+            | Command::Kv(kv::Task::Get { .. } | kv::Task::Scan(_))
+            | Command::Queue(
+                queue::Task::Status { .. } | queue::Task::Dead(_) | queue::Task::Peek(_),
+            )
+            | Command::User(user::Task::List)
+            | Command::Topic(topic::Task::Show { .. })
+            | Command::Group(group::Task::List { .. } | group::Task::Show(_)) => true,
+            _ => false,
         }
     }
 

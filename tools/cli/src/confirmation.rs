@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// Whether the removal is confirmed.
 #[derive(Clone, Copy, Debug, Args)]
@@ -17,7 +17,7 @@ impl Confirmation {
     ///
     /// # Errors
     /// [`Failure::Unconfirmed`], which names what would be lost.
-    pub(crate) fn require(self, what: &str) -> Result<(), Failure> {
+    pub(crate) fn require(self, what: &str) -> Result<()> {
         let words = || format!("this removes {what}; add --yes to confirm");
         if self.yes { Ok(()) } else { Err(Failure::Unconfirmed(words())) }
     }

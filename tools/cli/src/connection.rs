@@ -22,7 +22,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
-use crate::failure::{Failure, TLS_REMEDY};
+use crate::failure::{Failure, Result, TLS_REMEDY};
 use crate::input;
 use crate::port::{Port, neighbour};
 use crate::redis_url::RedisUrl;
@@ -41,35 +41,25 @@ const NODES_PASSWORD_FILE: &str = "FLIN_CLIENT_PASSWORD_FILE";
 /// The default of a node's setting `tls_dir`.
 const NODES_TLS_DIR: &str = "/etc/flin/tls";
 
-/// Where the help of each command lists what every command takes.
-pub(crate) const GLOBAL_OPTIONS: &str = "Global options";
-
 /// The node to connect to, and the credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct Target {
     /// The gRPC port of any node, or the URL of the RESP port below it: `rediss://USER:PASSWORD@HOST:6380`
-    #[arg(
-        long,
-        global = true,
-        help_heading = GLOBAL_OPTIONS,
-        env = "FLIN_ADDRESS",
-        hide_env_values = true,
-        value_name = "HOST:PORT",
-        default_value = "127.0.0.1:6381"
-    )]
+    #[arg(long, global = true, env = "FLIN_ADDRESS", hide_env_values = true)]
+    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:6381")]
     address: String,
     /// A file that holds the client password; else the password in FLIN_PASSWORD or REDISCLI_AUTH, or in the
     /// file that FLIN_CLIENT_PASSWORD_FILE names
-    #[arg(long, global = true, help_heading = GLOBAL_OPTIONS, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// The user that the password belongs to; without it the default user
-    #[arg(long = "user", global = true, help_heading = GLOBAL_OPTIONS, env = "FLIN_USER", value_name = "NAME")]
+    #[arg(long = "user", global = true, env = "FLIN_USER", value_name = "NAME")]
     login: Option<String>,
     /// Connect with TLS, and trust the CAs of this system
-    #[arg(long, global = true, help_heading = GLOBAL_OPTIONS, env = "FLIN_TLS", value_parser = FalseyValueParser::new())]
+    #[arg(long, global = true, env = "FLIN_TLS", value_parser = FalseyValueParser::new())]
     tls: bool,
     /// Connect with TLS, and trust the CAs in this file
-    #[arg(long, global = true, help_heading = GLOBAL_OPTIONS, env = "FLIN_CA_FILE", value_name = "FILE")]
+    #[arg(long, global = true, env = "FLIN_CA_FILE", value_name = "FILE")]
     ca_file: Option<PathBuf>,
     #[arg(skip)]
     url: Option<RedisUrl>,
@@ -80,7 +70,7 @@ impl Target {
     ///
     /// # Errors
     /// The URL is malformed.
-    pub(crate) fn resolve(self) -> Result<Target, Failure> {
+    pub(crate) fn resolve(self) -> Result<Target> {
         let Some(url) = RedisUrl::parse(&self.address)? else { return Ok(self) };
         let address =
             neighbour(&url.address, 1).ok_or_else(|| Failure::Address(url.address.clone()))?;
@@ -102,7 +92,7 @@ impl Target {
     ///
     /// # Errors
     /// [`Failure::Address`].
-    pub(crate) fn resp_address(&self) -> Result<String, Failure> {
+    pub(crate) fn resp_address(&self) -> Result<String> {
         neighbour(&self.address, -1).ok_or_else(|| Failure::Address(self.address.clone()))
     }
 
@@ -111,11 +101,16 @@ impl Target {
         self.login.as_deref().filter(|user| !matches!(*user, "" | "default"))
     }
 
+    /// The [`password`] that the options and the environment of this process give.
+    pub(crate) fn password(&self) -> Result<Option<String>> {
+        password(self, |name| std::env::var(name).ok())
+    }
+
     /// Connects with or without TLS, as the options say.
     ///
     /// # Errors
     /// [`Failure::Invalid`] if there are no CAs to trust.
-    pub(crate) fn connector(&self) -> Result<Connector, Failure> {
+    pub(crate) fn connector(&self) -> Result<Connector> {
         let connector = match self.ca_file.clone().or_else(nodes_ca_file) {
             Some(path) => Connector::from_ca_file(&path),
             None if self.tls => Connector::from_system_roots(),
@@ -160,30 +155,29 @@ impl Connection {
     ///
     /// # Errors
     /// [`Failure::Address`], [`Failure::Connect`], and those of a password that cannot be used.
-    pub(crate) async fn open(target: &Target) -> Result<Connection, Failure> {
-        let password = password(target, |name| std::env::var(name).ok())?;
-        let authorization =
-            AuthInterceptor(password.map(|password| header(target.user(), &password)));
+    pub(crate) async fn open(target: &Target) -> Result<Connection> {
+        let authorization = target.password()?.map(|password| header(target.user(), &password));
         let address = target.address.clone();
         let endpoint = endpoint(&address)?;
         let channel = target.connector()?.channel(&endpoint).await;
         let channel = channel.map_err(|error| Failure::of_connect(&error, &address))?;
-        Ok(Connection { address, channel: InterceptedService::new(channel, authorization) })
+        let channel = InterceptedService::new(channel, AuthInterceptor(authorization));
+        Ok(Connection { address, channel })
     }
 
     /// The cluster as the node knows it.
-    pub(crate) async fn cluster(&self) -> Result<Cluster, Failure> {
+    pub(crate) async fn cluster(&self) -> Result<Cluster> {
         self.answer(self.admin().get_cluster(GetClusterRequest {}).await)
     }
 
     /// Every partition, in order.
-    pub(crate) async fn partitions(&self) -> Result<Vec<Partition>, Failure> {
+    pub(crate) async fn partitions(&self) -> Result<Vec<Partition>> {
         let answer = self.admin().list_partitions(ListPartitionsRequest {}).await;
         Ok(self.answer(answer)?.partitions)
     }
 
     /// The `count` queues and consumer groups that need attention most.
-    pub(crate) async fn backlog(&self, count: u32) -> Result<Backlog, Failure> {
+    pub(crate) async fn backlog(&self, count: u32) -> Result<Backlog> {
         let mut catalog =
             CatalogClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX);
         self.answer(catalog.get_backlog(GetBacklogRequest { count }).await)
@@ -201,17 +195,17 @@ impl Connection {
 
     /// The keys of the cluster.
     pub(crate) fn keys(&self) -> KeysClient<AuthenticatedChannel> {
-        KeysClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        KeysClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
     /// The queues of the cluster.
     pub(crate) fn queues(&self) -> QueuesClient<AuthenticatedChannel> {
-        QueuesClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        QueuesClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
     /// The streams and topics of the cluster.
     pub(crate) fn streams(&self) -> StreamsClient<AuthenticatedChannel> {
-        StreamsClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+        StreamsClient::new(self.channel()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
     /// The address of the node's gRPC port.
@@ -221,26 +215,22 @@ impl Connection {
 
     /// Names the port if `failure` comes from an address that is another port of a node.
     pub(crate) async fn explain(&self, failure: Failure) -> Failure {
-        let is_strange = matches!(
-            failure,
-            Failure::Connect { .. } | Failure::Unclear { .. } | Failure::Unexpected { .. }
-        );
-        if !is_strange {
-            return failure;
+        if let Failure::Connect { .. } | Failure::Unclear { .. } | Failure::Unexpected { .. } =
+            failure
+            && let Some(port) = Port::identify(&self.address).await
+        {
+            return Failure::WrongPort { address: self.address.clone(), port };
         }
-        match Port::identify(&self.address).await {
-            Some(port) => Failure::WrongPort { address: self.address.clone(), port },
-            None => failure,
-        }
+        failure
     }
 
     /// The response of a call, or the failure that its status means.
-    pub(crate) fn answer<T>(&self, answer: Result<Response<T>, Status>) -> Result<T, Failure> {
+    pub(crate) fn answer<T>(&self, answer: Result<Response<T>, Status>) -> Result<T> {
         answer.map(Response::into_inner).map_err(|status| Failure::of(&status, &self.address))
     }
 }
 
-fn endpoint(address: &str) -> Result<Endpoint, Failure> {
+fn endpoint(address: &str) -> Result<Endpoint> {
     let endpoint = grpc_endpoint(address, CONNECT_TIMEOUT);
     Ok(endpoint.map_err(|_| Failure::Address(address.to_owned()))?.timeout(CALL_TIMEOUT))
 }
@@ -250,11 +240,12 @@ fn endpoint(address: &str) -> Result<Endpoint, Failure> {
 ///
 /// # Errors
 /// Those of a password that cannot be used.
-pub(crate) fn password(
-    target: &Target,
-    variable: impl Fn(&str) -> Option<String>,
-) -> Result<Option<String>, Failure> {
+fn password(target: &Target, variable: impl Fn(&str) -> Option<String>) -> Result<Option<String>> {
     let filled = |name| variable(name).filter(|text| !text.is_empty());
+    let visible = |password: String, source: &str| {
+        let words = format!("the password in {source} holds a character that is not visible ASCII");
+        if is_visible(&password) { Ok(Some(password)) } else { Err(Failure::Invalid(words)) }
+    };
     if let Some(password) = target.url.as_ref().and_then(|url| url.password.clone()) {
         return visible(password, "the URL");
     }
@@ -269,23 +260,16 @@ pub(crate) fn password(
     filled(NODES_PASSWORD_FILE).map(|path| password_of_file(Path::new(&path))).transpose()
 }
 
-pub(crate) fn password_of_file(path: &Path) -> Result<String, Failure> {
-    let wrong = |words: String| Failure::PasswordFile { path: path.to_owned(), words };
+pub(crate) fn password_of_file(path: &Path) -> Result<String> {
+    let name = path.display();
+    let wrong = |words: &str| Failure::Invalid(format!("cannot use {name} as password: {words}"));
     let read =
         |file| input::read_at_most(input::text(file), PASSWORD_FILE_BYTES_MAX, "a password file");
-    let bytes = fs::File::open(path).and_then(read).map_err(|error| wrong(error.to_string()))?;
+    let bytes = fs::File::open(path).and_then(read).map_err(|error| wrong(&error.to_string()))?;
     match String::from_utf8_lossy(&bytes).trim() {
-        "" => Err(wrong("it is empty".into())),
+        "" => Err(wrong("it is empty")),
         password if is_visible(password) => Ok(password.to_owned()),
-        _ => Err(wrong("it holds a character that is not visible ASCII".into())),
-    }
-}
-
-fn visible(password: String, source: &'static str) -> Result<Option<String>, Failure> {
-    if is_visible(&password) {
-        Ok(Some(password))
-    } else {
-        Err(Failure::PasswordCharacters(source))
+        _ => Err(wrong("it holds a character that is not visible ASCII")),
     }
 }
 
@@ -296,12 +280,10 @@ fn is_visible(password: &str) -> bool {
 /// The value of the header `authorization`.
 fn header(user: Option<&str>, password: &str) -> MetadataValue<Ascii> {
     let value = match user {
-        Some(user) => {
-            format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))).parse()
-        }
-        None => format!("Bearer {password}").parse(),
+        Some(user) => format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))),
+        None => format!("Bearer {password}"),
     };
-    let mut value: MetadataValue<Ascii> = value.expect("visible ASCII can stand in a header");
+    let mut value = MetadataValue::try_from(value).expect("visible ASCII can stand in a header");
     value.set_sensitive(true);
     value
 }

@@ -2,7 +2,6 @@
 
 use std::error::Error;
 use std::io::ErrorKind;
-use std::path::PathBuf;
 
 use flin_load::LoadError;
 use tonic::{Code, Status};
@@ -26,6 +25,9 @@ Exit codes:
 pub(crate) const TLS_REMEDY: &str =
     "--ca-file FILE or FLIN_CA_FILE turns TLS on, and names the CAs to trust";
 
+/// The result of a command, or of a step of it.
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
+
 /// Why the program ends with another code than 0. The first line of a message is what is wrong, the second what to do.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
@@ -41,8 +43,7 @@ pub(crate) enum Failure {
     Connect { address: String, reason: String },
     /// The address is another port of a node.
     #[error(
-        "{address} is {}\nthis program needs the gRPC port, usually {}: name it with --address or FLIN_ADDRESS",
-        .port.description(),
+        "{address} is {port}\nthis program needs the gRPC port, usually {}: name it with --address or FLIN_ADDRESS",
         .port.grpc_address(.address).unwrap_or_else(|| "6381".to_owned())
     )]
     WrongPort { address: String, port: Port },
@@ -55,9 +56,6 @@ pub(crate) enum Failure {
     /// A Redis command was answered with an error.
     #[error("{0}")]
     Reply(String),
-    /// Some messages of a push were not added.
-    #[error("refused: {0}")]
-    PartlyPushed(String),
     /// The node is there and cannot answer, or the connection broke.
     #[error(
         "{address} cannot do this now: {words}\ntry again in a moment, or ask another node with --address"
@@ -102,18 +100,9 @@ pub(crate) enum Failure {
          give it with --password-file FILE, FLIN_PASSWORD or REDISCLI_AUTH"
     )]
     Password { address: String, words: String },
-    /// The file holds no password.
-    #[error("cannot use {path} as password: {words}")]
-    PasswordFile { path: PathBuf, words: String },
-    /// An environment variable holds no password.
-    #[error("the password in {0} holds a character that is not visible ASCII")]
-    PasswordCharacters(&'static str),
-    /// The node found something wrong in what it was asked.
+    /// Something in the request is wrong, as this program or the node has found.
     #[error("{0}")]
     Invalid(String),
-    /// No member is called so.
-    #[error("no node is called `{given}`\nthe members are {members}")]
-    UnknownNode { given: String, members: String },
     /// The cluster works badly or not at all.
     #[error(
         "the cluster is not healthy: {0}\n`flin cluster members` and `flin cluster partitions` show where"
@@ -169,11 +158,8 @@ pub(crate) enum Failure {
     )]
     Omitted,
     /// A load could not be run.
-    #[error("{source}\n{}", remedy(.source))]
-    Load {
-        #[from]
-        source: LoadError,
-    },
+    #[error("{0}\n{advice}", advice = explain_load(.0).1)]
+    Load(#[from] LoadError),
     /// A backup could not be written, read or restored.
     #[error(transparent)]
     Backup(#[from] flin_backup::Error),
@@ -202,9 +188,8 @@ impl Failure {
         let (address, reason) = (address.to_owned(), innermost(error));
         let causes = std::iter::successors(Some(error), |&error| error.source());
         if causes.filter_map(<dyn Error>::downcast_ref).any(is_tls) {
-            return Failure::Invalid(format!(
-                "cannot connect to {address}: {reason}\n{TLS_REMEDY}"
-            ));
+            let words = format!("cannot connect to {address}: {reason}\n{TLS_REMEDY}");
+            return Failure::Invalid(words);
         }
         Failure::Connect { address, reason }
     }
@@ -213,12 +198,11 @@ impl Failure {
     pub(crate) fn of(status: &Status, address: &str) -> Failure {
         let (address, words) = (address.to_owned(), status.message().to_owned());
         // A status with a source does not come from the node but from the connection: it failed or broke.
-        match (status.source(), status.code()) {
-            (Some(error), Code::Unavailable) => {
-                return Failure::Connect { address, reason: innermost(error) };
-            }
-            (Some(error), _) => return Failure::Unclear { address, words: innermost(error) },
-            (None, _) => {}
+        if let Some(reason) = status.source().map(innermost) {
+            return match status.code() {
+                Code::Unavailable => Failure::Connect { address, reason },
+                _ => Failure::Unclear { address, words: reason },
+            };
         }
         match status.code() {
             Code::Unavailable | Code::ResourceExhausted => Failure::TryLater { address, words },
@@ -275,30 +259,18 @@ impl Failure {
             | Failure::Interrupted
             | Failure::ComparisonInterrupted
             | Failure::Output(_) => 1,
-            Failure::Load { source } => match source {
-                LoadError::Connect { .. }
-                | LoadError::TooFew { .. }
-                | LoadError::Machine { .. } => 1,
-                LoadError::Plan(_)
-                | LoadError::NotResp { .. }
-                | LoadError::Refused { .. }
-                | LoadError::NoCluster { .. } => 2,
-            },
+            Failure::Load(error) => explain_load(error).0,
             Failure::Input { .. }
             | Failure::InvalidLine { .. }
             | Failure::Address(_)
             | Failure::WrongPort { .. }
             | Failure::Password { .. }
-            | Failure::PasswordFile { .. }
-            | Failure::PasswordCharacters(_)
-            | Failure::Invalid(_)
-            | Failure::UnknownNode { .. } => 2,
+            | Failure::Invalid(_) => 2,
             Failure::Backup(error) if error.is_transient() => 1,
             Failure::Backup(_) => 65,
             Failure::Unhealthy(_) => 10,
             Failure::Refused(_)
             | Failure::NotFinalized(_)
-            | Failure::PartlyPushed(_)
             | Failure::Unconfirmed(_)
             | Failure::Overwritten { .. }
             | Failure::DrainCancelled { .. } => 11,
@@ -321,23 +293,25 @@ fn migration_exit_code(error: &flin_migrate::Error) -> u8 {
     }
 }
 
-/// What to do about a load that could not be run.
-fn remedy(error: &LoadError) -> &'static str {
+/// The exit code for a load that could not be run, and what to do about it.
+fn explain_load(error: &LoadError) -> (u8, &'static str) {
+    let name_the_port =
+        "name the RESP port of a node (6380), or of any Redis: flin bench HOST:PORT";
     match error {
-        LoadError::Connect { source, .. } if is_tls(source) => TLS_REMEDY,
-        LoadError::Refused { message, .. } if message.contains("TLS") => TLS_REMEDY,
-        LoadError::Plan(_) => "`flin bench --help` tells what goes together",
-        LoadError::Connect { .. } | LoadError::NotResp { .. } => {
-            "name the RESP port of a node (6380), or of any Redis: flin bench HOST:PORT"
-        }
+        LoadError::Connect { source, .. } if is_tls(source) => (1, TLS_REMEDY),
+        LoadError::Refused { message, .. } if message.contains("TLS") => (2, TLS_REMEDY),
+        LoadError::Plan(_) => (2, "`flin bench --help` tells what goes together"),
+        LoadError::Connect { .. } => (1, name_the_port),
+        LoadError::NotResp { .. } => (2, name_the_port),
         LoadError::Refused { .. } => {
-            "give the password with --password-file FILE, FLIN_PASSWORD or REDISCLI_AUTH"
+            (2, "give the password with --password-file FILE, FLIN_PASSWORD or REDISCLI_AUTH")
         }
-        LoadError::NoCluster { .. } => "leave --cluster out, and every server gets every key",
-        LoadError::TooFew { .. } => {
-            "use fewer --connections, or raise what server and shell allow (maxclients, ulimit -n)"
-        }
-        LoadError::Machine { .. } => "this machine refused it; `ulimit -n` may be too low",
+        LoadError::NoCluster { .. } => (2, "leave --cluster out, and every server gets every key"),
+        LoadError::TooFew { .. } => (
+            1,
+            "use fewer --connections, or raise what server and shell allow (maxclients, ulimit -n)",
+        ),
+        LoadError::Machine { .. } => (1, "this machine refused it; `ulimit -n` may be too low"),
     }
 }
 
@@ -347,12 +321,8 @@ fn is_tls(error: &std::io::Error) -> bool {
 }
 
 /// The innermost cause, which says most about a failed connection.
-pub(crate) fn innermost(error: &dyn Error) -> String {
-    let mut last = error;
-    while let Some(source) = last.source() {
-        last = source;
-    }
-    last.to_string()
+fn innermost(error: &(dyn Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), innermost)
 }
 
 #[cfg(test)]

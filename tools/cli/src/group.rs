@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, columns, known, or_none, print};
 use crate::topic::StartPosition;
 use crate::units::seconds;
@@ -52,14 +52,10 @@ pub(crate) struct GroupName {
 ///
 /// # Errors
 /// [`Failure::Invalid`] for a group that is not there, [`Failure::Unconfirmed`], and those of the connection.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    task: Task,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut streams = connection.streams();
     match task {
-        Task::List { topic } => print(&Groups(groups(connection, &topic).await?), format),
+        Task::List { topic } => print(&groups(connection, &topic).await?, format),
         Task::Show(group) => print(&group.find(connection).await?, format),
         Task::Seek { group, place } => {
             let start = match place {
@@ -80,14 +76,14 @@ pub(crate) async fn run(
     }
 }
 
-async fn groups(connection: &Connection, topic: &Data) -> Result<Vec<Group>, Failure> {
+async fn groups(connection: &Connection, topic: &Data) -> Result<Vec<Group>> {
     let request = TopicRequest { name: topic.0.clone() };
     let groups = connection.answer(connection.streams().list_groups(request).await)?.groups;
     Ok(groups.into_iter().map(Group::of).collect())
 }
 
 impl GroupName {
-    async fn find(&self, connection: &Connection) -> Result<Group, Failure> {
+    async fn find(&self, connection: &Connection) -> Result<Group> {
         let groups = groups(connection, &self.topic).await?;
         let missing =
             || Failure::Invalid(format!("`{}` has no group `{}`", self.topic, self.group));
@@ -121,12 +117,8 @@ impl Group {
             lag: shard.lag,
         });
         let shards: Vec<_> = shards.collect();
-        Group {
-            name: group.name,
-            lag: shards.iter().map(|shard| shard.lag).sum(),
-            members: group.members,
-            shards,
-        }
+        let lag = shards.iter().map(|shard| shard.lag).sum();
+        Group { name: group.name, lag, members: group.members, shards }
     }
 }
 
@@ -147,13 +139,9 @@ impl Printable for Group {
     }
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct Groups(Vec<Group>);
-
-impl Printable for Groups {
+impl Printable for Vec<Group> {
     fn table(&self) -> String {
-        let rows = self.0.iter().map(|group| {
+        let rows = self.iter().map(|group| {
             vec![group.name.clone(), group.members.len().to_string(), group.lag.to_string()]
         });
         columns(&["GROUP", "MEMBERS", "LAG"], &["MEMBERS", "LAG"], rows)

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::units;
 
 /// How much is read at once.
@@ -20,14 +20,9 @@ pub(crate) const VALUE_BYTES_MAX: usize = 16 << 20;
 const LINE_BYTES_MAX: usize = 64 << 20;
 
 /// A file, or `-` for the standard input.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::From)]
+#[from(OsString)]
 pub(crate) struct Source(PathBuf);
-
-impl From<OsString> for Source {
-    fn from(argument: OsString) -> Source {
-        Source(argument.into())
-    }
-}
 
 impl Source {
     /// Whether it is the standard input.
@@ -39,7 +34,7 @@ impl Source {
     ///
     /// # Errors
     /// [`Failure::Input`].
-    pub(crate) fn open(&self) -> Result<File, Failure> {
+    pub(crate) fn open(&self) -> Result<File> {
         let file = match self.is_standard() {
             true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
             false => File::open(&self.0),
@@ -51,19 +46,16 @@ impl Source {
     ///
     /// # Errors
     /// [`Failure::Input`], also above [`VALUE_BYTES_MAX`].
-    pub(crate) fn read_value(&self) -> Result<Bytes, Failure> {
+    pub(crate) fn read_value(&self) -> Result<Bytes> {
         let bytes = read_at_most(self.open()?, VALUE_BYTES_MAX, "a value");
         bytes.map(Bytes::from).map_err(|error| self.failure(error))
     }
 
     /// The failure for an error while reading.
     pub(crate) fn failure(&self, source: io::Error) -> Failure {
-        let name = if self.is_standard() {
-            "the standard input".to_owned()
-        } else {
-            self.0.display().to_string()
-        };
-        Failure::Input { name, source }
+        let name =
+            if self.is_standard() { "the standard input".into() } else { self.0.to_string_lossy() };
+        Failure::Input { name: name.into_owned(), source }
     }
 }
 

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::connection::Connection;
 use crate::data::Data;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::input::Source;
 use crate::output::{Count, Format, Printable, print, print_item, write};
 use crate::units::parse_ms;
@@ -85,11 +85,7 @@ pub(crate) struct Scan {
 /// # Errors
 /// [`Failure::Invalid`] for a key that is not there, [`Failure::Refused`] when a condition does not hold,
 /// [`Failure::Input`], and those of the connection.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    task: Task,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut keys = connection.keys();
     match task {
         Task::Get { key } => {
@@ -128,7 +124,7 @@ pub(crate) async fn run(
 }
 
 impl Set {
-    fn request(&self) -> Result<SetRequest, Failure> {
+    fn request(&self) -> Result<SetRequest> {
         let value = match (&self.value, &self.file) {
             (Some(value), _) => value.0.clone(),
             (None, Some(file)) => file.read_value()?,
@@ -146,7 +142,7 @@ impl Set {
 
 impl Scan {
     /// Prints one page after the other.
-    async fn run(self, connection: &Connection, format: Format) -> Result<(), Failure> {
+    async fn run(self, connection: &Connection, format: Format) -> Result<()> {
         let mut keys = connection.keys();
         let prefix = self.prefix.map(|prefix| prefix.0).unwrap_or_default();
         let to = end_of(&prefix);
@@ -175,11 +171,9 @@ impl Scan {
 /// The first key behind all that begin with `prefix`; empty when there is none.
 fn end_of(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if last < u8::MAX {
-            end.push(last + 1);
-            break;
-        }
+    while end.pop_if(|last| *last == u8::MAX).is_some() {}
+    if let Some(last) = end.last_mut() {
+        *last += 1;
     }
     end.into()
 }

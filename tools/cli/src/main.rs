@@ -42,5 +42,7 @@ use tikv_jemallocator::Jemalloc;
 static ALLOCATOR: Jemalloc = Jemalloc;
 
 fn main() -> ExitCode {
-    arguments::main()
+    let Err(failure) = arguments::run() else { return ExitCode::SUCCESS };
+    failure.report();
+    failure.exit_code().into()
 }

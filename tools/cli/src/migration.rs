@@ -12,8 +12,8 @@ use flin_tls::{Connector, Identity};
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::connection::{Target, password};
-use crate::failure::Failure;
+use crate::connection::Target;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, facts, print};
 use crate::progress::ProgressLine;
 use crate::redis_url::RedisUrl;
@@ -94,7 +94,7 @@ struct Options {
     resp_address: Option<String>,
 }
 
-pub(crate) fn import(flin: &Target, format: Format, import: Import) -> Result<(), Failure> {
+pub(crate) fn import(flin: &Target, format: Format, import: Import) -> Result<()> {
     let Import { options, follow, scan } = import;
     let (source, target) = (options.redis()?, options.target(options.flin(flin)?));
     let method = match (follow, scan) {
@@ -103,9 +103,8 @@ pub(crate) fn import(flin: &Target, format: Format, import: Import) -> Result<()
         _ => Method::Snapshot,
     };
     if source.is_none() && method != Method::Snapshot {
-        return Err(Failure::Invalid(
-            "--follow and --scan need a URL such as redis://HOST:6379".to_owned(),
-        ));
+        let words = "--follow and --scan need a URL such as redis://HOST:6379";
+        return Err(Failure::Invalid(words.to_owned()));
     }
     if source.is_none() && lacks_scheme(&options.location) {
         // The location is not repeated, because it may have a password.
@@ -125,7 +124,7 @@ fn lacks_scheme(location: &str) -> bool {
     has_port && !Path::new(location).exists()
 }
 
-pub(crate) fn export(flin: &Target, format: Format, export: Export) -> Result<(), Failure> {
+pub(crate) fn export(flin: &Target, format: Format, export: Export) -> Result<()> {
     let Export { options, server } = export;
     let (source, target) = (options.flin(flin)?, options.redis()?);
     if target.is_some() && server.is_some() {
@@ -146,27 +145,25 @@ pub(crate) fn export(flin: &Target, format: Format, export: Export) -> Result<()
 }
 
 impl Options {
-    fn flin(&self, flin: &Target) -> Result<Endpoint, Failure> {
+    fn flin(&self, flin: &Target) -> Result<Endpoint> {
         Ok(Endpoint {
             address: self.resp_address.clone().map_or_else(|| flin.resp_address(), Ok)?,
             user: flin.user().map(|user| user.to_owned().into()),
-            password: password(flin, |name| std::env::var(name).ok())?.map(Into::into),
+            password: flin.password()?.map(Into::into),
             connector: flin.connector()?,
             reconnect_delay: Duration::ZERO,
         })
     }
 
     /// `None` for a file.
-    fn redis(&self) -> Result<Option<Endpoint>, Failure> {
-        if self.location.contains("://")
-            && self.location.matches('/').count() > 2
-            && !self.location.ends_with('/')
+    fn redis(&self) -> Result<Option<Endpoint>> {
+        let location = &self.location;
+        if location.contains("://") && location.matches('/').count() > 2 && !location.ends_with('/')
         {
-            return Err(Failure::Invalid(
-                "all databases are copied: end the URL after the port".to_owned(),
-            ));
+            let words = "all databases are copied: end the URL after the port";
+            return Err(Failure::Invalid(words.to_owned()));
         }
-        let Some(url) = RedisUrl::with_default_port(&self.location, REDIS_PORT)? else {
+        let Some(url) = RedisUrl::with_default_port(location, REDIS_PORT)? else {
             return Ok(None);
         };
         let password = url.password.or_else(|| std::env::var(REDIS_PASSWORD).ok());
@@ -179,7 +176,7 @@ impl Options {
         }))
     }
 
-    fn redis_connector(&self, has_tls: bool) -> Result<Connector, Failure> {
+    fn redis_connector(&self, has_tls: bool) -> Result<Connector> {
         let connector = match (&self.redis_ca_file, &self.redis_cert_file) {
             (Some(path), _) => Connector::from_ca_file(path),
             (None, _) if has_tls => Connector::from_system_roots(),
@@ -211,7 +208,7 @@ impl Options {
 fn run(
     format: Format,
     migration: impl FnOnce(&Monitor) -> Result<(), migrate::Error> + Send + 'static,
-) -> Result<(), Failure> {
+) -> Result<()> {
     let monitor =
         Arc::new(Monitor::new(|notice| ProgressLine::interrupt(&format!("flin: {notice}"))));
     let (start, shared) = (Instant::now(), Arc::clone(&monitor));
@@ -235,36 +232,30 @@ fn run(
 }
 
 /// Shows the progress. Ctrl-C starts the cut-over if that is possible, and else aborts.
-async fn watch(monitor: &Monitor) -> Result<(), Failure> {
+async fn watch(monitor: &Monitor) -> Result<()> {
     let (mut line, mut interrupts) = (ProgressLine::new(), signal(SignalKind::interrupt())?);
     let pause = Duration::from_millis(if line.is_live() { 200 } else { 2_000 });
     loop {
         let is_interrupted = tokio::time::timeout(pause, interrupts.recv()).await.is_ok();
         let progress = monitor.progress();
-        match is_interrupted {
-            false => line.show(&describe(progress)),
-            true if progress.stage == Stage::Following && !monitor.is_cutting_over() => {
-                monitor.cut_over()
-            }
-            true if progress.stage == Stage::Comparing => {
-                return Err(Failure::ComparisonInterrupted);
-            }
-            true => return Err(Failure::Interrupted),
+        match progress.stage {
+            _ if !is_interrupted => line.show(&describe(progress)),
+            Stage::Following if !monitor.is_cutting_over() => monitor.cut_over(),
+            Stage::Comparing => return Err(Failure::ComparisonInterrupted),
+            _ => return Err(Failure::Interrupted),
         }
     }
 }
 
 fn describe(progress: Progress) -> String {
-    let mut replayed =
-        format!("{}, {} behind", counted(progress.writes, "write"), bytes(progress.lag_bytes));
-    if progress.stale_keys > 0 {
-        replayed += &format!(", {} to copy again", counted(progress.stale_keys, "key"));
+    let Progress { stage, keys, writes, lag_bytes, stale_keys, .. } = progress;
+    let mut replayed = format!("{}, {} behind", counted(writes, "write"), bytes(lag_bytes));
+    if stale_keys > 0 {
+        replayed += &format!(", {} to copy again", counted(stale_keys, "key"));
     }
-    match progress.stage {
+    match stage {
         Stage::Preparing => "checking the source".to_owned(),
-        Stage::Copying => {
-            format!("copying: {}, {}", counted(progress.keys, "key"), bytes(progress.bytes))
-        }
+        Stage::Copying => format!("copying: {}, {}", counted(keys, "key"), bytes(progress.bytes)),
         Stage::Following => format!("following: {replayed}; stop the clients, then press Ctrl-C"),
         Stage::Draining => format!("waiting until Redis gets no more writes: {replayed}"),
         Stage::Finishing => "setting expiry times".to_owned(),

@@ -2,14 +2,13 @@
 
 use std::io::{self, Write as _};
 
-use bytes::Bytes;
 use clap::ValueEnum;
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, Table};
 use serde::Serialize;
 
 use crate::data::Data;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::units::counted;
 
 /// The format of the output.
@@ -33,16 +32,16 @@ pub(crate) trait Printable: Serialize {
 /// Writes `answer` to the standard output.
 ///
 /// # Errors
-/// [`Failure::Output`].
-pub(crate) fn print(answer: &impl Printable, format: Format) -> Result<(), Failure> {
+/// [`Failure::Output`](crate::failure::Failure::Output).
+pub(crate) fn print(answer: &impl Printable, format: Format) -> Result<()> {
     write(render(answer, format)?.as_bytes())
 }
 
 /// Writes one of many answers, which begin to come before the last is known: a line of JSON, or a document of YAML.
 ///
 /// # Errors
-/// [`Failure::Output`].
-pub(crate) fn print_item(item: &impl Printable, format: Format) -> Result<(), Failure> {
+/// [`Failure::Output`](crate::failure::Failure::Output).
+pub(crate) fn print_item(item: &impl Printable, format: Format) -> Result<()> {
     let text = match format {
         Format::Table => item.table(),
         Format::Json => serde_json::to_string(item).map_err(io::Error::from)? + "\n",
@@ -54,13 +53,13 @@ pub(crate) fn print_item(item: &impl Printable, format: Format) -> Result<(), Fa
 /// Writes bytes to the standard output as they are.
 ///
 /// # Errors
-/// [`Failure::Output`].
-pub(crate) fn write(bytes: &[u8]) -> Result<(), Failure> {
+/// [`Failure::Output`](crate::failure::Failure::Output).
+pub(crate) fn write(bytes: &[u8]) -> Result<()> {
     let mut out = io::stdout().lock();
     Ok(out.write_all(bytes).and_then(|()| out.flush())?)
 }
 
-fn render(answer: &impl Printable, format: Format) -> Result<String, Failure> {
+fn render(answer: &impl Printable, format: Format) -> Result<String> {
     Ok(match format {
         Format::Table => answer.table(),
         Format::Json => serde_json::to_string_pretty(answer).map_err(io::Error::from)? + "\n",
@@ -85,19 +84,9 @@ impl Printable for Count {
 }
 
 /// Names, one in each line.
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-pub(crate) struct Names(Vec<Data>);
-
-impl Names {
-    pub(crate) fn of(names: Vec<Bytes>) -> Self {
-        Names(names.into_iter().map(Data).collect())
-    }
-}
-
-impl Printable for Names {
+impl Printable for Vec<Data> {
     fn table(&self) -> String {
-        self.0.iter().map(|name| name.to_string() + "\n").collect()
+        self.iter().map(|name| name.to_string() + "\n").collect()
     }
 }
 
@@ -109,12 +98,10 @@ pub(crate) fn columns(
 ) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING).set_header(names).add_rows(rows);
-    for (at, name) in names.iter().enumerate() {
-        if let Some(column) = table.column_mut(at) {
-            column.set_padding((0, 2));
-            if numbers.contains(name) {
-                column.set_cell_alignment(CellAlignment::Right);
-            }
+    for (column, name) in table.column_iter_mut().zip(names) {
+        column.set_padding((0, 2));
+        if numbers.contains(name) {
+            column.set_cell_alignment(CellAlignment::Right);
         }
     }
     table.trim_fmt() + "\n"

@@ -13,13 +13,17 @@ use tonic::Code;
 /// How long a port may take to answer. It answered something before.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A port of a node other than its gRPC port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A port of a node other than its gRPC port. The discriminant is how far above it the gRPC port is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Port {
-    Resp,
-    ClusterResp,
-    Http,
-    Peer,
+    #[display("the RESP port, for Redis clients")]
+    Resp = 1,
+    #[display("the HTTP port, for health and metrics")]
+    Http = -1,
+    #[display("the port for other nodes")]
+    Peer = -2,
+    #[display("the RESP port for clients of Redis Cluster")]
+    ClusterResp = -3,
 }
 
 impl Port {
@@ -36,24 +40,9 @@ impl Port {
         }
     }
 
-    pub(crate) fn description(self) -> &'static str {
-        match self {
-            Port::Resp => "the RESP port, for Redis clients",
-            Port::ClusterResp => "the RESP port for clients of Redis Cluster",
-            Port::Http => "the HTTP port, for health and metrics",
-            Port::Peer => "the port for other nodes",
-        }
-    }
-
     /// The gRPC port of the same node, unless its ports were set one by one.
     pub(crate) fn grpc_address(self, address: &str) -> Option<String> {
-        let distance = match self {
-            Port::Resp => 1,
-            Port::Http => -1,
-            Port::Peer => -2,
-            Port::ClusterResp => -3,
-        };
-        neighbour(address, distance)
+        neighbour(address, self as i16)
     }
 }
 

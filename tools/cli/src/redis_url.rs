@@ -3,13 +3,14 @@
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// The port of a URL that names none.
 const RESP_PORT: u16 = 6380;
 
-/// The parts of a `redis://` or `rediss://` URL.
-#[derive(Clone, PartialEq, Eq)]
+/// The parts of a `redis://` or `rediss://` URL. `Debug` hides the credentials.
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("RedisUrl({address})")]
 pub(crate) struct RedisUrl {
     /// Host and RESP port.
     pub(crate) address: String,
@@ -23,12 +24,12 @@ impl RedisUrl {
     ///
     /// # Errors
     /// [`Failure::Invalid`], without the text: it may have a password.
-    pub(crate) fn parse(text: &str) -> Result<Option<RedisUrl>, Failure> {
+    pub(crate) fn parse(text: &str) -> Result<Option<RedisUrl>> {
         Self::with_default_port(text, RESP_PORT)
     }
 
     /// As [`RedisUrl::parse`], for another server than Flin.
-    pub(crate) fn with_default_port(text: &str, port: u16) -> Result<Option<RedisUrl>, Failure> {
+    pub(crate) fn with_default_port(text: &str, port: u16) -> Result<Option<RedisUrl>> {
         if !text.contains("://") {
             return Ok(None);
         }
@@ -43,12 +44,6 @@ impl RedisUrl {
             user: decode(url.username()),
             password: url.password().and_then(decode),
         }))
-    }
-}
-
-impl std::fmt::Debug for RedisUrl {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "RedisUrl({})", self.address)
     }
 }
 

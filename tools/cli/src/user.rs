@@ -10,7 +10,7 @@ use flin_proto::admin::{self, DeleteUserRequest, ListUsersRequest, PutUserReques
 use serde::Serialize;
 
 use crate::connection::{Connection, password_of_file};
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Count, Format, Printable, columns, facts, known, or_none, print};
 
 /// What to do with users.
@@ -94,11 +94,7 @@ struct User {
 ///
 /// # Errors
 /// Those of the connection and of a password file.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    task: Task,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let update = |name, rules| PutUserRequest { name, rules, update: true, ..Default::default() };
     match task {
         Task::List => print(&list(connection).await?, format),
@@ -117,12 +113,12 @@ pub(crate) async fn run(
     }
 }
 
-async fn list(connection: &Connection) -> Result<Vec<User>, Failure> {
+async fn list(connection: &Connection) -> Result<Vec<User>> {
     let answer = UsersClient::new(connection.channel()).list_users(ListUsersRequest {}).await;
     Ok(connection.answer(answer)?.users.into_iter().map(User::from).collect())
 }
 
-async fn create(connection: &Connection, user: Create) -> Result<User, Failure> {
+async fn create(connection: &Connection, user: Create) -> Result<User> {
     let Create { name, role, keys, channels, rules, password } = user;
     if list(connection).await?.iter().any(|user| user.name == name) {
         return Err(Failure::Refused(format!(
@@ -133,19 +129,14 @@ async fn create(connection: &Connection, user: Create) -> Result<User, Failure> 
     password.put(connection, request).await
 }
 
-async fn put(connection: &Connection, request: PutUserRequest) -> Result<User, Failure> {
-    connection
-        .answer(UsersClient::new(connection.channel()).put_user(request).await)
-        .map(User::from)
+async fn put(connection: &Connection, request: PutUserRequest) -> Result<User> {
+    let answer = UsersClient::new(connection.channel()).put_user(request).await;
+    connection.answer(answer).map(User::from)
 }
 
 impl NewPassword {
     /// Sends `request` with this password as its last rule.
-    async fn put(
-        self,
-        connection: &Connection,
-        mut request: PutUserRequest,
-    ) -> Result<User, Failure> {
+    async fn put(self, connection: &Connection, mut request: PutUserRequest) -> Result<User> {
         let password = self.new_password_file.as_deref().map_or_else(generate, password_of_file)?;
         request.rules.push(format!(">{password}"));
         let password = self.new_password_file.is_none().then_some(password);
@@ -154,7 +145,7 @@ impl NewPassword {
 }
 
 /// 240 random bits that need no quoting in a URL or a shell.
-fn generate() -> Result<String, Failure> {
+fn generate() -> Result<String> {
     let mut random = [0; 30];
     getrandom::fill(&mut random).map_err(|error| Failure::Input {
         name: "random bytes".to_owned(),

@@ -7,7 +7,7 @@ use clap::Args;
 use tokio::time::sleep;
 
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, write};
 use crate::shell::ShellLine;
 use crate::units::parse_ms;
@@ -47,11 +47,7 @@ impl Watch {
     ///
     /// # Errors
     /// Those of a command that is wrong.
-    pub(crate) async fn run(
-        mut self,
-        connection: &Connection,
-        output: Format,
-    ) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, connection: &Connection, output: Format) -> Result<()> {
         if let Some(every) = take_option(&mut self.command, "--every") {
             let wrong = |words| Failure::Invalid(format!("--every {every}: {words}"));
             self.every_ms = parse_every(&every).map_err(wrong)?;

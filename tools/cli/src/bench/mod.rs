@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum, value_parser};
 use flin_load::{End, KEYS_MAX, KeyDistribution, Plan, Progress, Stage, VALUE_BYTES_MAX, ceiling};
 
-use crate::connection::{Target, password};
-use crate::failure::Failure;
+use crate::connection::Target;
+use crate::failure::Result;
 use crate::output::{Format, print};
 use crate::progress::ProgressLine;
 use crate::redis_url::RedisUrl;
@@ -89,9 +89,10 @@ enum KeyOrder {
 /// Runs the load, and prints the report.
 ///
 /// # Errors
-/// [`Failure::Load`] when nothing can be measured; once the figures are shown [`Failure::Unanswered`], and
-/// [`Failure::Wrong`] for what `--verify` found.
-pub(crate) fn run(target: &Target, format: Format, options: &Options) -> Result<(), Failure> {
+/// [`Failure::Load`](crate::failure::Failure::Load) when nothing can be measured; once the figures are shown
+/// [`Failure::Unanswered`](crate::failure::Failure::Unanswered), and [`Failure::Wrong`](crate::failure::Failure::Wrong) for
+/// what `--verify` found.
+pub(crate) fn run(target: &Target, format: Format, options: &Options) -> Result<()> {
     let plan = options.plan(target.clone())?;
     let mut line = ProgressLine::new();
     if options.ceiling && line.is_live() {
@@ -115,11 +116,11 @@ impl Options {
         !self.servers.is_empty()
     }
 
-    fn servers(&self, target: &Target) -> Result<Vec<String>, Failure> {
+    fn servers(&self, target: &Target) -> Result<Vec<String>> {
         Ok(if self.names_servers() { self.servers.clone() } else { vec![target.resp_address()?] })
     }
 
-    fn plan(&self, mut target: Target) -> Result<Plan, Failure> {
+    fn plan(&self, mut target: Target) -> Result<Plan> {
         let mut servers = self.servers(&target)?;
         for server in &mut servers {
             if let Some(url) = RedisUrl::parse(server)? {
@@ -133,7 +134,7 @@ impl Options {
             cluster: self.cluster,
             connector: target.connector()?,
             user: target.user().map(str::to_owned),
-            password: password(&target, |name| std::env::var(name).ok())?,
+            password: target.password()?,
             connections: self.connections as usize,
             pipeline: self.pipeline as usize,
             threads: self.threads as usize,

@@ -1,9 +1,9 @@
 //! The report of a load.
 
-use flin_load::{Errors, OperationStats, Outcome, Plan};
+use flin_load::{ErrorCount, Errors, OperationStats, Outcome, Plan};
 use serde::Serialize;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Printable, columns, facts};
 use crate::units::{bytes, counted};
 
@@ -55,8 +55,8 @@ struct Part {
 }
 
 /// Errors of one kind.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Serialize, derive_more::Display)]
+#[display("{count} {kind}, the first: {first}")]
 struct Kind {
     kind: String,
     count: u64,
@@ -96,7 +96,7 @@ impl Report {
     ///
     /// # Errors
     /// [`Failure::Wrong`], [`Failure::Unanswered`].
-    pub(super) fn check(&self) -> Result<(), Failure> {
+    pub(super) fn check(&self) -> Result<()> {
         match self.wrong.iter().map(|kind| kind.count).sum() {
             0 if self.all.answered == 0 => Err(Failure::Unanswered),
             0 => Ok(()),
@@ -136,25 +136,19 @@ impl Printable for Report {
     fn table(&self) -> String {
         let each = if self.pipeline == 1 { "" } else { " each" };
         let in_flight = counted(self.pipeline as u64, "request");
-        let mut lines = vec![
-            ("Servers", self.servers.join(", ") + if self.cluster { ", routed" } else { "" }),
-            (
-                "Load",
-                format!(
-                    "{}, {in_flight} in flight{each}; {}% reads; {} of {}",
-                    counted(self.connections as u64, "connection"),
-                    self.reads_percent,
-                    counted(self.keys, "key"),
-                    bytes(self.value_bytes as u64),
-                ),
-            ),
-            ("Measured", format!("{:.1} s", self.seconds)),
-        ];
+        let connections = counted(self.connections as u64, "connection");
+        let data = format!("{} of {}", counted(self.keys, "key"), bytes(self.value_bytes as u64));
+        let reads = self.reads_percent;
         let used = format!("{:.0}% of a processor", self.generator_processors * 100.0);
         let ceiling = self.ceiling_per_second.map_or(String::new(), |per_second| {
             format!(", at most {per_second:.0} requests/s on this machine")
         });
-        lines.push(("Generator", used + &ceiling));
+        let mut lines = vec![
+            ("Servers", self.servers.join(", ") + if self.cluster { ", routed" } else { "" }),
+            ("Load", format!("{connections}, {in_flight} in flight{each}; {reads}% reads; {data}")),
+            ("Measured", format!("{:.1} s", self.seconds)),
+            ("Generator", used + &ceiling),
+        ];
         if let Some(rate) = self.rate {
             let late = match self.late {
                 0 => "all of them sent".to_owned(),
@@ -168,13 +162,8 @@ impl Printable for Report {
         if self.verified && self.wrong.is_empty() {
             lines.push(("Verified", "every value read was right".to_owned()));
         }
-        let kinds = |name, kinds: &[Kind]| -> Vec<(&str, String)> {
-            let told =
-                |kind: &Kind| format!("{} {}, the first: {}", kind.count, kind.kind, kind.first);
-            kinds.iter().map(|kind| (name, told(kind))).collect()
-        };
-        lines.extend(kinds("Errors", &self.errors));
-        lines.extend(kinds("WRONG", &self.wrong));
+        lines.extend(self.errors.iter().map(|kind| ("Errors", kind.to_string())));
+        lines.extend(self.wrong.iter().map(|kind| ("WRONG", kind.to_string())));
         let names = ["", "ANSWERED", "PER SECOND", "MEAN", "P50", "P90", "P99", "P99.9", "MAX"];
         let parts = [("reads", &self.reads), ("writes", &self.writes)];
         let rows = parts.into_iter().filter(|(_, part)| part.answered > 0);
@@ -184,12 +173,8 @@ impl Printable for Report {
 }
 
 fn kinds(errors: &Errors) -> Vec<Kind> {
-    let kind = |(kind, failed): (&String, &flin_load::ErrorCount)| Kind {
-        kind: kind.clone(),
-        count: failed.count,
-        first: failed.first.clone(),
-    };
-    errors.iter().map(kind).collect()
+    let errors = errors.clone().into_iter();
+    errors.map(|(kind, ErrorCount { count, first })| Kind { kind, count, first }).collect()
 }
 
 /// A latency in three or four digits.
@@ -205,7 +190,7 @@ fn latency(us: f64) -> String {
 mod tests {
     use std::time::Duration;
 
-    use flin_load::{End, ErrorCount, KeyDistribution, Measurements};
+    use flin_load::{End, KeyDistribution, Measurements};
 
     use super::*;
 

@@ -6,7 +6,7 @@ use flin_proto::admin::backup_client::BackupClient;
 use serde::Serialize;
 
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::output::{Format, Printable, print};
 
 /// The options of the command.
@@ -26,11 +26,7 @@ struct Demotion {
 ///
 /// # Errors
 /// Those of the connection, and a refusal of a standby or of an older cluster.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    options: &Options,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let (mut node, demoted) = (BackupClient::new(connection.channel()), !options.undo);
     connection.answer(node.set_demoted(SetDemotedRequest { demoted }).await)?;
     print(&Demotion { demoted }, format)
@@ -38,12 +34,9 @@ pub(crate) async fn run(
 
 impl Printable for Demotion {
     fn table(&self) -> String {
-        match self.demoted {
-            true => {
-                "the cluster refuses clients; keep its archive running, and promote the standby\n"
-            }
-            false => "the cluster serves clients\n",
+        if !self.demoted {
+            return "the cluster serves clients\n".into();
         }
-        .into()
+        "the cluster refuses clients; keep its archive running, and promote the standby\n".into()
     }
 }

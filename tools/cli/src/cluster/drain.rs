@@ -9,10 +9,9 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::rebalance::RebalanceStatus;
-use super::update::{self, Replacement, Update};
-use super::{PROPAGATION_TIMEOUT, find_member, node_label, state_name, wait_for_change};
+use super::{PROPAGATION_TIMEOUT, find_member, node_label, state_name, update, wait_for_change};
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print};
 use crate::progress::ProgressLine;
 use crate::units::{bytes, counted};
@@ -41,7 +40,7 @@ pub(crate) struct Options {
 struct Drained {
     node_id: u64,
     name: String,
-    state: &'static str,
+    state: String,
     /// Replicas that are still to be moved away.
     holds: u32,
     data_bytes: u64,
@@ -63,13 +62,9 @@ enum Stage {
 /// Drains a node, or undoes that.
 ///
 /// # Errors
-/// [`Failure::UnknownNode`], [`Failure::Refused`] when the others could not hold everything,
+/// [`Failure::Invalid`] for an unknown node, [`Failure::Refused`] when the others could not hold everything,
 /// [`Failure::DrainCancelled`], [`Failure::DrainUnobserved`], and those of the connection.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    options: &Options,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let cluster = connection.cluster().await?;
     let member = find_member(&cluster, &options.node)?;
     let label = node_label(&cluster, member.node_id);
@@ -92,23 +87,27 @@ async fn commit(
     cluster: &Cluster,
     node_id: u64,
     drain: bool,
-) -> Result<(), Failure> {
-    let update = Update::Draining(UpdateDrainingRequest {
-        cluster_id: cluster.cluster_id.clone(),
-        drain_node_ids: drain.then_some(node_id).into_iter().collect(),
-        undo_node_ids: (!drain).then_some(node_id).into_iter().collect(),
-    });
+) -> Result<()> {
+    let cluster_id = || cluster.cluster_id.clone();
+    if update::is_supported(cluster) {
+        let request = UpdateDrainingRequest {
+            cluster_id: cluster_id(),
+            drain_node_ids: drain.then_some(node_id).into_iter().collect(),
+            undo_node_ids: (!drain).then_some(node_id).into_iter().collect(),
+        };
+        return connection.answer(connection.admin().update_draining(request).await).map(drop);
+    }
+
     let replacement = |now: &Cluster| {
-        let member = now.member(node_id)?;
-        let (cluster_id, node_ids) =
-            (cluster.cluster_id.clone(), draining_after(now, member, drain)?);
-        Some(Replacement::Draining(SetDrainingRequest { cluster_id, node_ids }))
+        let node_ids = draining_after(now, now.member(node_id)?, drain)?;
+        Some(SetDrainingRequest { cluster_id: cluster_id(), node_ids })
     };
-    update::commit(connection, cluster, update, replacement).await
+    let send = async |request| connection.admin().set_draining(request).await;
+    update::replace(connection, cluster, replacement, send).await
 }
 
 /// Waits until the node has no replica, and shows the progress.
-async fn wait(connection: &Connection, member: &Member, label: &str) -> Result<Drained, Failure> {
+async fn wait(connection: &Connection, member: &Member, label: &str) -> Result<Drained> {
     let began = Instant::now();
     let mut heard = began;
     let mut known = false;
@@ -151,9 +150,7 @@ fn tell_new_stall(cluster: &Cluster, told: &mut String) {
 }
 
 fn stage(cluster: &Cluster, node_id: u64) -> Stage {
-    let Some(member) = cluster.member(node_id) else {
-        return Stage::Gone;
-    };
+    let Some(member) = cluster.member(node_id) else { return Stage::Gone };
     match (member.state(), member.holds) {
         (State::Serving, _) => Stage::Unknown,
         (_, 0) => Stage::Empty(member.clone()),
@@ -198,7 +195,7 @@ impl Drained {
 impl Printable for Drained {
     fn table(&self) -> String {
         let Drained { node_id, name, state, .. } = self;
-        match (*state, self.holds) {
+        match (state.as_str(), self.holds) {
             ("serving", _) => format!("node {node_id} ({name}) is filled again\n"),
             (_, 0) => format!("node {node_id} ({name}) is empty\n"),
             (_, holds) => {

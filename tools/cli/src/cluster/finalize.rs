@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::wait_for_change;
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, known, print};
 
 /// The feature level afterwards.
@@ -23,7 +23,7 @@ struct Finalized {
 ///
 /// # Errors
 /// [`Failure::NotFinalized`] while a node is older than others or does not respond, and those of the connection.
-pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let cluster = connection.cluster().await?;
     let before = cluster.feature_level;
     if before == 0 {
@@ -34,9 +34,8 @@ pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), F
     let request = FinalizeUpgradeRequest { cluster_id: cluster.cluster_id };
     let feature_level = match connection.answer(connection.admin().finalize_upgrade(request).await)
     {
-        Ok(answer) => answer.feature_level,
         Err(Failure::Refused(words)) => return Err(Failure::NotFinalized(words)),
-        Err(failure) => return Err(failure),
+        answer => answer?.feature_level,
     };
 
     let cluster = wait_for_change(connection, |now| now.feature_level >= feature_level).await?;

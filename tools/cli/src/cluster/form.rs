@@ -8,7 +8,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print};
 use crate::progress::ProgressLine;
 use crate::units::parse_ms;
@@ -47,15 +47,11 @@ enum Step {
 ///
 /// # Errors
 /// [`Failure::NotFormed`] at the end of the timeout, and those of the connection.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    options: &Options,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     print(&form(connection, Duration::from_millis(options.timeout_ms)).await?, format)
 }
 
-async fn form(connection: &Connection, timeout: Duration) -> Result<Formed, Failure> {
+async fn form(connection: &Connection, timeout: Duration) -> Result<Formed> {
     let began = Instant::now();
     let mut line = ProgressLine::new();
     loop {
@@ -77,7 +73,7 @@ async fn form(connection: &Connection, timeout: Duration) -> Result<Formed, Fail
 }
 
 /// Returns the cluster as it is afterwards.
-async fn confirm_if_ready(connection: &Connection) -> Result<Cluster, Failure> {
+async fn confirm_if_ready(connection: &Connection) -> Result<Cluster> {
     let cluster = connection.cluster().await?;
     if next_step(&cluster) != Step::Confirm {
         return Ok(cluster);

@@ -5,14 +5,9 @@ use serde::Serialize;
 
 use super::state_name;
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::output::{Format, NONE, Printable, columns, known, or_none, print};
 use crate::units::bytes;
-
-/// All nodes, in the order of their ids.
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-struct Members(Vec<Node>);
 
 /// A [`Member`] with the order, the names of states and the nulls that programs rely on.
 #[derive(Debug, Serialize)]
@@ -20,7 +15,7 @@ struct Members(Vec<Node>);
 struct Node {
     node_id: u64,
     name: String,
-    state: &'static str,
+    state: String,
     alive: bool,
     zone: String,
     replicas: u32,
@@ -41,14 +36,13 @@ struct Node {
 ///
 /// # Errors
 /// Those of the connection.
-pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), Failure> {
-    print(&Members::of(&connection.cluster().await?), format)
+pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
+    print(&nodes(&connection.cluster().await?), format)
 }
 
-impl Members {
-    fn of(cluster: &Cluster) -> Members {
-        Members(cluster.members.iter().map(Node::of).collect())
-    }
+/// All nodes, in the order of their ids.
+fn nodes(cluster: &Cluster) -> Vec<Node> {
+    cluster.members.iter().map(Node::of).collect()
 }
 
 impl Node {
@@ -85,7 +79,7 @@ impl Node {
         vec![
             self.node_id.to_string(),
             self.name.clone(),
-            self.state.to_owned(),
+            self.state.clone(),
             if self.alive { "yes" } else { "no" }.to_owned(),
             if self.zone.is_empty() { NONE } else { &self.zone }.to_owned(),
             self.replicas.to_string(),
@@ -99,7 +93,7 @@ impl Node {
     }
 }
 
-impl Printable for Members {
+impl Printable for Vec<Node> {
     fn table(&self) -> String {
         let table = columns(
             &[
@@ -117,9 +111,9 @@ impl Printable for Members {
                 "VERSION",
             ],
             &["ID", "PARTITIONS", "LEADING", "ALL REPLICAS", "DATA", "DISK FREE"],
-            self.0.iter().map(Node::row),
+            self.iter().map(Node::row),
         );
-        let defects = self.0.iter().flat_map(|node| &node.defects);
+        let defects = self.iter().flat_map(|node| &node.defects);
         defects.fold(table, |text, defect| format!("{text}{}: {}\n", defect.reason, defect.message))
     }
 }
@@ -144,14 +138,14 @@ mod tests {
             " 2  demo-nodes-1  serving   yes    b             64       21            65  1.0 GiB  9.0 GiB of 10.0 GiB  demo-nodes-1:6384  0.2.0",
             " 3  demo-nodes-2  draining  no     -             64       21            65  1.0 GiB                    -  demo-nodes-2:6384  -",
         ];
-        let table = Members::of(&cluster).table();
+        let table = nodes(&cluster).table();
         assert_eq!(table.lines().collect::<Vec<_>>(), lines);
         assert!(table.ends_with('\n'));
     }
 
     #[test]
     fn defect_is_shown_below_the_table_and_listed_with_its_node() {
-        let members = Members::of(&damaged());
+        let members = nodes(&damaged());
         assert!(members.table().ends_with(&format!("\nDataDamaged: {DAMAGE}\n")));
         let json = serde_json::to_value(members).unwrap();
         assert_eq!(json[0]["defects"], serde_json::json!([]));
@@ -161,7 +155,7 @@ mod tests {
 
     #[test]
     fn programs_get_a_list() {
-        let json = serde_json::to_value(Members::of(&healthy())).unwrap();
+        let json = serde_json::to_value(nodes(&healthy())).unwrap();
         assert_eq!(json[1]["name"], "demo-nodes-1");
         assert_eq!(json[1]["state"], "serving");
         assert_eq!(json[1]["diskFreeBytes"], 9_u64 << 30);

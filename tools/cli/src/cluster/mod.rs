@@ -20,12 +20,11 @@ pub(crate) use raft_groups::RaftGroupsStatus;
 use std::time::Duration;
 
 use clap::Subcommand;
-use flin_proto::admin::member::State;
 use flin_proto::admin::{Cluster, Member};
 use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::Format;
 
 /// How long a committed change may take to reach the node that is asked.
@@ -109,11 +108,7 @@ pub(crate) enum Task {
 ///
 /// # Errors
 /// Those of the task.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    task: Task,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     match task {
         Task::Status => status::run(connection, format).await,
         Task::Members => members::run(connection, format).await,
@@ -135,7 +130,7 @@ pub(crate) async fn run(
 async fn wait_for_change(
     connection: &Connection,
     has_change: impl Fn(&Cluster) -> bool,
-) -> Result<Cluster, Failure> {
+) -> Result<Cluster> {
     let deadline = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let cluster = connection.cluster().await?;
@@ -154,14 +149,9 @@ pub(crate) fn problems(cluster: &Cluster) -> Vec<String> {
     problems.chain(defects.map(|defect| defect.message.clone())).collect()
 }
 
-/// The name of a member's state in JSON.
-fn state_name(member: &Member) -> &'static str {
-    match member.state() {
-        State::Serving => "serving",
-        State::Draining => "draining",
-        State::Lost => "lost",
-        State::Replaced => "replaced",
-    }
+/// The name of a member's state in tables and in JSON.
+pub(crate) fn state_name(member: &Member) -> String {
+    member.state().as_str_name().to_lowercase()
 }
 
 /// A node for people: its id and name, or the id alone of one that is no member.
@@ -173,14 +163,15 @@ fn node_label(cluster: &Cluster, node_id: u64) -> String {
 }
 
 /// The member that is called so, by name or by id.
-fn find_member<'a>(cluster: &'a Cluster, given: &str) -> Result<&'a Member, Failure> {
+fn find_member<'a>(cluster: &'a Cluster, given: &str) -> Result<&'a Member> {
     let members = || cluster.members.iter();
     // A member that was replaced may share its name with its successor, who is meant.
     let named = members().rfind(|member| member.name == given);
     let numbered = || members().find(|member| given.parse() == Ok(member.node_id));
     named.or_else(numbered).ok_or_else(|| {
         let labels: Vec<_> = members().map(|known| node_label(cluster, known.node_id)).collect();
-        Failure::UnknownNode { given: given.to_owned(), members: labels.join(", ") }
+        let labels = labels.join(", ");
+        Failure::Invalid(format!("no node is called `{given}`\nthe members are {labels}"))
     })
 }
 
@@ -191,6 +182,7 @@ fn known_node(node_id: u64) -> Option<u64> {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use flin_proto::admin::member::State;
     use flin_proto::admin::{Defect, Rebalance, RebalanceSettings};
 
     use super::*;

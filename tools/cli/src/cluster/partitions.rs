@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::known_node;
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::output::{Format, NONE, Printable, columns, print};
 use crate::units::bytes;
 
@@ -43,7 +43,7 @@ struct Row {
 ///
 /// # Errors
 /// Those of the connection.
-pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let cluster = connection.cluster().await?;
     print(&Partitions::of(&cluster, &connection.partitions().await?), format)
 }
@@ -55,27 +55,23 @@ impl<'a> Partitions<'a> {
     }
 
     fn cells(&self, row: &Row) -> Vec<String> {
-        let nodes: Vec<_> = row.nodes.iter().map(|node| self.cluster.node_name(*node)).collect();
+        let name = |node| self.cluster.node_name(node);
+        let nodes: Vec<_> = row.nodes.iter().copied().map(name).collect();
+        let moving = match (row.removing.map(name), row.adding.map(name)) {
+            (None, None) => NONE.to_owned(),
+            (Some(from), Some(to)) => format!("{from} to {to}"),
+            (None, Some(to)) => format!("added to {to}"),
+            (Some(from), None) => format!("removed from {from}"),
+        };
         vec![
             row.partition.to_string(),
             format!("{}-{}", row.first_slot, row.last_slot),
-            row.leader.map_or_else(|| NONE.to_owned(), |node| self.cluster.node_name(node)),
+            row.leader.map_or_else(|| NONE.to_owned(), name),
             nodes.join(","),
             format!("{}/{}", row.healthy, row.nodes.len()),
             bytes(row.bytes),
-            self.moving(row),
+            moving,
         ]
-    }
-
-    fn moving(&self, row: &Row) -> String {
-        match (row.removing, row.adding) {
-            (None, None) => NONE.to_owned(),
-            (Some(from), Some(to)) => {
-                format!("{} to {}", self.cluster.node_name(from), self.cluster.node_name(to))
-            }
-            (None, Some(to)) => format!("added to {}", self.cluster.node_name(to)),
-            (Some(from), None) => format!("removed from {}", self.cluster.node_name(from)),
-        }
     }
 }
 
@@ -99,11 +95,8 @@ impl Row {
 
 impl Printable for Partitions<'_> {
     fn table(&self) -> String {
-        columns(
-            &["PARTITION", "SLOTS", "LEADER", "NODES", "HEALTHY", "DATA", "MOVE"],
-            &["PARTITION", "DATA"],
-            self.rows.iter().map(|row| self.cells(row)),
-        )
+        let names = ["PARTITION", "SLOTS", "LEADER", "NODES", "HEALTHY", "DATA", "MOVE"];
+        columns(&names, &["PARTITION", "DATA"], self.rows.iter().map(|row| self.cells(row)))
     }
 }
 

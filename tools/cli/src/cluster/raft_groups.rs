@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{known_node, wait_for_change};
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, NONE, Printable, columns, facts, print};
 use crate::units::{bytes, counted};
 
@@ -64,11 +64,7 @@ struct Row {
 ///
 /// # Errors
 /// [`Failure::Refused`] before the upgrade is finalized, and those of the connection.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    options: &Options,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let mut cluster = connection.cluster().await?;
     if let Some(count) = options.count().filter(|count| *count != cluster.fixed_raft_groups) {
         // A node of 0.2.0 does not know the call, and so cannot give the reason itself.

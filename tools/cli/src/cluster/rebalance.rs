@@ -7,10 +7,9 @@ use flin_proto::admin::{
 use serde::Serialize;
 
 use super::transfers::{self, NamedTransfer};
-use super::update::{self, Replacement, Update};
-use super::wait_for_change;
+use super::{update, wait_for_change};
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::output::{Format, Printable, facts, print};
 use crate::units::{bytes, counted, parse_bytes, parse_ms, seconds};
 
@@ -59,15 +58,15 @@ pub(super) struct RebalanceStatus {
 ///
 /// # Errors
 /// Those of the connection.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    options: &Options,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let mut cluster = connection.cluster().await?;
     if let Some(request) = options.update(&cluster) {
-        let replacement = |now: &Cluster| options.replacement(now).map(Replacement::Rebalance);
-        update::commit(connection, &cluster, Update::Rebalance(request), replacement).await?;
+        if update::is_supported(&cluster) {
+            connection.answer(connection.admin().update_rebalance(request).await)?;
+        } else {
+            let send = async |request| connection.admin().configure(request).await;
+            update::replace(connection, &cluster, |now| options.replacement(now), send).await?;
+        }
         cluster = wait_for_change(connection, |now| options.replacement(now).is_none()).await?;
     }
     print(&RebalanceStatus::of(&cluster), format)
@@ -142,7 +141,8 @@ impl RebalanceStatus {
             parts.push(format!("{} under way", counted(self.moving.into(), "move")));
         }
         if self.replicas_left > 0 {
-            parts.push(format!("{} left", self.left()));
+            let replicas = counted(self.replicas_left.into(), "replica");
+            parts.push(format!("{replicas} ({}) left", bytes(self.bytes_left)));
         }
         match self.handovers_left {
             0 => {}
@@ -167,11 +167,6 @@ impl RebalanceStatus {
             (true, false) => "about to be balanced".to_owned(),
         }
     }
-
-    fn left(&self) -> String {
-        let replicas = counted(self.replicas_left.into(), "replica");
-        format!("{replicas} ({})", bytes(self.bytes_left))
-    }
 }
 
 impl Printable for RebalanceStatus {
@@ -179,6 +174,14 @@ impl Printable for RebalanceStatus {
         let RebalanceSettings { paused, max_moves, bytes_per_second, replace_after_seconds } =
             self.settings;
         let moved = counted(self.replicas_moved, "replica");
+        let bandwidth = match bytes_per_second {
+            0 => "what clients leave".to_owned(),
+            limit => format!("{} per second and node", bytes(limit)),
+        };
+        let replace_after = match replace_after_seconds {
+            0 => "never".to_owned(),
+            silence => format!("{} of silence", seconds(silence)),
+        };
         let mut lines = vec![("Balance", self.summary())];
         if !self.stalled.is_empty() {
             lines.push(("Stalled", self.stalled.clone()));
@@ -187,20 +190,8 @@ impl Printable for RebalanceStatus {
             ("Moved", format!("{moved} ({})", bytes(self.bytes_moved))),
             ("Paused", if paused { "yes" } else { "no" }.to_owned()),
             ("Moves at a time", max_moves.to_string()),
-            (
-                "Bandwidth",
-                match bytes_per_second {
-                    0 => "what clients leave".to_owned(),
-                    limit => format!("{} per second and node", bytes(limit)),
-                },
-            ),
-            (
-                "Replace after",
-                match replace_after_seconds {
-                    0 => "never".to_owned(),
-                    silence => format!("{} of silence", seconds(silence)),
-                },
-            ),
+            ("Bandwidth", bandwidth),
+            ("Replace after", replace_after),
         ]);
         if self.transfers.is_empty() {
             return facts(&lines);

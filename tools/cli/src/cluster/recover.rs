@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
-use flin_proto::admin::recover_response::Meta;
 use flin_proto::admin::{Cluster, RecoverRequest, RecoverResponse};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::{find_member, node_label};
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print};
 use crate::progress::ProgressLine;
 use crate::units::counted;
@@ -46,7 +45,7 @@ struct RecoveryReport {
     /// Partitions that start empty.
     empty: Vec<u32>,
     /// `kept`, `alone` or `rebuilt`.
-    meta: &'static str,
+    meta: String,
     /// Whether the recovery was carried out.
     recovered: bool,
 }
@@ -54,13 +53,9 @@ struct RecoveryReport {
 /// Prints what is left without the lost nodes, and recovers the cluster if data loss is accepted.
 ///
 /// # Errors
-/// [`Failure::UnknownNode`], [`Failure::Refused`] when a node named as lost answers or another one does not,
+/// [`Failure::Invalid`] for an unknown node, [`Failure::Refused`] when a node named as lost answers or another one does not,
 /// [`Failure::Unconfirmed`], [`Failure::NotRecovered`], and those of the connection.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    options: &Options,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let cluster = connection.cluster().await?;
     let find = |given: &String| find_member(&cluster, given).map(|member| member.node_id);
     let lost_node_ids = options.lost.iter().map(find).collect::<Result<Vec<_>, _>>()?;
@@ -82,7 +77,7 @@ pub(crate) async fn run(
 }
 
 /// Does one step after the other. Nodes that restart do not answer for a while, which looks like a loss.
-async fn recover_stepwise(connection: &Connection, request: RecoverRequest) -> Result<(), Failure> {
+async fn recover_stepwise(connection: &Connection, request: RecoverRequest) -> Result<()> {
     let began = Instant::now();
     let mut line = ProgressLine::new();
     loop {
@@ -104,19 +99,14 @@ fn first_line(failure: &Failure) -> String {
 
 impl RecoveryReport {
     fn of(cluster: &Cluster, lost: &[u64], left: RecoverResponse) -> RecoveryReport {
-        let meta = match left.meta() {
-            Meta::Kept => "kept",
-            Meta::Alone => "alone",
-            Meta::Rebuilt => "rebuilt",
-        };
         RecoveryReport {
             lost_node_ids: lost.to_vec(),
             lost: lost.iter().map(|node| node_label(cluster, *node)).collect(),
             partitions: cluster.partitions,
+            meta: left.meta().as_str_name().to_lowercase(),
             kept: left.kept,
             alone: left.alone,
             empty: left.empty,
-            meta,
             recovered: false,
         }
     }
@@ -126,7 +116,8 @@ impl Printable for RecoveryReport {
     fn table(&self) -> String {
         let go = if self.recovered { "went on" } else { "would go on" };
         let mut told = format!("lost for good: {}\n", self.lost.join(", "));
-        told += &format!("{} of {} keep their quorum\n", self.kept, partitions(self.partitions));
+        let partitions = counted(self.partitions.into(), "partition");
+        told += &format!("{} of {partitions} keep their quorum\n", self.kept);
         if !self.alone.is_empty() {
             told += &format!(
                 "{} {go} with one replica each: what only the lost nodes had acknowledged is lost\n",
@@ -137,7 +128,7 @@ impl Printable for RecoveryReport {
             let begin = if self.recovered { "began" } else { "would begin" };
             told += &format!("{} {begin} empty: no replica is left\n", named(&self.empty));
         }
-        match self.meta {
+        match self.meta.as_str() {
             "alone" => told += &format!("the meta group {go} with one replica\n"),
             "rebuilt" => told += "the meta group is made anew from what the nodes know\n",
             _ => {}
@@ -152,16 +143,13 @@ impl Printable for RecoveryReport {
 /// `3 partitions (4, 17, 63)`.
 fn named(numbers: &[u32]) -> String {
     let list: Vec<_> = numbers.iter().map(u32::to_string).collect();
-    let count = u32::try_from(numbers.len()).unwrap_or(u32::MAX);
-    format!("{} ({})", partitions(count), list.join(", "))
-}
-
-fn partitions(count: u32) -> String {
-    counted(count.into(), "partition")
+    format!("{} ({})", counted(numbers.len() as u64, "partition"), list.join(", "))
 }
 
 #[cfg(test)]
 mod tests {
+    use flin_proto::admin::recover_response::Meta;
+
     use super::*;
     use crate::cluster::tests::healthy;
 

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{find_member, wait_for_change};
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::output::{Format, Printable, print};
 
 /// The node to remove.
@@ -27,12 +27,10 @@ struct Removed {
 /// Removes a node that is drained or lost.
 ///
 /// # Errors
-/// [`Failure::UnknownNode`], [`Failure::Refused`] while the node serves or has a replica, and those of the connection.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    options: &Options,
-) -> Result<(), Failure> {
+/// [`Failure::Invalid`](crate::failure::Failure::Invalid) for an unknown node,
+/// [`Failure::Refused`](crate::failure::Failure::Refused) while the node serves or has a replica, and those of the
+/// connection.
+pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let cluster = connection.cluster().await?;
     let removed = Removed::of(&cluster, &options.node)?;
     let request = RemoveMemberRequest { cluster_id: cluster.cluster_id, node_id: removed.node_id };
@@ -44,7 +42,7 @@ pub(crate) async fn run(
 }
 
 impl Removed {
-    fn of(cluster: &Cluster, given: &str) -> Result<Removed, Failure> {
+    fn of(cluster: &Cluster, given: &str) -> Result<Removed> {
         let member = find_member(cluster, given)?;
         Ok(Removed { node_id: member.node_id, name: member.name.clone() })
     }

@@ -4,7 +4,7 @@ use flin_proto::admin::{ResetTimeRequest, ResetTimeResponse};
 use tonic::Code;
 
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print};
 use crate::units::{counted, seconds};
 
@@ -12,17 +12,16 @@ use crate::units::{counted, seconds};
 ///
 /// # Errors
 /// [`Failure::Refused`] by an older node or before the upgrade is finalized, and those of the connection.
-pub(crate) async fn run(connection: &Connection, format: Format) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let request = ResetTimeRequest { cluster_id: connection.cluster().await?.cluster_id };
     match connection.answer(connection.admin().reset_time(request).await) {
-        Ok(reset) => print(&reset, format),
         Err(Failure::Unexpected { address, code: Code::Unimplemented, .. }) => {
             Err(Failure::Refused(format!(
                 "{address} runs a version before 0.4.0, which cannot reset the time\n\
                  upgrade all nodes, and run `flin cluster finalize`"
             )))
         }
-        Err(failure) => Err(failure),
+        answer => print(&answer?, format),
     }
 }
 

@@ -46,11 +46,8 @@ impl NamedTransfer {
 
 /// One row for each transfer.
 pub(super) fn table(transfers: &[NamedTransfer]) -> String {
-    columns(
-        &["GROUP", "FROM", "TO", "DONE", "TOTAL", "RATE", "STATE", "PROBLEM"],
-        &["DONE", "TOTAL", "RATE"],
-        transfers.iter().map(NamedTransfer::row),
-    )
+    let names = ["GROUP", "FROM", "TO", "DONE", "TOTAL", "RATE", "STATE", "PROBLEM"];
+    columns(&names, &["DONE", "TOTAL", "RATE"], transfers.iter().map(NamedTransfer::row))
 }
 
 /// The slowest of the slow transfers in words; `None` if none is slow.

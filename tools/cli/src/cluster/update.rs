@@ -6,13 +6,12 @@
 
 use std::time::Duration;
 
-use flin_proto::admin::{
-    Cluster, ConfigureRequest, SetDrainingRequest, UpdateDrainingRequest, UpdateRebalanceRequest,
-};
+use flin_proto::admin::Cluster;
 use tokio::time::sleep;
+use tonic::{Response, Status};
 
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// The feature level from which a cluster takes the update of a part.
 const FEATURE_LEVEL: u32 = 4;
@@ -21,52 +20,26 @@ const OVERLAP_MAX: Duration = Duration::from_secs(2);
 /// Of commands that collide, at least one succeeds in each attempt.
 const ATTEMPTS_MAX: u32 = 8;
 
-/// A request that names only what it changes.
-pub(super) enum Update {
-    Draining(UpdateDrainingRequest),
-    Rebalance(UpdateRebalanceRequest),
+/// Whether `cluster` takes a request that names only what it changes. Send such a request also if it seems to change nothing,
+/// because the node's state may be old.
+pub(super) fn is_supported(cluster: &Cluster) -> bool {
+    cluster.feature_level >= FEATURE_LEVEL
 }
 
-/// A request that replaces all settings of its kind.
-pub(super) enum Replacement {
-    Draining(SetDrainingRequest),
-    Rebalance(ConfigureRequest),
-}
-
-/// Commits `update`. A `cluster` that is too old for it gets what `replacement` returns for its state, until that is `None`.
+/// Sends an older `cluster` the request that `replacement` returns for its state, until that is `None`.
 ///
 /// # Errors
 /// [`Failure::Overwritten`], and those of the connection.
-pub(super) async fn commit(
+pub(super) async fn replace<R, T>(
     connection: &Connection,
     cluster: &Cluster,
-    update: Update,
-    replacement: impl Fn(&Cluster) -> Option<Replacement>,
-) -> Result<(), Failure> {
-    let mut admin = connection.admin();
-    if cluster.feature_level >= FEATURE_LEVEL {
-        // It is sent also if it seems to change nothing, because the node's state may be old.
-        return match update {
-            Update::Draining(request) => {
-                connection.answer(admin.update_draining(request).await).map(drop)
-            }
-            Update::Rebalance(request) => {
-                connection.answer(admin.update_rebalance(request).await).map(drop)
-            }
-        };
-    }
-
+    replacement: impl Fn(&Cluster) -> Option<R>,
+    send: impl AsyncFn(R) -> Result<Response<T>, Status>,
+) -> Result<()> {
     let mut needed = replacement(cluster);
     for _ in 0..ATTEMPTS_MAX {
-        match needed {
-            None => return Ok(()),
-            Some(Replacement::Draining(request)) => {
-                connection.answer(admin.set_draining(request).await)?;
-            }
-            Some(Replacement::Rebalance(request)) => {
-                connection.answer(admin.configure(request).await)?;
-            }
-        }
+        let Some(request) = needed else { return Ok(()) };
+        connection.answer(send(request).await)?;
         sleep(OVERLAP_MAX).await;
         needed = replacement(&connection.cluster().await?);
     }

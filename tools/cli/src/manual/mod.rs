@@ -8,43 +8,41 @@ const PAGE: &str = include_str!("page.md");
 /// `{{shared NAME}}` for those that they all have. `{{global options}}` are those of every command.
 pub(crate) fn markdown(mut flin: Command) -> String {
     flin.build();
-    let text = |line: &str| match placeholder(line) {
-        Some("global options") => options(&[&flin], |option| option.is_global_set()),
-        Some(name) => {
-            let (kind, name) = name.split_once(' ').unwrap_or((name, ""));
-            let group = flin.find_subcommand(name).unwrap_or_else(|| panic!("no command `{name}`"));
-            let commands: Vec<_> = match group.has_subcommands() {
-                true => visible(group).collect(),
-                false => vec![group],
-            };
-            match kind {
-                "commands" => table("| command | what it does |\n|---|---|\n", &commands, usage),
-                "shared" => options(&[group], |option| {
-                    flin.get_arguments().all(|global| global.get_id() != option.get_id())
-                }),
-                _ => options(&commands, |option| !option.is_global_set()),
-            }
-        }
+    let text = |line: &str| match line.strip_prefix("{{").and_then(|rest| rest.strip_suffix("}}")) {
+        Some(placeholder) => expand(&flin, placeholder),
         None => format!("{line}\n"),
     };
     PAGE.lines().map(text).collect()
 }
 
-fn placeholder(line: &str) -> Option<&str> {
-    line.strip_prefix("{{")?.strip_suffix("}}")
+fn expand(flin: &Command, placeholder: &str) -> String {
+    if placeholder == "global options" {
+        return options(&[flin], Arg::is_global_set);
+    }
+    let (kind, name) = placeholder.split_once(' ').unwrap_or((placeholder, ""));
+    let group = flin.find_subcommand(name).unwrap_or_else(|| panic!("no command `{name}`"));
+    let commands = if group.has_subcommands() { visible(group) } else { vec![group] };
+    match kind {
+        "commands" => {
+            table("| command | what it does |\n|---|---|\n", commands.into_iter().map(usage))
+        }
+        "shared" => options(&[group], |option| {
+            flin.get_arguments().all(|global| global.get_id() != option.get_id())
+        }),
+        _ => options(&commands, |option| !option.is_global_set()),
+    }
 }
 
-fn visible(command: &Command) -> impl Iterator<Item = &Command> {
-    command
-        .get_subcommands()
-        .filter(|command| !command.is_hide_set() && command.get_name() != "help")
+fn visible(command: &Command) -> Vec<&Command> {
+    let is_visible = |command: &&Command| !command.is_hide_set() && command.get_name() != "help";
+    command.get_subcommands().filter(is_visible).collect()
 }
 
-fn table<T>(head: &str, rows: &[T], row: impl Fn(&T) -> String) -> String {
-    head.to_owned() + &rows.iter().map(row).collect::<String>()
+fn table(head: &str, rows: impl Iterator<Item = String>) -> String {
+    head.to_owned() + &rows.collect::<String>()
 }
 
-fn usage(command: &&Command) -> String {
+fn usage(command: &Command) -> String {
     let arguments = command.get_positionals().map(argument).collect::<String>();
     let name = command.get_bin_name().unwrap_or_default();
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
@@ -55,11 +53,8 @@ fn usage(command: &&Command) -> String {
 fn argument(argument: &Arg) -> String {
     let name = argument.get_value_names().and_then(|names| names.first());
     let name = name.map_or_else(|| argument.get_id().to_string(), ToString::to_string);
-    let more = if argument.get_num_args().is_some_and(|count| count.max_values() > 1) {
-        "..."
-    } else {
-        ""
-    };
+    let is_repeated = argument.get_num_args().is_some_and(|count| count.max_values() > 1);
+    let more = if is_repeated { "..." } else { "" };
     match argument.is_required_set() {
         true => format!(" {name}{more}"),
         false => format!(" [{name}{more}]"),
@@ -70,9 +65,8 @@ fn argument(argument: &Arg) -> String {
 fn options(commands: &[&Command], is_meant: impl Fn(&Arg) -> bool) -> String {
     let mut rows: Vec<(String, String, Vec<&str>)> = Vec::new();
     for command in commands {
-        let options = command
-            .get_opts()
-            .chain(command.get_arguments().filter(|one| !one.get_action().takes_values()));
+        let flags = command.get_arguments().filter(|one| !one.get_action().takes_values());
+        let options = command.get_opts().chain(flags);
         for option in options.filter(|option| is_meant(option) && !option.is_hide_set()) {
             let Some(name) = option.get_long().filter(|name| !matches!(*name, "help" | "version"))
             else {
@@ -86,13 +80,13 @@ fn options(commands: &[&Command], is_meant: impl Fn(&Arg) -> bool) -> String {
         }
     }
     if commands.len() == 1 {
-        let row = |(name, help, _): &(String, String, Vec<&str>)| format!("| {name} | {help} |\n");
-        return table("| option | what it does |\n|---|---|\n", &rows, row);
+        let rows = rows.iter().map(|(name, help, _)| format!("| {name} | {help} |\n"));
+        return table("| option | what it does |\n|---|---|\n", rows);
     }
-    let row = |(name, help, commands): &(String, String, Vec<&str>)| {
-        format!("| {name} | `{}` | {help} |\n", commands.join("`, `"))
-    };
-    table("| option | of | what it does |\n|---|---|---|\n", &rows, row)
+    let rows = rows
+        .iter()
+        .map(|(name, help, of)| format!("| {name} | `{}` | {help} |\n", of.join("`, `")));
+    table("| option | of | what it does |\n|---|---|---|\n", rows)
 }
 
 fn option_name(option: &Arg, long: &str) -> String {
@@ -104,13 +98,10 @@ fn option_name(option: &Arg, long: &str) -> String {
 
 fn option_help(option: &Arg) -> String {
     let mut help = cell(&option.get_help().map(ToString::to_string).unwrap_or_default());
-    let values: Vec<_> = option
-        .get_possible_values()
-        .iter()
-        .map(|value| format!("`{}`", value.get_name()))
-        .collect();
+    let values = option.get_possible_values();
     if !values.is_empty() && option.get_action().takes_values() {
-        help += &format!(": {}", values.join(", "));
+        let names: Vec<_> = values.iter().map(|value| value.get_name()).collect();
+        help += &format!(": `{}`", names.join("`, `"));
     }
     let default = option.get_default_values().first().filter(|value| !value.is_empty());
     match default.filter(|_| option.get_action().takes_values()) {

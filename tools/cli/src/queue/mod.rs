@@ -13,12 +13,12 @@ use flin_proto::keys::{
 };
 use tonic::Code;
 
-use self::views::{Messages, Overview};
+use self::views::{MessageRow, Overview, rows};
 use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
-use crate::failure::Failure;
-use crate::output::{Count, Format, Names, print};
+use crate::failure::{Failure, Result};
+use crate::output::{Count, Format, print};
 use crate::units::{counted, parse_ms};
 
 /// The most dead messages that a queue makes ready at a time.
@@ -39,11 +39,38 @@ pub(crate) enum Task {
     /// Add messages
     Push(Push),
     /// Lease messages, and print them with their receipts
-    Take(Take),
+    Take {
+        #[command(flatten)]
+        selection: Selection,
+        /// How long nobody else gets them, as in 30s; 0 takes them for good
+        #[arg(long = "visible", value_name = "TIME", value_parser = parse_ms)]
+        visible_ms: Option<u64>,
+        /// How long to wait for the first one, at most 15s
+        #[arg(long = "wait", value_name = "TIME", default_value = "0", value_parser = parse_wait)]
+        wait_ms: u64,
+    },
     /// Remove messages that are done
-    Ack(Ack),
+    Ack {
+        /// The queue
+        queue: Data,
+        /// What `take` printed with them
+        #[arg(required = true)]
+        receipt: Vec<String>,
+    },
     /// Give leased messages back, to be taken again
-    Nack(Nack),
+    Nack {
+        /// The queue
+        queue: Data,
+        /// What `take` printed with them
+        #[arg(required = true)]
+        receipt: Vec<String>,
+        /// How long until they can be taken again, as in 5m; 0: as the queue is set
+        #[arg(long = "delay", value_name = "TIME", default_value = "0", value_parser = parse_ms)]
+        delay_ms: u64,
+        /// Why; kept with messages that are dead thereby
+        #[arg(long, value_name = "WORDS", default_value = "", hide_default_value = true)]
+        reason: String,
+    },
     /// List the messages that would be taken next, without taking them
     Peek(Selection),
     /// List messages that were delivered too often, and why
@@ -104,42 +131,6 @@ pub(crate) struct Push {
     /// Their FIFO group, whose messages are leased one at a time and in order
     #[arg(long, value_name = "NAME")]
     group: Option<Data>,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Take {
-    #[command(flatten)]
-    selection: Selection,
-    /// How long nobody else gets them, as in 30s; 0 takes them for good
-    #[arg(long = "visible", value_name = "TIME", value_parser = parse_ms)]
-    visible_ms: Option<u64>,
-    /// How long to wait for the first one, at most 15s
-    #[arg(long = "wait", value_name = "TIME", default_value = "0", value_parser = parse_wait)]
-    wait_ms: u64,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Ack {
-    /// The queue
-    queue: Data,
-    /// What `take` printed with them
-    #[arg(required = true)]
-    receipt: Vec<String>,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Nack {
-    /// The queue
-    queue: Data,
-    /// What `take` printed with them
-    #[arg(required = true)]
-    receipt: Vec<String>,
-    /// How long until they can be taken again, as in 5m; 0: as the queue is set
-    #[arg(long = "delay", value_name = "TIME", default_value = "0", value_parser = parse_ms)]
-    delay_ms: u64,
-    /// Why; kept with messages that are dead thereby
-    #[arg(long, value_name = "WORDS", default_value = "", hide_default_value = true)]
-    reason: String,
 }
 
 #[derive(Debug, Args)]
@@ -216,17 +207,13 @@ fn parse_wait(text: &str) -> Result<u64, &'static str> {
 ///
 /// # Errors
 /// Those of the connection.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    task: Task,
-) -> Result<(), Failure> {
+pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut queues = connection.queues();
     let tell = |count, done| print(&Count { count, thing: "message", done }, format);
     match task {
         Task::List => {
             let names = connection.answer(queues.list(ListQueuesRequest {}).await)?.names;
-            print(&Names::of(names), format)
+            print(&Vec::from_iter(names.into_iter().map(Data)), format)
         }
         Task::Remove { queue, id } => {
             let removed = queues.remove(RemoveRequest { queue: queue.0, ids: id }).await;
@@ -244,17 +231,17 @@ pub(crate) async fn run(
             Ok(())
         }
         Task::Push(push) => push.run(connection, format).await,
-        Task::Take(Take { selection: Selection { queue, count }, visible_ms, wait_ms }) => {
+        Task::Take { selection: Selection { queue, count }, visible_ms, wait_ms } => {
             let request = TakeRequest { queue: queue.0, count, visible_ms, wait_ms };
             let messages = connection.answer(queues.take(request).await)?.messages;
-            print(&Messages::of(messages), format)
+            print(&rows(messages), format)
         }
-        Task::Ack(Ack { queue, receipt }) => {
+        Task::Ack { queue, receipt } => {
             let request = AcknowledgeRequest { queue: queue.0, receipts: receipt };
             let count = connection.answer(queues.acknowledge(request).await)?.good;
             tell(count, "removed")
         }
-        Task::Nack(Nack { queue, receipt, delay_ms, reason }) => {
+        Task::Nack { queue, receipt, delay_ms, reason } => {
             let request = ReturnRequest { queue: queue.0, receipts: receipt, delay_ms, reason };
             let count = connection.answer(queues.r#return(request).await)?.good;
             tell(count, "given back")
@@ -282,7 +269,7 @@ pub(crate) async fn run(
 }
 
 /// Whether there is such a queue: a key of another type than a string cannot be read as one.
-async fn exists(connection: &Connection, queue: &Data) -> Result<bool, Failure> {
+async fn exists(connection: &Connection, queue: &Data) -> Result<bool> {
     let request = GetRequest { key: queue.0.clone(), ..GetRequest::default() };
     match connection.keys().get(request).await {
         Err(status) if status.code() == Code::FailedPrecondition => Ok(true),
@@ -291,10 +278,10 @@ async fn exists(connection: &Connection, queue: &Data) -> Result<bool, Failure> 
 }
 
 impl Selection {
-    async fn peek(self, connection: &Connection, dead: bool) -> Result<Messages, Failure> {
+    async fn peek(self, connection: &Connection, dead: bool) -> Result<Vec<MessageRow>> {
         let request = PeekRequest { queue: self.queue.0, count: self.count, dead };
         let messages = connection.answer(connection.queues().peek(request).await)?.messages;
-        Ok(Messages::of(messages))
+        Ok(rows(messages))
     }
 }
 
@@ -302,8 +289,8 @@ impl Push {
     /// Adds the messages, and prints how many there was room for.
     ///
     /// # Errors
-    /// [`Failure::PartlyPushed`] if that is not all of them, and those of the connection.
-    async fn run(self, connection: &Connection, format: Format) -> Result<(), Failure> {
+    /// [`Failure::Refused`] if that is not all of them, and those of the connection.
+    async fn run(self, connection: &Connection, format: Format) -> Result<()> {
         let mut queues = connection.queues();
         let message = |Data(payload): &Data| Message {
             payload: payload.clone(),
@@ -327,12 +314,8 @@ impl Push {
         }
         let configure = ConfigureQueueRequest { queue: self.queue.0.clone(), settings: None };
         let settings = connection.answer(queues.configure(configure).await)?;
-        Err(Failure::PartlyPushed(describe_refused(
-            &self.queue,
-            &refused,
-            ids.len(),
-            settings.max_length(),
-        )))
+        let words = describe_refused(&self.queue, &refused, ids.len(), settings.max_length());
+        Err(Failure::Refused(words))
     }
 }
 
@@ -354,7 +337,7 @@ fn describe_refused(queue: &Data, refused: &[&Data], pushed: usize, max_length: 
 
 impl Redrive {
     /// Makes messages ready in batches, and returns how many.
-    async fn run(self, connection: &Connection) -> Result<u64, Failure> {
+    async fn run(self, connection: &Connection) -> Result<u64> {
         let mut queues = connection.queues();
         let most = self.count.unwrap_or(u64::MAX);
         let batch =

@@ -50,13 +50,9 @@ fn setting_lines(settings: &QueueSettings) -> [(&'static str, String); 9] {
     ]
 }
 
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-pub(super) struct Messages(Vec<MessageRow>);
-
 /// A message whose payload is text where it can be, and whose headers are sorted.
 #[derive(Debug, Serialize)]
-struct MessageRow {
+pub(super) struct MessageRow {
     id: u64,
     receipt: String,
     deliveries: u32,
@@ -65,24 +61,15 @@ struct MessageRow {
     headers: BTreeMap<String, String>,
 }
 
-impl Messages {
-    pub(super) fn of(messages: Vec<ReceivedMessage>) -> Self {
-        Messages(messages.into_iter().map(MessageRow::of).collect())
-    }
+pub(super) fn rows(messages: Vec<ReceivedMessage>) -> Vec<MessageRow> {
+    let row = |ReceivedMessage { id, receipt, deliveries, reason, payload, headers, .. }| {
+        let (payload, headers) = (Data(payload), headers.into_iter().collect());
+        MessageRow { id, receipt, deliveries, reason, payload, headers }
+    };
+    messages.into_iter().map(row).collect()
 }
 
 impl MessageRow {
-    fn of(told: ReceivedMessage) -> Self {
-        MessageRow {
-            id: told.id,
-            receipt: told.receipt,
-            deliveries: told.deliveries,
-            reason: told.reason,
-            payload: Data(told.payload),
-            headers: told.headers.into_iter().collect(),
-        }
-    }
-
     fn row(&self) -> Vec<String> {
         let or_none = |text: &String| if text.is_empty() { NONE.to_owned() } else { text.clone() };
         vec![
@@ -95,10 +82,10 @@ impl MessageRow {
     }
 }
 
-impl Printable for Messages {
+impl Printable for Vec<MessageRow> {
     fn table(&self) -> String {
         let names = ["ID", "RECEIPT", "DELIVERIES", "REASON", "PAYLOAD"];
-        columns(&names, &["ID", "DELIVERIES"], self.0.iter().map(MessageRow::row))
+        columns(&names, &["ID", "DELIVERIES"], self.iter().map(MessageRow::row))
     }
 }
 
@@ -115,7 +102,7 @@ mod tests {
             deliveries: 1,
             ..ReceivedMessage::default()
         };
-        let messages = Messages::of(vec![told]);
+        let messages = rows(vec![told]);
         let table =
             "ID  RECEIPT  DELIVERIES  REASON  PAYLOAD\n 7  7-1               1  -       a\\nb\n";
         assert_eq!(messages.table(), table);

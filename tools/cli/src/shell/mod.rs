@@ -6,15 +6,13 @@ mod redis;
 use std::io::{self, IsTerminal as _};
 
 use clap::{Args, Parser};
-use tokio::runtime::Runtime;
 use tokio::signal::ctrl_c;
 
 use crate::command::Command;
 use crate::connection::{Connection, Target};
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::input::Lines;
 use crate::output::Format;
-use crate::port::neighbour;
 use prompt::Prompt;
 use redis::Redis;
 
@@ -23,14 +21,6 @@ pub(crate) struct Options {
     /// The RESP port for Redis commands; by default the port below the gRPC port of --address
     #[arg(long, value_name = "HOST:PORT")]
     resp_address: Option<String>,
-}
-
-impl Options {
-    /// Where Redis commands go.
-    pub(crate) fn redis(self, connection: &Connection, target: &Target) -> Result<Redis, Failure> {
-        let beside = || neighbour(connection.address(), -1).unwrap_or_default();
-        Redis::new(self.resp_address.unwrap_or_else(beside), target)
-    }
 }
 
 /// Commands of the shell; `exit` or Ctrl-D ends it.
@@ -53,7 +43,7 @@ impl ShellLine {
     ///
     /// # Errors
     /// [`Failure::Usage`], and [`Failure::Invalid`] for a command that would read the standard input, as the shell does.
-    pub(crate) fn parse(words: &[String]) -> Result<ShellLine, Failure> {
+    pub(crate) fn parse(words: &[String]) -> Result<ShellLine> {
         let line = ShellLine::try_parse_from(words)?;
         if line.command.reads_stdin() {
             let words = "the commands come from the standard input: name a file instead of -";
@@ -66,20 +56,18 @@ impl ShellLine {
 /// Runs one command per line. A script ends at the first failure.
 ///
 /// # Errors
-/// [`Failure::Script`] and [`Failure::Input`].
-pub(crate) fn run(
-    runtime: &Runtime,
-    connection: &Connection,
-    output: Format,
-    mut redis: Redis,
-) -> Result<(), Failure> {
+/// [`Failure::Script`], [`Failure::Input`], and those of connecting.
+pub(crate) async fn run(target: &Target, output: Format, options: Options) -> Result<()> {
+    let connection = Connection::open(target).await?;
+    let beside = || target.resp_address().unwrap_or_default();
+    let mut redis = Redis::new(options.resp_address.unwrap_or_else(beside), target)?;
+
     let is_script = !io::stdin().is_terminal();
     let lines: Box<dyn Iterator<Item = io::Result<(u64, String)>>> = if is_script {
         Box::new(Lines::new(io::stdin()).map(|line| line.and_then(decode)))
     } else {
-        Box::new(
-            Prompt::new(connection.address())?.zip(1..).map(|(line, number)| Ok((number, line?))),
-        )
+        let prompt = Prompt::new(target.address())?;
+        Box::new(prompt.zip(1..).map(|(line, number)| Ok((number, line?))))
     };
     for line in lines {
         let (number, line) =
@@ -87,13 +75,11 @@ pub(crate) fn run(
         if matches!(line.trim(), "exit" | "quit") {
             break;
         }
-        let act = async {
-            tokio::select! {
-                done = act(connection, &mut redis, output, &line) => done,
-                _ = ctrl_c(), if !is_script => Ok(()),
-            }
+        let done = tokio::select! {
+            done = act(&connection, &mut redis, output, &line) => done,
+            _ = ctrl_c(), if !is_script => Ok(()),
         };
-        match runtime.block_on(act) {
+        match done {
             Err(failure) if is_script && failure.exit_code() != 0 => {
                 return Err(Failure::Script { number, source: Box::new(failure) });
             }
@@ -109,12 +95,7 @@ fn decode((number, line): (u64, Vec<u8>)) -> io::Result<(u64, String)> {
     Ok((number, String::from_utf8(line).map_err(malformed)?))
 }
 
-async fn act(
-    connection: &Connection,
-    redis: &mut Redis,
-    output: Format,
-    line: &str,
-) -> Result<(), Failure> {
+async fn act(connection: &Connection, redis: &mut Redis, output: Format, line: &str) -> Result<()> {
     if let Some(words) = redis::words(line)? {
         return redis.run(words, output).await;
     }

@@ -76,7 +76,7 @@ impl Completion {
             command = command.find_subcommand(word).unwrap_or(command);
         }
         let commands = command.get_subcommands().map(|command| command.get_name().to_owned());
-        let options = command.get_arguments().filter_map(|option| option.get_long());
+        let options = command.get_arguments().filter_map(clap::Arg::get_long);
         let options = options.map(|name| format!("--{name}")).filter(|_| word.starts_with('-'));
         // Commands of Redis are completed in capital letters, so that they do not hide the others.
         let redis = flin_commands::Command::all().iter().map(|command| command.name.to_uppercase());

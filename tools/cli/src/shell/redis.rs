@@ -13,9 +13,9 @@ use flin_tls::Connector;
 use serde::{Serialize, Serializer};
 
 use super::ShellLine;
-use crate::connection::{Target, password};
+use crate::connection::Target;
 use crate::data::Data;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, print, write};
 
 /// How long a connection may take.
@@ -26,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// [`Failure::Invalid`] for a quote that is not closed, and for commands whose replies never end.
-pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>, Failure> {
+pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>> {
     let mut plain = line.split_whitespace();
     let (first, second) = (plain.next().unwrap_or_default(), plain.next().unwrap_or_default());
     let Some(command) = Command::find(first.as_bytes()) else { return Ok(None) };
@@ -47,7 +47,7 @@ pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>, Failure> {
 }
 
 /// The RESP port of a node, connected to at the first command.
-pub(crate) struct Redis {
+pub(super) struct Redis {
     address: String,
     connector: Connector,
     user: Option<Bytes>,
@@ -56,9 +56,9 @@ pub(crate) struct Redis {
 }
 
 impl Redis {
-    pub(super) fn new(address: String, target: &Target) -> Result<Redis, Failure> {
+    pub(super) fn new(address: String, target: &Target) -> Result<Redis> {
         let user = target.user().map(|user| Bytes::from(user.to_owned()));
-        let password = password(target, |name| std::env::var(name).ok())?.map(Bytes::from);
+        let password = target.password()?.map(Bytes::from);
         Ok(Redis { address, connector: target.connector()?, user, password, connection: None })
     }
 
@@ -67,7 +67,7 @@ impl Redis {
     /// # Errors
     /// [`Failure::ConnectResp`], [`Failure::Unclear`] when the connection breaks, [`Failure::Password`], and
     /// [`Failure::Reply`] when the reply is an error.
-    pub(super) async fn run(&mut self, words: Vec<Bytes>, format: Format) -> Result<(), Failure> {
+    pub(super) async fn run(&mut self, words: Vec<Bytes>, format: Format) -> Result<()> {
         // A command that is interrupted takes its connection along, for its reply is still to come.
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
@@ -84,7 +84,7 @@ impl Redis {
         }
     }
 
-    async fn connect(&self) -> Result<Connection, Failure> {
+    async fn connect(&self) -> Result<Connection> {
         // A blocking command may wait for ever.
         let options = client::Options {
             connect_timeout: CONNECT_TIMEOUT,
@@ -92,15 +92,14 @@ impl Redis {
             limits: Limits::default(),
         };
         let connection = Connection::open(&self.connector, &self.address, options).await;
-        let mut connection = connection.map_err(|error| Failure::ConnectResp {
-            address: self.address.clone(),
-            reason: error.to_string(),
-        })?;
+        let address = self.address.clone();
+        let mut connection = match connection {
+            Ok(connection) => connection,
+            Err(error) => return Err(Failure::ConnectResp { address, reason: error.to_string() }),
+        };
         let Some(password) = self.password.clone() else { return Ok(connection) };
         match connection.log_in(self.user.clone(), password).await {
-            Ok(Value::Error(words)) => {
-                Err(Failure::Password { address: self.address.clone(), words: words.into_owned() })
-            }
+            Ok(Value::Error(words)) => Err(Failure::Password { address, words: words.into() }),
             Ok(_) => Ok(connection),
             Err(error) => Err(self.broken(&error)),
         }
@@ -178,21 +177,15 @@ fn describe(value: &Value, indent: &str, out: &mut String) {
     };
 }
 
-/// Bytes in double quotes, with the escapes of `redis-cli`.
+/// Bytes in double quotes, with the escapes of `redis-cli`, which differ from those of Rust in three bytes.
 fn quoted(bytes: &[u8]) -> String {
     let mut text = String::from('"');
     for byte in bytes {
         match byte {
-            b'\\' | b'"' => text.extend(['\\', char::from(*byte)]),
-            b'\n' => text.push_str("\\n"),
-            b'\r' => text.push_str("\\r"),
-            b'\t' => text.push_str("\\t"),
+            b'\'' => text.push('\''),
             7 => text.push_str("\\a"),
             8 => text.push_str("\\b"),
-            b' '..=b'~' => text.push(char::from(*byte)),
-            _ => {
-                let _ = write!(text, "\\x{byte:02x}");
-            }
+            _ => text.extend(byte.escape_ascii().map(char::from)),
         }
     }
     text.push('"');

@@ -10,13 +10,12 @@ use std::time::Duration;
 use clap::Args;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event};
-use tokio::runtime::Runtime;
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::connection::{Connection, Target};
+use crate::failure::Result;
 use crate::output::{Format, print_item};
 use crate::watch::parse_every;
 use sample::Sample;
@@ -36,39 +35,33 @@ pub(crate) struct Options {
     count: Option<u64>,
 }
 
-type Samples = mpsc::Receiver<Result<Sample, Failure>>;
+type Samples = Receiver<Result<Sample>>;
 
 /// Shows the cluster until the user quits. When it stops to respond, that is shown and it goes on.
 ///
 /// # Errors
 /// Those of the first request, and of the terminal.
-pub(crate) fn run(
-    runtime: &Runtime,
-    connection: &Connection,
-    format: Format,
-    options: &Options,
-) -> Result<(), Failure> {
-    let first = runtime.block_on(Sample::take(connection));
-    let first = first.map_err(|failure| runtime.block_on(connection.explain(failure)))?;
-    let (sender, mut samples) = mpsc::channel(1);
+pub(crate) async fn run(target: &Target, format: Format, options: &Options) -> Result<()> {
+    let connection = Connection::open(target).await?;
+    let first = match Sample::take(&connection).await {
+        Ok(first) => first,
+        Err(failure) => return Err(connection.explain(failure).await),
+    };
+    let (sender, samples) = mpsc::channel(1);
     let mut sampler = JoinSet::new();
     let every = Duration::from_millis(options.every_ms);
-    sampler.spawn_on(take_samples(connection.clone(), every, sender), runtime.handle());
+    sampler.spawn(take_samples(connection, every, sender));
     if !io::stdout().is_terminal() || format != Format::Table || options.count.is_some() {
         print_item(&first.summary(), format)?;
-        return print_summaries(&mut samples, format, options.count.unwrap_or(u64::MAX) - 1);
+        return print_summaries(samples, format, options.count.unwrap_or(u64::MAX) - 1).await;
     }
     let mut terminal = ratatui::try_init()?;
-    let shown = show(&mut terminal, Screen::new(connection.address(), first), &mut samples);
+    let shown = show(&mut terminal, Screen::new(target.address(), first), samples);
     ratatui::restore();
     Ok(shown?)
 }
 
-async fn take_samples(
-    connection: Connection,
-    every: Duration,
-    samples: mpsc::Sender<Result<Sample, Failure>>,
-) {
+async fn take_samples(connection: Connection, every: Duration, samples: Sender<Result<Sample>>) {
     let mut ticks = interval(every);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks.reset();
@@ -78,9 +71,9 @@ async fn take_samples(
     }
 }
 
-fn print_summaries(samples: &mut Samples, format: Format, count: u64) -> Result<(), Failure> {
+async fn print_summaries(mut samples: Samples, format: Format, count: u64) -> Result<()> {
     for _ in 0..count {
-        match samples.blocking_recv() {
+        match samples.recv().await {
             Some(Err(failure)) if failure.is_transient() => failure.report(),
             Some(sample) => print_item(&sample?.summary(), format)?,
             None => break,
@@ -92,7 +85,7 @@ fn print_summaries(samples: &mut Samples, format: Format, count: u64) -> Result<
 fn show(
     terminal: &mut DefaultTerminal,
     mut screen: Screen,
-    samples: &mut Samples,
+    mut samples: Samples,
 ) -> io::Result<()> {
     loop {
         terminal.draw(|frame| screen.draw(frame))?;

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::cluster::{RaftGroupsStatus, problems};
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::output::Printable;
 use crate::units::{microseconds, seconds};
 
@@ -42,21 +42,17 @@ pub(super) struct Summary {
 
 impl Sample {
     /// A backlog that cannot be had, as from a node of version 0.1.0, is a gap.
-    pub(super) async fn take(connection: &Connection) -> Result<Sample, Failure> {
+    pub(super) async fn take(connection: &Connection) -> Result<Sample> {
         let (cluster, partitions, backlog) = tokio::join!(
             connection.cluster(),
             connection.partitions(),
             connection.backlog(BACKLOG_ROWS)
         );
-        let gap = |failure| Backlog {
+        let backlog = backlog.unwrap_or_else(|failure| Backlog {
             gaps: vec![format!("No queues and groups: {failure}")],
             ..Backlog::default()
-        };
-        Ok(Sample {
-            cluster: cluster?,
-            partitions: partitions?,
-            backlog: backlog.unwrap_or_else(gap),
-        })
+        });
+        Ok(Sample { cluster: cluster?, partitions: partitions?, backlog })
     }
 
     pub(super) fn summary(&self) -> Summary {
@@ -88,10 +84,8 @@ impl Summary {
 
     pub(super) fn load(&self) -> String {
         let Summary { reads_per_second: reads, writes_per_second: writes, connections, .. } = self;
-        format!(
-            "reads/s {reads}  writes/s {writes}  p99 {}  clients {connections}",
-            microseconds(self.p99_us)
-        )
+        let p99 = microseconds(self.p99_us);
+        format!("reads/s {reads}  writes/s {writes}  p99 {p99}  clients {connections}")
     }
 }
 

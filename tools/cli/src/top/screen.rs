@@ -23,6 +23,7 @@ const TWO_COLUMNS_WIDTH: u16 = 120;
 const HELP: &str = "Tab table  ↑↓ scroll  s sort  / filter  q quit";
 
 /// The last sample, and how the user looks at it.
+#[derive(Default)]
 pub(super) struct Screen {
     address: String,
     sample: Sample,
@@ -46,17 +47,7 @@ struct TableView {
 
 impl Screen {
     pub(super) fn new(address: &str, sample: Sample) -> Screen {
-        let mut screen = Screen {
-            address: address.to_owned(),
-            sample: Sample::default(),
-            earlier_backlog: Backlog::default(),
-            operations: VecDeque::new(),
-            failure: None,
-            selected: 0,
-            views: Default::default(),
-            filter: String::new(),
-            is_typing: false,
-        };
+        let mut screen = Screen { address: address.to_owned(), ..Screen::default() };
         screen.update(Ok(sample));
         screen
     }
@@ -113,10 +104,8 @@ impl Screen {
             None if summary.problems.is_empty() => summary.health().green(),
             None => summary.health().red(),
         };
-        frame.render_widget(
-            Line::from(vec![self.address.as_str().bold(), "  ".into(), state]),
-            health,
-        );
+        let title = Line::from(vec![self.address.as_str().bold(), "  ".into(), state]);
+        frame.render_widget(title, health);
         let groups = summary.raft_groups.summary();
         frame.render_widget(Line::from(format!("{}  Raft groups {groups}", summary.load())), load);
         frame.render_widget(Paragraph::new(hints).wrap(Wrap { trim: true }).yellow(), advice);
@@ -159,13 +148,9 @@ impl Screen {
             let widest = rows.iter().map(|row| row[column].text.chars().count()).max().unwrap_or(0);
             if is_number(column) { Length(widest.max(name.len()) as u16) } else { Fill(1) }
         });
-        let block =
-            Block::new().borders(widgets::Borders::TOP).title(format!("{title} ({}) ", rows.len()));
-        let block = block.border_style(if index == self.selected {
-            Style::new().cyan()
-        } else {
-            Style::new().dim()
-        });
+        let border = if index == self.selected { Style::new().cyan() } else { Style::new().dim() };
+        let block = Block::new().borders(widgets::Borders::TOP).border_style(border);
+        let block = block.title(format!("{title} ({}) ", rows.len()));
         let shown = rows.iter().skip(view.first_row).map(|row| Row::new(row.iter().map(cell)));
         let widget =
             widgets::Table::new(shown, widths).header(Row::new(header).bold()).column_spacing(2);

@@ -4,6 +4,7 @@ use flin_proto::admin::member::State;
 use flin_proto::admin::{Backlog, Cluster, GroupBacklog, Member, Partition, QueueBacklog};
 
 use super::sample::Sample;
+use crate::cluster::state_name;
 use crate::output::NONE;
 use crate::units::{bytes, microseconds, seconds};
 
@@ -47,18 +48,14 @@ impl Cell {
 /// Nodes, partitions, queues and groups. `before` is an earlier backlog, for the growth of queues.
 pub(super) fn tables(sample: &Sample, before: &Backlog) -> [Table; 4] {
     let Sample { cluster, partitions, backlog } = sample;
+    let members = cluster.members.iter().filter(|it| it.state() != State::Replaced);
     let elapsed_ms = backlog.time_ms.saturating_sub(before.time_ms);
     [
         Table {
             title: "Nodes",
             columns: &["NODE", "STATE", "CMD/S", "P99", "CLIENTS", "LEADS", "DISK FREE"],
             first_sort: 0,
-            rows: cluster
-                .members
-                .iter()
-                .filter(|it| it.state() != State::Replaced)
-                .map(node)
-                .collect(),
+            rows: members.map(node).collect(),
         },
         Table {
             title: "Partitions",
@@ -82,8 +79,7 @@ pub(super) fn tables(sample: &Sample, before: &Backlog) -> [Table; 4] {
 }
 
 fn node(member: &Member) -> Vec<Cell> {
-    let state =
-        if member.alive { member.state().as_str_name().to_lowercase() } else { "down".to_owned() };
+    let state = if member.alive { state_name(member) } else { "down".to_owned() };
     vec![
         Cell::text(&member.name),
         Cell::text(&state).alert_if(!member.alive),

@@ -14,8 +14,8 @@ use serde::Serialize;
 use crate::confirmation::Confirmation;
 use crate::connection::Connection;
 use crate::data::Data;
-use crate::failure::Failure;
-use crate::output::{Format, NONE, Names, Printable, columns, facts, known, or_none, print};
+use crate::failure::Result;
+use crate::output::{Format, NONE, Printable, columns, facts, known, or_none, print};
 use crate::units::{bytes, parse_bytes, parse_ms, seconds};
 pub(crate) use place::{Id, StartPosition};
 
@@ -85,13 +85,10 @@ impl From<Keep> for StreamSettings {
 /// Runs a command, and prints its result.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for a topic that is not there, [`Failure::Unconfirmed`], [`Failure::Input`], and those of the
-/// connection.
-pub(crate) async fn run(
-    connection: &Connection,
-    format: Format,
-    task: Task,
-) -> Result<(), Failure> {
+/// [`Failure::Invalid`](crate::failure::Failure::Invalid) for a topic that is not there,
+/// [`Failure::Unconfirmed`](crate::failure::Failure::Unconfirmed), [`Failure::Input`](crate::failure::Failure::Input), and
+/// those of the connection.
+pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut streams = connection.streams();
     let topic = match task {
         Task::Create { topic: Data(name), shards, keep } => {
@@ -100,7 +97,7 @@ pub(crate) async fn run(
         }
         Task::List => {
             let names = connection.answer(streams.list_topics(ListTopicsRequest {}).await)?.names;
-            return print(&Names::of(names), format);
+            return print(&Vec::from_iter(names.into_iter().map(Data)), format);
         }
         Task::Show { topic } => find(connection, &topic).await?,
         Task::Configure { topic: Data(name), keep } => {
@@ -121,7 +118,7 @@ pub(crate) async fn run(
     print(&TopicOverview::of(topic), format)
 }
 
-async fn find(connection: &Connection, topic: &Data) -> Result<Topic, Failure> {
+async fn find(connection: &Connection, topic: &Data) -> Result<Topic> {
     let request = TopicRequest { name: topic.0.clone() };
     connection.answer(connection.streams().get_topic(request).await)
 }

@@ -1,13 +1,13 @@
 //! Positions in a stream.
 
-use std::fmt;
 use std::str::FromStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::units::parse_ms;
 
 /// The id of an entry, which is also the position after it. The default is the start of the stream.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{ms}-{number}")]
 pub(crate) struct Id {
     /// When it was added, in milliseconds since 1970.
     ms: u64,
@@ -22,12 +22,6 @@ impl FromStr for Id {
         let (ms, number) = text.split_once('-').ok_or(())?;
         let read = |digits: &str| digits.parse().map_err(|_| ());
         Ok(Id { ms: read(ms)?, number: read(number)? })
-    }
-}
-
-impl fmt::Display for Id {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.ms, self.number)
     }
 }
 

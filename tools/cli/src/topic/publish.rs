@@ -13,13 +13,13 @@ use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use flin_proto::keys::publish_request::Entry;
 use flin_proto::keys::{Field, PublishRequest, TopicRequest};
 use serde::Serialize;
-use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
+use serde::de::{Deserializer as _, Error as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use tonic::Code;
 
 use crate::connection::Connection;
 use crate::data::Data;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::input::{Lines, Source, VALUE_BYTES_MAX};
 use crate::output::{Format, Printable, print_item};
 
@@ -55,7 +55,7 @@ impl Publish {
     ///
     /// # Errors
     /// [`Failure::Input`], [`Failure::InvalidLine`], and those of the connection.
-    pub(super) async fn run(self, connection: &Connection, format: Format) -> Result<(), Failure> {
+    pub(super) async fn run(self, connection: &Connection, format: Format) -> Result<()> {
         let is_new = !self.exists(connection).await?;
         let published = self.publish(connection, format).await;
         if is_new && published.is_ok() {
@@ -64,7 +64,7 @@ impl Publish {
         published
     }
 
-    async fn exists(&self, connection: &Connection) -> Result<bool, Failure> {
+    async fn exists(&self, connection: &Connection) -> Result<bool> {
         let request = TopicRequest { name: self.topic.0.clone() };
         match connection.streams().get_topic(request).await {
             Err(status) if status.code() == Code::NotFound => Ok(false),
@@ -72,7 +72,7 @@ impl Publish {
         }
     }
 
-    async fn publish(&self, connection: &Connection, format: Format) -> Result<(), Failure> {
+    async fn publish(&self, connection: &Connection, format: Format) -> Result<()> {
         let Some(source) = &self.file else {
             let entry = self.entry(self.fields.clone()).map_err(Failure::Invalid)?;
             return self.send(connection, format, vec![entry]).await;
@@ -97,7 +97,7 @@ impl Publish {
     }
 
     /// Finds a bad line before anything is published, unless the input is a pipe and can be read only once.
-    fn check_lines(&self, source: &Source, mut file: &File) -> Result<(), Failure> {
+    fn check_lines(&self, source: &Source, mut file: &File) -> Result<()> {
         let failure = |error| source.failure(error);
         if !file.metadata().map_err(failure)?.is_file() {
             return Ok(());
@@ -137,7 +137,7 @@ impl Publish {
         connection: &Connection,
         format: Format,
         entries: Vec<Entry>,
-    ) -> Result<(), Failure> {
+    ) -> Result<()> {
         let name = self.topic.0.clone();
         let request = PublishRequest { name, entries, ..PublishRequest::default() };
         let places = connection.answer(connection.streams().publish(request).await)?.places;
@@ -162,28 +162,22 @@ fn read_object(line: &[u8]) -> Result<Vec<Field>, String> {
     }
     // It counts lines too, and knows only this one.
     let words = |error: serde_json::Error| error.to_string().replace("line 1 column", "column");
-    serde_json::from_slice(line).map(|Object(fields)| fields).map_err(words)
+    let mut json = serde_json::Deserializer::from_slice(line);
+    let fields = json.deserialize_map(Fields).map_err(words)?;
+    json.end().map(|()| fields).map_err(words)
 }
 
-/// The fields of a JSON object, in their order. The value of a string or of [`Data`] is its bytes, any other is the JSON text.
-struct Object(Vec<Field>);
-
-impl<'de> Deserialize<'de> for Object {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Object, D::Error> {
-        deserializer.deserialize_map(Fields)
-    }
-}
-
+/// Reads the fields of a JSON object, in their order. The value of a string or of [`Data`] is its bytes, any other is the JSON text.
 struct Fields;
 
 impl<'de> Visitor<'de> for Fields {
-    type Value = Object;
+    type Value = Vec<Field>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Object, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Vec<Field>, A::Error> {
         let mut fields = Vec::new();
         while let Some((name, json)) = map.next_entry::<String, Box<RawValue>>()? {
             let value = match serde_json::from_str(json.get()) {
@@ -193,7 +187,7 @@ impl<'de> Visitor<'de> for Fields {
             };
             fields.push(Field { name: name.into(), value });
         }
-        Ok(Object(fields))
+        Ok(fields)
     }
 }
 

@@ -6,14 +6,14 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use clap::Args;
 use flin_proto::keys::fetch_response::Entry;
-use flin_proto::keys::{FetchRequest, topic};
+use flin_proto::keys::{self, FetchRequest, topic};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
 use super::{Id, StartPosition, find};
 use crate::connection::Connection;
 use crate::data::Data;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::output::{Format, Printable, print_item};
 
 /// How long one request waits for new entries.
@@ -36,7 +36,7 @@ impl Read {
     ///
     /// # Errors
     /// Those of the connection.
-    pub(super) async fn run(self, connection: &Connection, format: Format) -> Result<(), Failure> {
+    pub(super) async fn run(self, connection: &Connection, format: Format) -> Result<()> {
         let shards = find(connection, &self.topic).await?.shards.into_iter();
         let mut cursors: Vec<_> =
             shards.map(|shard| Cursor::new(connection, shard, self.since)).collect();
@@ -59,7 +59,7 @@ impl Read {
 }
 
 /// The oldest entry that is not printed yet; `None` once all are that existed at the start.
-async fn oldest(cursors: &mut [Cursor]) -> Result<Option<EntryRow>, Failure> {
+async fn oldest(cursors: &mut [Cursor]) -> Result<Option<EntryRow>> {
     for cursor in cursors.iter_mut() {
         if cursor.page.is_empty() && id(&cursor.after) < cursor.last {
             cursor.fetch(0).await?;
@@ -93,7 +93,7 @@ impl Cursor {
         Cursor { connection, stream: shard.stream, after, last, page }
     }
 
-    async fn fetch(&mut self, wait_ms: u64) -> Result<(), Failure> {
+    async fn fetch(&mut self, wait_ms: u64) -> Result<()> {
         let (stream, after) = (self.stream.clone(), self.after.clone());
         let request = FetchRequest { stream, after, wait_ms, ..FetchRequest::default() };
         let mut streams = self.connection.streams();
@@ -107,17 +107,14 @@ impl Cursor {
     }
 
     /// Waits for new entries; there may be none after [`WAIT_MS`].
-    async fn wait(mut self) -> Result<Cursor, Failure> {
+    async fn wait(mut self) -> Result<Cursor> {
         self.fetch(WAIT_MS).await?;
         Ok(self)
     }
 
     fn take(&mut self) -> Option<EntryRow> {
         let Entry { id, fields, .. } = self.page.pop_front()?;
-        let field = |field: flin_proto::keys::Field| Field {
-            name: Data(field.name),
-            value: Data(field.value),
-        };
+        let field = |keys::Field { name, value }| Field { name: Data(name), value: Data(value) };
         let stream = Data(self.stream.clone());
         Some(EntryRow { id, stream, fields: fields.into_iter().map(field).collect() })
     }
