@@ -1,20 +1,18 @@
 //! A connection to a server, which reconnects when it breaks.
 
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use flin_resp::Value;
 use mio::net::TcpStream;
-use mio::{Interest, Registry, Token};
+use mio::{Registry, Token};
 
-use crate::buffer::{Incoming, Outgoing};
 use crate::measurements::add_error;
-use crate::pipeline::{Pipeline, Request};
+use crate::pipeline::Pipeline;
 use crate::plan::Plan;
 use crate::reply::{self, Reply};
 use crate::request::encode;
-use crate::session::Session;
+use crate::socket::Socket;
 use crate::workload::Workload;
 
 /// How long a broken connection waits before it reconnects.
@@ -28,19 +26,9 @@ pub(crate) struct Connection {
     pub(crate) pipeline: Pipeline,
     token: Token,
     /// `None` while it waits to reconnect.
-    socket: Option<Socket>,
+    socket: Option<(Socket, State)>,
     /// When it last lost its socket, began to connect, or began to authenticate.
     since_ns: u64,
-}
-
-/// A socket, and all that ends with it.
-struct Socket {
-    stream: TcpStream,
-    state: State,
-    /// `None` without TLS.
-    session: Option<Box<Session>>,
-    incoming: Incoming,
-    outgoing: Outgoing,
 }
 
 #[derive(PartialEq, Eq)]
@@ -60,6 +48,8 @@ pub(crate) struct ConnectionError {
     text: String,
 }
 
+type Result<T> = std::result::Result<T, ConnectionError>;
+
 impl From<io::Error> for ConnectionError {
     fn from(error: io::Error) -> ConnectionError {
         let text = match error.kind() {
@@ -77,14 +67,18 @@ impl Connection {
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        self.socket.as_ref().is_some_and(|socket| socket.state == State::Ready)
+        matches!(self.socket, Some((_, State::Ready)))
     }
 
     /// Starts to connect to its target.
     pub(crate) fn open(&mut self, registry: &Registry, workload: &mut Workload<'_>) {
         self.server = self.target;
-        match Socket::open(workload.topology.address(self.server), registry, self.token) {
-            Ok(socket) => (self.socket, self.since_ns) = (Some(socket), workload.now_ns()),
+        let stream = TcpStream::connect(workload.topology.address(self.server));
+        match stream.and_then(|stream| Socket::new(stream, registry, self.token)) {
+            Ok(socket) => {
+                (self.socket, self.since_ns) =
+                    (Some((socket, State::Connecting)), workload.now_ns());
+            }
             Err(error) => self.disconnect(&error.into(), workload),
         }
     }
@@ -99,16 +93,16 @@ impl Connection {
 
     /// Sends the requests that are due.
     pub(crate) fn send(&mut self, workload: &mut Workload<'_>) {
-        let now_ns = workload.now_ns();
-        if let Err(error) = self.send_at(now_ns, workload) {
+        if let Err(error) = self.send_at(workload.now_ns(), workload) {
             self.disconnect(&error, workload);
         }
     }
 
     /// Requests the topology.
     pub(crate) fn request_topology(&mut self, workload: &mut Workload<'_>) {
-        let Some(Socket { outgoing, .. }) = &mut self.socket else { return };
-        workload.request_topology(&mut self.pipeline, workload.now_ns(), &mut outgoing.bytes);
+        let Some((socket, _)) = &mut self.socket else { return };
+        let request = workload.request_topology(self.server, &mut socket.outgoing.bytes);
+        self.pipeline.begin_unmeasured(request);
         self.send(workload);
     }
 
@@ -136,13 +130,9 @@ impl Connection {
         }
     }
 
-    fn advance(
-        &mut self,
-        mut closed: bool,
-        workload: &mut Workload<'_>,
-    ) -> Result<(), ConnectionError> {
-        let Some(socket) = &mut self.socket else { return Ok(()) };
-        if socket.state == State::Connecting {
+    fn advance(&mut self, mut closed: bool, workload: &mut Workload<'_>) -> Result<()> {
+        let Some((socket, state)) = &mut self.socket else { return Ok(()) };
+        if *state == State::Connecting {
             if let Some(error) = socket.stream.take_error()? {
                 return Err(error.into());
             }
@@ -150,19 +140,29 @@ impl Connection {
                 Err(error) if error.kind() == ErrorKind::NotConnected => return Ok(()),
                 connected => connected?,
             };
-            socket.greet(workload.plan, workload.topology.name(self.server))?;
+            *state = greet(socket, workload.plan, workload.topology.name(self.server))?;
             self.since_ns = workload.now_ns();
         }
 
         loop {
-            let more = match &mut socket.session {
-                Some(session) => session.read(&mut socket.stream, &mut socket.incoming)?,
-                None => socket.incoming.read_from(&mut socket.stream)?,
-            };
+            let more = socket.read()?;
             let now_ns = workload.now_ns();
-            socket.receive(&mut self.pipeline, |request, reply| {
-                workload.complete(request, reply, self.server, now_ns);
-            })?;
+            while let Some((reply, bytes)) =
+                reply::first(socket.incoming.unread()).map_err(protocol_error)?
+            {
+                if *state == State::Authenticating {
+                    if let Reply::Other(Value::Error(text)) = reply {
+                        return Err(ConnectionError { kind: "refused", text: text.into_owned() });
+                    }
+                    *state = State::Ready;
+                } else if let Some(request) = self.pipeline.end() {
+                    workload.complete(request, reply, now_ns);
+                } else {
+                    return Err(protocol_error(format!("{reply:?} belongs to no request")));
+                }
+                socket.incoming.consume(bytes);
+            }
+
             // The end of the stream comes after the last responses.
             if !more && !std::mem::take(&mut closed) {
                 return self.send_at(now_ns, workload);
@@ -170,16 +170,12 @@ impl Connection {
         }
     }
 
-    fn send_at(&mut self, now_ns: u64, workload: &mut Workload<'_>) -> Result<(), ConnectionError> {
-        let Some(socket) = &mut self.socket else { return Ok(()) };
-        if socket.state == State::Ready && self.target == self.server {
+    fn send_at(&mut self, now_ns: u64, workload: &mut Workload<'_>) -> Result<()> {
+        let Some((socket, state)) = &mut self.socket else { return Ok(()) };
+        if *state == State::Ready && self.target == self.server {
             workload.send(&mut self.pipeline, self.server, now_ns, &mut socket.outgoing.bytes);
         }
-
-        match &mut socket.session {
-            Some(session) => Ok(session.write(&mut socket.stream, &mut socket.outgoing)?),
-            None => Ok(socket.outgoing.write_to(&mut socket.stream)?),
-        }
+        Ok(socket.write()?)
     }
 
     /// Closes the connection and fails its outstanding requests.
@@ -197,50 +193,20 @@ impl Connection {
     }
 }
 
-impl Socket {
-    /// Starts to connect.
-    fn open(address: SocketAddr, registry: &Registry, token: Token) -> io::Result<Socket> {
-        let mut stream = TcpStream::connect(address)?;
-        registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
-        let (incoming, outgoing) = (Incoming::new(), Outgoing::default());
-        Ok(Socket { stream, state: State::Connecting, session: None, incoming, outgoing })
+/// Begins TLS and authentication, once the server with this `name` has accepted the socket. Returns the next state.
+fn greet(socket: &mut Socket, plan: &Plan, name: &str) -> io::Result<State> {
+    socket.stream.set_nodelay(true)?;
+    let mut request = plan.auth();
+    if let Some(tls) = plan.connector.session(name)? {
+        socket.begin_tls(tls);
+        request.get_or_insert_with(|| vec!["PING"]);
     }
 
-    /// Begins TLS and authentication, once the server with this `name` has accepted the socket.
-    fn greet(&mut self, plan: &Plan, name: &str) -> io::Result<()> {
-        self.stream.set_nodelay(true)?;
-        self.session = plan.connector.session(name)?.map(|tls| Box::new(Session::new(tls)));
+    let Some(request) = request else { return Ok(State::Ready) };
+    encode(&request, &mut socket.outgoing.bytes);
+    Ok(State::Authenticating)
+}
 
-        self.state = State::Ready;
-        if let Some(request) = plan.auth().or(self.session.is_some().then(|| vec!["PING"])) {
-            encode(&request, &mut self.outgoing.bytes);
-            self.state = State::Authenticating;
-        }
-        Ok(())
-    }
-
-    /// Passes every complete response to `complete`, with its request from `pipeline`.
-    fn receive(
-        &mut self,
-        pipeline: &mut Pipeline,
-        mut complete: impl FnMut(Request, Reply<'_>),
-    ) -> Result<(), ConnectionError> {
-        let protocol_error = |text: String| ConnectionError { kind: "protocol", text };
-        while let Some((reply, bytes)) = reply::first(self.incoming.unread())
-            .map_err(|error| protocol_error(error.to_string()))?
-        {
-            if self.state == State::Authenticating {
-                if let Reply::Other(Value::Error(text)) = reply {
-                    return Err(ConnectionError { kind: "refused", text: text.into_owned() });
-                }
-                self.state = State::Ready;
-            } else if let Some(request) = pipeline.end() {
-                complete(request, reply);
-            } else {
-                return Err(protocol_error(format!("{reply:?} belongs to no request")));
-            }
-            self.incoming.consume(bytes);
-        }
-        Ok(())
-    }
+fn protocol_error(text: impl ToString) -> ConnectionError {
+    ConnectionError { kind: "protocol", text: text.to_string() }
 }

@@ -34,7 +34,7 @@ mod reply;
 mod request;
 mod run;
 mod schedule;
-mod session;
+mod socket;
 mod timer;
 mod topology;
 mod value_pool;

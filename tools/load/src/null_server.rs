@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::thread::JoinHandle;
 
-use mio::net::{TcpListener, TcpStream};
+use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token, Waker};
 
-use crate::buffer::{Incoming, Outgoing};
+use crate::socket::Socket;
 
 const LISTENER: Token = Token(usize::MAX - 1);
 const END: Token = Token(usize::MAX - 2);
@@ -47,15 +47,9 @@ impl Drop for NullServer {
     }
 }
 
-struct ClientConnection {
-    stream: TcpStream,
-    incoming: Incoming,
-    outgoing: Outgoing,
-}
-
 fn serve_all(mut poll: Poll, listener: &TcpListener, value: &[u8]) -> io::Result<()> {
     let mut events = Events::with_capacity(256);
-    let mut clients: Vec<Option<ClientConnection>> = Vec::new();
+    let mut clients: Vec<Option<Socket>> = Vec::new();
     loop {
         match poll.poll(&mut events, None) {
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
@@ -65,16 +59,13 @@ fn serve_all(mut poll: Poll, listener: &TcpListener, value: &[u8]) -> io::Result
             if event.token() == END {
                 return Ok(());
             } else if event.token() == LISTENER {
-                while let Ok((mut stream, _)) = listener.accept() {
+                while let Ok((stream, _)) = listener.accept() {
                     stream.set_nodelay(true)?;
-                    let interest = Interest::READABLE | Interest::WRITABLE;
-                    poll.registry().register(&mut stream, Token(clients.len()), interest)?;
-                    let (incoming, outgoing) = (Incoming::new(), Outgoing::default());
-                    clients.push(Some(ClientConnection { stream, incoming, outgoing }));
+                    clients.push(Some(Socket::new(stream, poll.registry(), Token(clients.len()))?));
                 }
             } else if let Some(place) = clients.get_mut(event.token().0)
                 && let Some(client) = place
-                && client.serve(value).is_err()
+                && serve(client, value).is_err()
             {
                 *place = None;
             }
@@ -82,21 +73,19 @@ fn serve_all(mut poll: Poll, listener: &TcpListener, value: &[u8]) -> io::Result
     }
 }
 
-impl ClientConnection {
-    fn serve(&mut self, value: &[u8]) -> io::Result<()> {
-        loop {
-            let more = self.incoming.read_from(&mut self.stream)?;
-            while let Some((letter, bytes)) = first(self.incoming.unread()) {
-                self.outgoing.bytes.extend_from_slice(match letter {
-                    b'G' => value,
-                    b'P' => b"+PONG\r\n",
-                    _ => b"+OK\r\n",
-                });
-                self.incoming.consume(bytes);
-            }
-            if !more {
-                return self.outgoing.write_to(&mut self.stream);
-            }
+fn serve(client: &mut Socket, value: &[u8]) -> io::Result<()> {
+    loop {
+        let more = client.read()?;
+        while let Some((letter, bytes)) = first(client.incoming.unread()) {
+            client.outgoing.bytes.extend_from_slice(match letter {
+                b'G' => value,
+                b'P' => b"+PONG\r\n",
+                _ => b"+OK\r\n",
+            });
+            client.incoming.consume(bytes);
+        }
+        if !more {
+            return client.write();
         }
     }
 }

@@ -21,8 +21,8 @@ pub(crate) enum Operation {
     Read(u64, u32),
     /// Writes a version of a key.
     Write(u64, u32),
-    /// Requests the topology, which is not part of the measured workload.
-    ClusterSlots,
+    /// Requests the topology from this server, which is not part of the measured workload.
+    ClusterSlots(usize),
 }
 
 /// The requests of one connection. All times are nanoseconds of one clock.

@@ -27,14 +27,12 @@ pub(crate) fn probe(plan: &Plan) -> Result<Topology, LoadError> {
         let mut connection = BlockingConnection::open(&topology, server, plan)?;
         if plan.cluster {
             let answer = connection.request(&["CLUSTER", "SLOTS"])?;
-            let address = connection.address;
-            return match topology.learn(&answer, server) {
-                Ok(()) if topology.leaders().is_empty() => {
-                    Err(LoadError::NoCluster { address, message: "no slot has a leader".into() })
-                }
-                Ok(()) => Ok(topology),
-                Err(message) => Err(LoadError::NoCluster { address, message }),
+            let message = match topology.learn(&answer, server) {
+                Ok(()) if topology.leaders().is_empty() => "no slot has a leader".into(),
+                Ok(()) => break,
+                Err(message) => message,
             };
+            return Err(LoadError::NoCluster { address: connection.address, message });
         }
     }
     Ok(topology)
@@ -49,11 +47,7 @@ struct BlockingConnection {
 }
 
 impl BlockingConnection {
-    fn open(
-        topology: &Topology,
-        server: usize,
-        plan: &Plan,
-    ) -> Result<BlockingConnection, LoadError> {
+    fn open(topology: &Topology, server: usize, plan: &Plan) -> Result<Self, LoadError> {
         let address = topology.name(server).to_owned();
         let failed = |source| LoadError::Connect { address: address.clone(), source };
         let tls = plan.connector.session(&address).map_err(failed)?;

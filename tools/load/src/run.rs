@@ -13,6 +13,7 @@ use crate::plan::{End, Plan, Stage};
 use crate::probe::probe;
 use crate::versions::KeyVersions;
 use crate::worker::{StageProgress, Worker};
+use crate::workload::Workload;
 
 /// How often progress is reported.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -46,7 +47,8 @@ pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, Load
     let versions = plan.verify.then(|| KeyVersions::new(id, plan.keys));
     let progress = StageProgress::default();
     let mut workers = (0..plan.threads)
-        .map(|thread| Worker::new(plan, thread, topology.clone(), versions.as_ref(), &progress))
+        .map(|thread| Workload::new(plan, thread, topology.clone(), versions.as_ref()))
+        .map(|workload| Worker::new(workload, &progress))
         .collect::<io::Result<Vec<_>>>()
         .map_err(LoadError::machine("watch connections"))?;
     for connected in run_parallel(&mut workers, |worker| worker.connect(), || {}) {
@@ -54,11 +56,10 @@ pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, Load
     }
 
     let mut run_stage = |stage: Stage| {
-        let counters = [&progress.answered, &progress.slow, &progress.failed];
-        counters.iter().for_each(|counter| counter.store(0, Relaxed));
+        progress.iter().for_each(|counter| counter.store(0, Relaxed));
         let began = Instant::now();
         let report = || {
-            let [answered, slow, failed] = counters.map(|counter| counter.load(Relaxed));
+            let [answered, slow, failed] = progress.each_ref().map(|counter| counter.load(Relaxed));
             watch(Progress { stage, elapsed: began.elapsed(), answered, slow, failed });
         };
 

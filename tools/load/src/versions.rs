@@ -34,17 +34,20 @@ struct Key {
     acknowledged: AtomicU32,
 }
 
-/// What is wrong with a value that was read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+/// What is wrong with a value that was read. It converts into the name of its kind, by which anomalies are counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, strum::IntoStaticStr)]
 pub(crate) enum ReadAnomaly {
     /// It is not a verified value, or its checksum is wrong.
     #[error("not a verified value, or a damaged one")]
+    #[strum(serialize = "damaged")]
     Damaged,
     /// It belongs to this other key.
     #[error("the value of key {0}")]
+    #[strum(serialize = "exchanged")]
     WrongKey(u64),
     /// It is an old version.
     #[error("version {found}, after version {acknowledged} was acknowledged")]
+    #[strum(serialize = "older")]
     Stale {
         /// The version that was read.
         found: u32,
@@ -53,19 +56,8 @@ pub(crate) enum ReadAnomaly {
     },
     /// The key is absent, although this version was acknowledged before the read was sent.
     #[error("absent, after version {0} was acknowledged")]
+    #[strum(serialize = "lost")]
     Lost(u32),
-}
-
-impl ReadAnomaly {
-    /// The name of the kind, by which anomalies are counted.
-    pub(crate) fn kind(&self) -> &'static str {
-        match self {
-            ReadAnomaly::Damaged => "damaged",
-            ReadAnomaly::WrongKey(_) => "exchanged",
-            ReadAnomaly::Stale { .. } => "older",
-            ReadAnomaly::Lost(_) => "lost",
-        }
-    }
 }
 
 impl KeyVersions {

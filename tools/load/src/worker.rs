@@ -11,11 +11,10 @@ use crate::connection::Connection;
 use crate::error::LoadError;
 use crate::measurements::{Outcome, cpu_seconds};
 use crate::pipeline::Pipeline;
-use crate::plan::{End, Plan, Stage};
+use crate::plan::{End, Stage};
 use crate::schedule::Schedule;
 use crate::timer::Timer;
-use crate::topology::{Topology, assign};
-use crate::versions::KeyVersions;
+use crate::topology::assign;
 use crate::workload::Workload;
 
 /// The largest number of events per poll.
@@ -27,13 +26,8 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long it may take to establish all connections.
 const CONNECT_TIME: Duration = Duration::from_secs(5);
 
-/// The progress of a stage, summed over all threads.
-#[derive(Debug, Default)]
-pub(crate) struct StageProgress {
-    pub(crate) answered: AtomicU64,
-    pub(crate) slow: AtomicU64,
-    pub(crate) failed: AtomicU64,
-}
+/// The progress of a stage, summed over all threads: responses, slow responses and errors.
+pub(crate) type StageProgress = [AtomicU64; 3];
 
 pub(crate) struct Worker<'a> {
     poll: Poll,
@@ -42,7 +36,7 @@ pub(crate) struct Worker<'a> {
     connections: Vec<Connection>,
     workload: Workload<'a>,
     progress: &'a StageProgress,
-    /// What has been added to `progress` in this stage: responses, slow responses and errors.
+    /// What has been added to `progress` in this stage.
     published: [u64; 3],
     maintain_ns: u64,
     /// The intended starts of the requests on all connections of this thread.
@@ -54,19 +48,13 @@ impl<'a> Worker<'a> {
     ///
     /// # Errors
     /// Those of the machine.
-    pub(crate) fn new(
-        plan: &'a Plan,
-        thread: usize,
-        topology: Topology,
-        versions: Option<&'a KeyVersions>,
-        progress: &'a StageProgress,
-    ) -> io::Result<Worker<'a>> {
+    pub(crate) fn new(workload: Workload<'a>, progress: &'a StageProgress) -> io::Result<Self> {
         let poll = Poll::new()?;
         let timer = Timer::new(poll.registry(), TIMER)?;
 
         // Each thread starts with another server, so that all servers are used even if a thread has
         // few connections.
-        let leaders = topology.leaders();
+        let (plan, thread, leaders) = (workload.plan, workload.thread, workload.topology.leaders());
         let own = (thread..plan.connections).step_by(plan.threads).count();
         let connections = (0..own).map(|at| {
             let server = leaders[(thread + at) % leaders.len()];
@@ -77,7 +65,7 @@ impl<'a> Worker<'a> {
             events: Events::with_capacity(EVENTS),
             timer,
             connections: connections.collect(),
-            workload: Workload::new(plan, thread, topology, versions),
+            workload,
             progress,
             published: [0; 3],
             maintain_ns: 0,
@@ -224,8 +212,7 @@ impl<'a> Worker<'a> {
         let failed = measurements.errors.values().map(|failed| failed.count).sum();
         let (reads, writes) = (&measurements.reads, &measurements.writes);
         let now = [reads.answered + writes.answered, reads.slow + writes.slow, failed];
-        let counters = [&self.progress.answered, &self.progress.slow, &self.progress.failed];
-        for ((counter, now), published) in counters.into_iter().zip(now).zip(self.published) {
+        for ((counter, now), published) in self.progress.iter().zip(now).zip(self.published) {
             counter.fetch_add(now - published, Relaxed);
         }
         self.published = now;

@@ -31,7 +31,7 @@ pub(crate) struct Workload<'a> {
     /// When the last response arrived.
     pub(crate) answered_ns: u64,
     /// The position of this thread among those of the plan.
-    thread: usize,
+    pub(crate) thread: usize,
     versions: Option<&'a KeyVersions>,
     encoder: Encoder,
     /// One per server in a cluster, otherwise one for all.
@@ -127,39 +127,25 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Appends to `out` a request for the topology.
-    pub(crate) fn request_topology(
-        &mut self,
-        pipeline: &mut Pipeline,
-        now_ns: u64,
-        out: &mut Vec<u8>,
-    ) {
+    /// Appends to `out` a request to `server` for the topology, and returns it.
+    pub(crate) fn request_topology(&mut self, server: usize, out: &mut Vec<u8>) -> Request {
+        let now_ns = self.now_ns();
         encode(&["CLUSTER", "SLOTS"], out);
-        pipeline.begin_unmeasured(Request {
-            start_ns: now_ns,
-            sent_ns: now_ns,
-            operation: Operation::ClusterSlots,
-        });
         self.in_flight += 1;
         self.topology_is_stale = false;
+        Request { start_ns: now_ns, sent_ns: now_ns, operation: Operation::ClusterSlots(server) }
     }
 
-    /// Records the response of `server` to a request.
-    pub(crate) fn complete(
-        &mut self,
-        request: Request,
-        reply: Reply<'_>,
-        server: usize,
-        now_ns: u64,
-    ) {
+    /// Records the response to a request.
+    pub(crate) fn complete(&mut self, request: Request, reply: Reply<'_>, now_ns: u64) {
         self.in_flight -= 1;
         let (latency_ns, in_time) = (now_ns - request.start_ns, now_ns <= self.end_ns);
         match (request.operation, reply) {
-            (Operation::ClusterSlots, Reply::Other(answer)) => {
+            (Operation::ClusterSlots(server), Reply::Other(answer)) => {
                 // If the response is invalid, the topology is requested again.
                 self.topology_is_stale = self.topology.learn(&answer, server).is_err();
             }
-            (Operation::ClusterSlots, _) => self.topology_is_stale = true,
+            (Operation::ClusterSlots(_), _) => self.topology_is_stale = true,
             (operation, Reply::Other(Value::Error(text))) => {
                 let kind = text.split(' ').next().unwrap_or_default();
                 self.topology_is_stale |= kind == "MOVED";
@@ -188,7 +174,7 @@ impl<'a> Workload<'a> {
     pub(crate) fn fail_request(&mut self, request: Request, kind: &str, text: &str) {
         self.in_flight -= 1;
         match request.operation {
-            Operation::ClusterSlots => self.topology_is_stale = true,
+            Operation::ClusterSlots(_) => self.topology_is_stale = true,
             operation => self.fail(operation, kind, || text.to_owned()),
         }
     }
@@ -197,11 +183,9 @@ impl<'a> Workload<'a> {
     /// they had waited.
     pub(crate) fn record_unsent(&mut self, pipeline: &mut Pipeline) {
         while let Some(start_ns) = pipeline.skip_unsent(self.end_ns) {
-            let stats = if self.choose_read() {
-                &mut self.measurements.reads
-            } else {
-                &mut self.measurements.writes
-            };
+            let is_read = self.choose_read();
+            let Measurements { reads, writes, .. } = &mut self.measurements;
+            let stats = if is_read { reads } else { writes };
             stats.latency_ns.saturating_record(self.end_ns - start_ns);
             self.measurements.late += 1;
         }
@@ -217,10 +201,9 @@ impl<'a> Workload<'a> {
     fn verify(&mut self, key: u64, min_version: u32, value: Option<&[u8]>) {
         let Some(versions) = self.versions else { return };
         if let Err(anomaly) = versions.check(key, min_version, value) {
-            let name = String::from_utf8_lossy(self.encoder.name(key)).into_owned();
-            add_error(&mut self.measurements.wrong, anomaly.kind(), 1, || {
-                format!("{name}: {anomaly}")
-            });
+            let name = String::from_utf8_lossy(self.encoder.name(key));
+            let text = || format!("{name}: {anomaly}");
+            add_error(&mut self.measurements.wrong, anomaly.into(), 1, text);
         }
     }
 
