@@ -15,7 +15,7 @@ pub(crate) fn start(cluster: &Cluster, schedule: Option<String>) -> Result<Strin
         !schedules.is_empty(),
         "{name} has no FlinBackupSchedule that says where to store backups: create one, or a FlinBackup"
     );
-    let schedule = choose(&schedules, "--schedule", schedule)?;
+    let schedule = choose(&schedules, "--schedule", schedule.as_deref())?;
     let mut backup = json!({
         "apiVersion": "flin.io/v1alpha1",
         "kind": "FlinBackup",

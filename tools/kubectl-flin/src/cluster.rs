@@ -26,7 +26,7 @@ impl Cluster {
             !all.is_empty(),
             "the namespace has no FlinCluster: choose another with --namespace"
         );
-        let object = choose(&all, "FlinCluster", wanted)?.clone();
+        let object = choose(&all, "FlinCluster", wanted.as_deref())?.clone();
         let namespace = text(&object, "/metadata/namespace");
         Ok(Self { kubectl, name: name(&object), namespace, object })
     }
@@ -75,14 +75,8 @@ impl Cluster {
         let patch =
             format!("--patch={}", json!({"spec": {"restartedAt": Timestamp::now().to_string()}}));
         let output = "--output=jsonpath={.spec.restartedAt}";
-        let stored = self.kubectl.output(&[
-            "patch",
-            "flinclusters",
-            name,
-            "--type=merge",
-            &patch,
-            output,
-        ])?;
+        let arguments = ["patch", "flinclusters", name, "--type=merge", &patch, output];
+        let stored = self.kubectl.output(&arguments)?;
         ensure!(
             !stored.is_empty(),
             "FlinClusters have no spec.restartedAt yet: upgrade the operator"
@@ -95,11 +89,7 @@ impl Cluster {
 }
 
 /// The object with the wanted name, or else the only one.
-pub(crate) fn choose<'a>(
-    all: &'a [Value],
-    kind: &str,
-    wanted: Option<String>,
-) -> Result<&'a Value> {
+pub(crate) fn choose<'a>(all: &'a [Value], kind: &str, wanted: Option<&str>) -> Result<&'a Value> {
     match (all, wanted) {
         ([only], None) => Ok(only),
         (_, None) => bail!("name a {kind}, one of: {}", names(all)),
