@@ -55,112 +55,91 @@ const TITLE: &str = "flin data directory";
 /// Directories that file systems have in an empty volume: ext4, NetApp and Isilon, Btrfs and GPFS, and ZFS.
 const OF_FILE_SYSTEMS: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
 
+type Result<T> = std::result::Result<T, DataDirError>;
+
 /// Why a directory cannot be used. The message says what to do. A retry can help only with
 /// [`DataDirError::InUse`].
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum DataDirError {
     /// Another process holds the lock.
     #[error(
-        "the data directory {} is in use by another process; stop that one, or choose another directory",
-        path.display()
+        "the data directory {path} is in use by another process; stop that one, or choose another directory"
     )]
-    InUse {
-        /// The directory.
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
     /// The directory has files, but no identity that says that they are Flin's.
     #[error(
-        "{} is not a data directory of Flin: it has `{found}`, but no identity; choose an empty directory",
-        path.display()
+        "{path} is not a data directory of Flin: it has `{found}`, but no identity; choose an empty directory"
     )]
-    Foreign {
-        /// The directory.
-        path: PathBuf,
-        /// A file found in it.
-        found: String,
-    },
+    Foreign { path: PathBuf, found: String },
     /// A newer version of Flin wrote it.
     #[error(
-        "the data directory {} has format {found}, this version reads up to {}; start the newer \
+        "the data directory {path} has format {found}, this version reads up to {}; start the newer \
          version of Flin again",
-        path.display(), FeatureLevel::NEWEST
+        FeatureLevel::NEWEST
     )]
-    Newer {
-        /// The directory.
-        path: PathBuf,
-        /// Its format.
-        found: FeatureLevel,
-    },
+    Newer { path: PathBuf, found: FeatureLevel },
     /// A node tried to open the directory of an embedded database.
-    #[error(
-        "{} has the data of an embedded database, not of a node; choose another directory",
-        path.display()
-    )]
-    Embedded {
-        /// The directory.
-        path: PathBuf,
-    },
+    #[error("{path} has the data of an embedded database, not of a node; choose another directory")]
+    Embedded { path: PathBuf },
     /// An embedded database was to be opened in the directory of a node.
     #[error(
-        "{} has the data of a Flin node, not of an embedded database; choose another directory",
-        path.display()
+        "{path} has the data of a Flin node, not of an embedded database; choose another directory"
     )]
-    NodeData {
-        /// The directory.
-        path: PathBuf,
-    },
+    NodeData { path: PathBuf },
     /// The identity file is damaged.
-    #[error("the identity file {} is damaged: {what}", path.display())]
-    BadIdentity {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        what: String,
-    },
+    #[error("the identity file {path} is damaged: {what}")]
+    BadIdentity { path: PathBuf, what: String },
     /// The directory already has another identity.
     #[error(
-        "the data directory {} belongs to node {} of cluster {}, not to node {} of cluster {}",
-        path.display(), present.node_id, present.cluster_id, wanted.node_id, wanted.cluster_id
+        "the data directory {path} belongs to node {} of cluster {}, not to node {} of cluster {}",
+        present.node_id, present.cluster_id, wanted.node_id, wanted.cluster_id
     )]
-    OtherIdentity {
-        /// The directory.
-        path: PathBuf,
-        /// The identity that it has.
-        present: Identity,
-        /// The identity that it should get.
-        wanted: Identity,
-    },
-    /// The file system returned an error.
-    #[error("{act} {}", path.display())]
-    Disk {
-        /// The attempted operation.
-        act: &'static str,
-        /// Its file or directory.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
+    OtherIdentity { path: PathBuf, present: Identity, wanted: Identity },
+    /// The file system returned an error for the operation `act` on a file or directory.
+    #[error("{act} {path}")]
+    Disk { act: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// A data directory that this process has locked. Dropping it unlocks the directory.
-#[derive(Debug)]
+/// The data directory of a node that this process has locked. Dropping it unlocks the directory.
+#[derive(Debug, derive_more::Deref)]
 pub struct DataDir {
-    path: PathBuf,
+    #[deref]
+    dir: LockedDir,
     identity: Option<Identity>,
     emptied: bool,
-    _lock: Lock,
 }
 
-/// The lock of a directory: an `flock` on an open file, which the kernel releases when the process ends.
+/// What the directories of nodes and of embedded databases have in common: the lock, and the layout.
 #[derive(Debug)]
-struct Lock(File);
+pub struct LockedDir {
+    path: PathBuf,
+    /// It has an `flock`, which the kernel releases when the process ends.
+    lock: File,
+}
 
-impl Drop for Lock {
+impl LockedDir {
+    /// The path of the directory.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The directory of the log.
+    pub fn log_dir(&self) -> PathBuf {
+        self.path.join(LOG)
+    }
+
+    /// The directory of the engine.
+    pub fn state_dir(&self) -> PathBuf {
+        self.path.join(STATE)
+    }
+}
+
+impl Drop for LockedDir {
     /// Closing the file is not enough: a child process that is just being started has it open too,
     /// until it executes its program.
     fn drop(&mut self) {
-        let _ = rustix::fs::flock(&self.0, FlockOperation::Unlock);
+        let _ = rustix::fs::flock(&self.lock, FlockOperation::Unlock);
     }
 }
 
@@ -169,9 +148,9 @@ impl DataDir {
     ///
     /// # Errors
     /// See [`DataDirError`]. A directory that is refused is not changed.
-    pub fn open(path: impl AsRef<Path>) -> Result<DataDir, DataDirError> {
+    pub fn open(path: impl AsRef<Path>) -> Result<DataDir> {
         let path = path.as_ref().to_path_buf();
-        let lock = create_and_lock(&path)?;
+        let dir = create_and_lock(&path)?;
         let emptied = empty_if_retired(&path)?;
         let identity = match read_owner(&path)? {
             None => None,
@@ -179,32 +158,15 @@ impl DataDir {
             Some(Owner::Embedded(_)) => return Err(DataDirError::Embedded { path }),
         };
         create_subdirs(&path)?;
-        Ok(DataDir { path, identity, emptied, _lock: lock })
+        Ok(DataDir { dir, identity, emptied })
     }
 
     /// Locks the directory at `path` without reading its identity. It is only good for being [retired](Self::retire).
     ///
     /// # Errors
     /// [`DataDirError::InUse`], or an error of the disk.
-    pub fn lock_damaged(path: impl AsRef<Path>) -> Result<DataDir, DataDirError> {
-        let path = path.as_ref().to_path_buf();
-        let lock = take_lock(&path)?;
-        Ok(DataDir { path, identity: None, emptied: false, _lock: lock })
-    }
-
-    /// The path of the directory.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// The directory of the shared log.
-    pub fn log_dir(&self) -> PathBuf {
-        self.path.join(LOG)
-    }
-
-    /// The directory of the engine.
-    pub fn state_dir(&self) -> PathBuf {
-        self.path.join(STATE)
+    pub fn lock_damaged(path: impl AsRef<Path>) -> Result<DataDir> {
+        Ok(DataDir { dir: take_lock(path.as_ref())?, identity: None, emptied: false })
     }
 
     /// The node that the directory belongs to; `None` if it is new.
@@ -222,7 +184,7 @@ impl DataDir {
         cluster_id: ClusterId,
         node_id: NodeId,
         format: FeatureLevel,
-    ) -> Result<(), DataDirError> {
+    ) -> Result<()> {
         let wanted = Identity { cluster_id, node_id, format };
         match self.identity {
             Some(it) if (it.cluster_id, it.node_id) == (cluster_id, node_id) => return Ok(()),
@@ -239,7 +201,7 @@ impl DataDir {
 
     /// Marks the directory with a newer format, durably: from now on, versions that do not know it refuse the directory.
     /// A newer mark stays. The directory has an identity.
-    pub fn raise_format(&self, format: FeatureLevel) -> Result<(), DataDirError> {
+    pub fn raise_format(&self, format: FeatureLevel) -> Result<()> {
         match read_owner(&self.path)? {
             Some(Owner::Node(identity)) if identity.format < format => {
                 write_identity_file(&self.path, Identity { format, ..identity })
@@ -254,35 +216,35 @@ impl DataDir {
     }
 
     /// The nonce with which the node asked to join its cluster; `None` if it never asked, or is a member.
-    pub fn nonce(&self) -> Result<Option<String>, DataDirError> {
+    pub fn nonce(&self) -> Result<Option<String>> {
         let file = self.path.join(JOINING);
         if_exists(fs::read_to_string(&file)).map_err(failed("read", &file))
     }
 
     /// Saves the nonce with which the node is about to ask to join its cluster. It is durable on return.
-    pub fn save_nonce(&self, nonce: &str) -> Result<(), DataDirError> {
+    pub fn save_nonce(&self, nonce: &str) -> Result<()> {
         write_atomically(&self.path, JOINING, nonce, "write the nonce in")
     }
 
     /// Removes the nonce, after the node has an identity. It is no error if there is none.
-    pub fn clear_nonce(&self) -> Result<(), DataDirError> {
+    pub fn clear_nonce(&self) -> Result<()> {
         remove(&self.path.join(JOINING))?;
         sync_dir(&self.path)
     }
 
     /// Marks the directory as retired, durably: the next process that opens it deletes all data.
-    pub fn retire(&self) -> Result<(), DataDirError> {
+    pub fn retire(&self) -> Result<()> {
         self.retire_with_nonce("")
     }
 
     /// As [`Self::retire`], but the emptied directory has a `nonce`. So its node joins the cluster, and never forms one under its
     /// old id.
-    pub fn retire_with_nonce(&self, nonce: &str) -> Result<(), DataDirError> {
+    pub fn retire_with_nonce(&self, nonce: &str) -> Result<()> {
         write_atomically(&self.path, RETIRED, nonce, "write the mark in")
     }
 
     /// Marks the directory, durably. `cause` is for people, and a crash or a full disk may lose it.
-    pub fn mark(&self, mark: Mark, cause: &str) -> Result<(), DataDirError> {
+    pub fn mark(&self, mark: Mark, cause: &str) -> Result<()> {
         let path = self.path.join(mark.file());
         let write = || {
             let mut file = File::create(&path)?;
@@ -302,17 +264,17 @@ impl DataDir {
 }
 
 /// Creates the directory if it is missing, and locks it unless it is foreign.
-fn create_and_lock(path: &Path) -> Result<Lock, DataDirError> {
+fn create_and_lock(path: &Path) -> Result<LockedDir> {
     fs::create_dir_all(path).map_err(failed("create the data directory", path))?;
     refuse_foreign(path)?;
-    let lock = take_lock(path)?;
+    let dir = take_lock(path)?;
     // Another process may have used the directory before it was locked.
     refuse_foreign(path)?;
-    Ok(lock)
+    Ok(dir)
 }
 
 /// Creates the directories of log and engine.
-fn create_subdirs(path: &Path) -> Result<(), DataDirError> {
+fn create_subdirs(path: &Path) -> Result<()> {
     for name in [LOG, STATE] {
         let dir = path.join(name);
         fs::create_dir_all(&dir).map_err(failed("create", &dir))?;
@@ -321,12 +283,7 @@ fn create_subdirs(path: &Path) -> Result<(), DataDirError> {
 }
 
 /// As [`disk::write_durably`], with an error of its own for each of the two steps.
-fn write_atomically(
-    path: &Path,
-    name: &str,
-    text: &str,
-    act: &'static str,
-) -> Result<(), DataDirError> {
+fn write_atomically(path: &Path, name: &str, text: &str, act: &'static str) -> Result<()> {
     disk::replace_file(&path.join(name), text.as_bytes()).map_err(failed(act, path))?;
     sync_dir(path)
 }
@@ -334,9 +291,8 @@ fn write_atomically(
 /// Deletes all files of Flin from a retired directory. The mark is deleted last, so that this is
 /// repeated after a crash. Other files stay, and are reported as foreign when the directory is
 /// opened.
-fn empty_if_retired(path: &Path) -> Result<bool, DataDirError> {
-    let mark = path.join(RETIRED);
-    if !mark.try_exists().map_err(failed("read the data directory", path))? {
+fn empty_if_retired(path: &Path) -> Result<bool> {
+    if !has_file(path, RETIRED)? {
         return Ok(false);
     }
 
@@ -357,6 +313,7 @@ fn empty_if_retired(path: &Path) -> Result<bool, DataDirError> {
     files.extend([draft(JOINING), draft(IDENTITY), file(IDENTITY)]);
     files.iter().try_for_each(|file| remove(file))?;
 
+    let mark = file(RETIRED);
     let nonce = fs::read_to_string(&mark).map_err(failed("read", &mark))?;
     if !nonce.is_empty() {
         write_atomically(path, JOINING, &nonce, "write the nonce in")?;
@@ -368,18 +325,16 @@ fn empty_if_retired(path: &Path) -> Result<bool, DataDirError> {
 }
 
 /// Removes a file if it exists.
-fn remove(file: &Path) -> Result<(), DataDirError> {
+fn remove(file: &Path) -> Result<()> {
     if_exists(fs::remove_file(file)).map(drop).map_err(failed("remove", file))
 }
 
 /// Refuses a directory that has files, but no identity of Flin.
-fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
-    let unreadable = || failed("read the data directory", path);
-    for name in [IDENTITY, RETIRED] {
-        if path.join(name).try_exists().map_err(unreadable())? {
-            return Ok(());
-        }
+fn refuse_foreign(path: &Path) -> Result<()> {
+    if has_file(path, IDENTITY)? || has_file(path, RETIRED)? {
+        return Ok(());
     }
+    let unreadable = || failed("read the data directory", path);
     for entry in fs::read_dir(path).map_err(unreadable())? {
         let name = entry.map_err(unreadable())?.file_name().to_string_lossy().into_owned();
         let is_allowed = match name.as_str() {
@@ -395,7 +350,11 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     Ok(())
 }
 
-fn is_empty_dir(path: &Path) -> Result<bool, DataDirError> {
+fn has_file(path: &Path, name: &str) -> Result<bool> {
+    path.join(name).try_exists().map_err(failed("read the data directory", path))
+}
+
+fn is_empty_dir(path: &Path) -> Result<bool> {
     match fs::read_dir(path) {
         Ok(mut entries) => Ok(entries.next().is_none()),
         Err(error) if error.kind() == ErrorKind::NotADirectory => Ok(false),
@@ -403,19 +362,19 @@ fn is_empty_dir(path: &Path) -> Result<bool, DataDirError> {
     }
 }
 
-fn take_lock(path: &Path) -> Result<Lock, DataDirError> {
+fn take_lock(path: &Path) -> Result<LockedDir> {
     let lock_path = path.join(LOCK);
     let mut options = OpenOptions::new();
     let lock = options.read(true).write(true).create(true).truncate(false).open(&lock_path);
     let lock = lock.map_err(failed("open the lock file", &lock_path))?;
     match rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(Lock(lock)),
+        Ok(()) => Ok(LockedDir { path: path.to_path_buf(), lock }),
         Err(Errno::WOULDBLOCK) => Err(DataDirError::InUse { path: path.to_path_buf() }),
         Err(error) => Err(failed("lock", &lock_path)(error.into())),
     }
 }
 
-fn sync_dir(path: &Path) -> Result<(), DataDirError> {
+fn sync_dir(path: &Path) -> Result<()> {
     disk::sync_dir(path).map_err(failed("sync the data directory", path))
 }
 

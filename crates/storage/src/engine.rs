@@ -33,7 +33,7 @@ impl EngineError {
 }
 
 /// The result of everything that touches an engine.
-pub type Result<T> = std::result::Result<T, EngineError>;
+pub type Result<T, E = EngineError> = std::result::Result<T, E>;
 
 /// The keys from the first one on, and before the second one.
 pub type KeyRange = (Vec<u8>, Vec<u8>);
@@ -76,37 +76,19 @@ pub trait Reader {
     }
 }
 
-/// One change in a write batch.
+/// One change in a write batch. Keys are whole engine keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum Edit {
     /// Sets `key` to `value`.
-    Put {
-        /// The whole engine key.
-        key: Bytes,
-        /// Its new value.
-        value: Bytes,
-    },
+    Put { key: Bytes, value: Bytes },
     /// Removes `key`; removing an absent key is no error.
-    Delete {
-        /// The whole engine key.
-        key: Bytes,
-    },
+    Delete { key: Bytes },
     /// Removes every key with `from <= key < to`. A batch that removes records in this way removes their indexes too.
-    DeleteRange {
-        /// The first key removed.
-        from: Bytes,
-        /// The first key kept.
-        to: Bytes,
-    },
+    DeleteRange { from: Bytes, to: Bytes },
     /// Sets or removes the record of a user key. The engine changes the indexes for `SCAN` and expiry to match.
-    Record {
-        /// The whole engine key.
-        key: Bytes,
-        /// The new record.
-        value: Option<Bytes>,
-        /// What the indexes have for the old one, so that the engine need not read it.
-        replaced: IndexEntry,
-    },
+    /// `replaced` is what they have for the old record, so that the engine need not read it.
+    Record { key: Bytes, value: Option<Bytes>, replaced: IndexEntry },
 }
 
 /// What the indexes store of a record. The default is that of an absent one.

@@ -59,103 +59,47 @@ pub enum GroupRecord {
 
 /// One change of the log. A batch of them is one record: after a crash all or none is there.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum LogEdit {
-    /// Begins to host `group` as `replica`; its log is empty after `index` and `term`.
-    Create {
-        /// The group.
-        group: GroupId,
-        /// This node's replica of it.
-        replica: ReplicaId,
-        /// The index before the first entry to come.
-        index: LogIndex,
-        /// The term of `index`.
-        term: Term,
-    },
-    /// Appends `entries`, contiguous and ascending; entries of the log from the first one's index on
-    /// are replaced.
-    Append {
-        /// The group.
-        group: GroupId,
-        /// At least one entry.
-        entries: Vec<Entry>,
-    },
+    /// Begins to host `group` as `replica`; its log is empty after `index`, which has `term`.
+    Create { group: GroupId, replica: ReplicaId, index: LogIndex, term: Term },
+    /// Appends `entries`: at least one, contiguous and ascending. Entries of the log from the first
+    /// one's index on are replaced.
+    Append { group: GroupId, entries: Vec<Entry> },
     /// Replaces the hard state.
-    HardState {
-        /// The group.
-        group: GroupId,
-        /// Its new hard state.
-        state: HardState,
-    },
+    HardState { group: GroupId, state: HardState },
     /// Removes the entries up to and including `index`, which is in the log. The engine must have persisted
     /// their effects.
-    Compact {
-        /// The group.
-        group: GroupId,
-        /// The last index forgotten.
-        index: LogIndex,
-    },
-    /// Removes every entry: the log is empty after `index` and `term`, as after a snapshot. The hard
+    Compact { group: GroupId, index: LogIndex },
+    /// Removes every entry: the log is empty after `index`, which has `term`, as after a snapshot. The hard
     /// state stays.
-    Reset {
-        /// The group.
-        group: GroupId,
-        /// The index before the first entry to come.
-        index: LogIndex,
-        /// The term of `index`.
-        term: Term,
-    },
+    Reset { group: GroupId, index: LogIndex, term: Term },
     /// Ends the hosting of `group` by `replica` and leaves a tombstone.
-    Remove {
-        /// The group.
-        group: GroupId,
-        /// The replica that is no more.
-        replica: ReplicaId,
-    },
+    Remove { group: GroupId, replica: ReplicaId },
 }
+
+/// The result of everything that touches the log.
+pub type Result<T, E = LogError> = std::result::Result<T, E>;
 
 /// Why the log could not do what was asked.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum LogError {
-    /// The entries asked for were compacted; the reader needs a snapshot.
+    /// The entry at `index` was compacted, and `first` is the first one still there; the reader needs a snapshot.
     #[error("index {index} of group {group} is compacted, the log begins after {first}")]
-    Compacted {
-        /// The group.
-        group: GroupId,
-        /// The index asked for.
-        index: LogIndex,
-        /// The first index still there.
-        first: LogIndex,
-    },
-    /// The entries asked for are beyond the end.
+    Compacted { group: GroupId, index: LogIndex, first: LogIndex },
+    /// The entry at `index` is beyond the `last` one.
     #[error("index {index} of group {group} is beyond the end of the log, {last}")]
-    Unavailable {
-        /// The group.
-        group: GroupId,
-        /// The index asked for.
-        index: LogIndex,
-        /// The last index there.
-        last: LogIndex,
-    },
+    Unavailable { group: GroupId, index: LogIndex, last: LogIndex },
     /// An edit that contradicts the log, a bug of the caller; nothing was written.
     #[error("refused log edit: {0}")]
     Refused(String),
-    /// Bytes that were durable cannot be read back. The node must not vote or serve with them.
+    /// Bytes that were durable cannot be read back; `place` has the file and offset. The node must not vote or serve with them.
     #[error("corrupt log at {place}: {what}")]
-    Corrupt {
-        /// The file and offset.
-        place: String,
-        /// What was found there.
-        what: String,
-    },
-    /// The disk failed. After a failed write or sync nothing more is accepted: restart the node.
+    Corrupt { place: String, what: String },
+    /// The disk failed in the attempt to `act`. After a failed write or sync nothing more is accepted: restart the node.
     #[error("{act}")]
-    Disk {
-        /// What was attempted.
-        act: String,
-        /// The cause.
-        #[source]
-        source: std::io::Error,
-    },
+    Disk { act: String, source: std::io::Error },
 }
 
 /// What a compaction drops of a log that has reached `limit_bytes`: the oldest quarter.
@@ -167,10 +111,10 @@ pub fn compacted_bytes(limit_bytes: u64) -> u64 {
 pub trait Log: Send + Sync + 'static {
     /// Writes `edits` as one record, applied in order. Readers see them at once; they are durable after
     /// the next [`Log::sync`].
-    fn write(&self, edits: &[LogEdit]) -> Result<(), LogError>;
+    fn write(&self, edits: &[LogEdit]) -> Result<()>;
 
     /// Returns once everything written is on stable storage: one fdatasync, however many groups wrote.
-    fn sync(&self) -> Result<(), LogError>;
+    fn sync(&self) -> Result<()>;
 
     /// Every group that was ever created here, with its last record.
     fn groups(&self) -> Vec<(GroupId, GroupRecord)>;
@@ -185,7 +129,7 @@ pub trait Log: Send + Sync + 'static {
     fn last_index(&self, group: GroupId) -> LogIndex;
 
     /// The term of `index`, which is from `first_index - 1` to `last_index`.
-    fn term(&self, group: GroupId, index: LogIndex) -> Result<Term, LogError>;
+    fn term(&self, group: GroupId, index: LogIndex) -> Result<Term>;
 
     /// The entries `from <= index < to`, cut short once they exceed `bytes_max`, but at least one.
     fn entries(
@@ -194,7 +138,7 @@ pub trait Log: Send + Sync + 'static {
         from: LogIndex,
         to: LogIndex,
         bytes_max: u64,
-    ) -> Result<Vec<Entry>, LogError>;
+    ) -> Result<Vec<Entry>>;
 
     /// As [`Log::entries`], but ends before the first entry for which it would wait for the disk, so there may be none. That
     /// entry and the next ones are read in the background, for a later call.
@@ -204,7 +148,7 @@ pub trait Log: Send + Sync + 'static {
         from: LogIndex,
         to: LogIndex,
         bytes_max: u64,
-    ) -> Result<Vec<Entry>, LogError>;
+    ) -> Result<Vec<Entry>>;
 
     /// Bytes of segment files on disk.
     fn size_bytes(&self) -> u64;
@@ -212,10 +156,10 @@ pub trait Log: Send + Sync + 'static {
     /// Deletes segments without live records, after the few live records of the oldest ones are copied to the
     /// newest one, until the log is within its size limit or nothing more can be deleted. Call it after
     /// [`LogEdit::Compact`]. Durable on return.
-    fn reclaim(&self) -> Result<(), LogError>;
+    fn reclaim(&self) -> Result<()>;
 
     /// As [`Log::reclaim`], with another size limit.
-    fn reclaim_within(&self, bytes_max: u64) -> Result<(), LogError>;
+    fn reclaim_within(&self, bytes_max: u64) -> Result<()>;
 
     /// What has to be compacted so that only the newest segments of at most `kept_bytes` are needed: the last entry of
     /// each group that is in an older one.

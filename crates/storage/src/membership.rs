@@ -33,26 +33,14 @@ pub struct Configuration {
 
 /// One step from a configuration to the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum ConfigurationChange {
-    /// Adds a replica that receives the log and does not vote.
-    AddLearner {
-        /// The new replica; its id was never used before.
-        replica: ReplicaId,
-        /// Its node.
-        node: NodeId,
-    },
+    /// Adds a replica on `node` that receives the log and does not vote. Its id was never used before.
+    AddLearner { replica: ReplicaId, node: NodeId },
     /// Removes a replica that does not vote.
-    RemoveLearner {
-        /// The learner.
-        replica: ReplicaId,
-    },
-    /// Enters a joint configuration, in which learners are promoted and voters removed.
-    Exchange {
-        /// Learners that become voters.
-        promote: BTreeSet<ReplicaId>,
-        /// Voters that are removed at the end of the joint configuration.
-        remove: BTreeSet<ReplicaId>,
-    },
+    RemoveLearner { replica: ReplicaId },
+    /// Enters a joint configuration, in which the learners in `promote` become voters. The voters in `remove` go at its end.
+    Exchange { promote: BTreeSet<ReplicaId>, remove: BTreeSet<ReplicaId> },
     /// Leaves the joint configuration.
     LeaveJoint,
 }

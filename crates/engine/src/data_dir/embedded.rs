@@ -1,13 +1,13 @@
 //! The data directory of an embedded database. It has a log and an engine like that of a node.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use flin_storage::feature_level::FeatureLevel;
 
 use super::identity::{EMBEDDED_LINE, ROWS};
 use super::{
-    DataDirError, IDENTITY, JOINING, LOG, Lock, Owner, RETIRED, STATE, TITLE, create_and_lock,
-    create_subdirs, failed, is_empty_dir, read_owner, write_atomically,
+    DataDirError, IDENTITY, JOINING, LockedDir, Owner, RETIRED, Result, TITLE, create_and_lock,
+    create_subdirs, failed, has_file, is_empty_dir, read_owner, write_atomically,
 };
 use crate::disk::sync_dir;
 
@@ -15,11 +15,8 @@ use crate::disk::sync_dir;
 const FORMAT: FeatureLevel = FeatureLevel::FOURTH;
 
 /// The directory of an embedded database that this process has locked. Dropping it unlocks the directory.
-#[derive(Debug)]
-pub struct EmbeddedDir {
-    path: PathBuf,
-    _lock: Lock,
-}
+#[derive(Debug, derive_more::Deref)]
+pub struct EmbeddedDir(LockedDir);
 
 impl EmbeddedDir {
     /// Locks the directory at `path`. If it is new, it is created and marked as that of an embedded
@@ -27,16 +24,13 @@ impl EmbeddedDir {
     ///
     /// # Errors
     /// See [`DataDirError`]. A directory that is refused is not changed.
-    pub fn open(path: impl AsRef<Path>) -> Result<EmbeddedDir, DataDirError> {
+    pub fn open(path: impl AsRef<Path>) -> Result<EmbeddedDir> {
         let path = path.as_ref().to_path_buf();
-        let lock = create_and_lock(&path)?;
+        let dir = create_and_lock(&path)?;
         // A node that is joining its cluster, or was removed from it, owns the directory without an
         // identity.
-        for name in [JOINING, RETIRED] {
-            let exists = path.join(name).try_exists();
-            if exists.map_err(failed("read the data directory", &path))? {
-                return Err(DataDirError::NodeData { path });
-            }
+        if has_file(&path, JOINING)? || has_file(&path, RETIRED)? {
+            return Err(DataDirError::NodeData { path });
         }
         match read_owner(&path)? {
             Some(Owner::Embedded(_)) => {}
@@ -44,14 +38,14 @@ impl EmbeddedDir {
             None => write_identity(&path, FeatureLevel::FIRST)?,
         }
         create_subdirs(&path)?;
-        Ok(EmbeddedDir { path, _lock: lock })
+        Ok(EmbeddedDir(dir))
     }
 
     /// The newest format that its rows may have in a backup. Only a restore raises it.
     ///
     /// # Errors
     /// If the mark cannot be read.
-    pub fn format_of_rows(&self) -> Result<FeatureLevel, DataDirError> {
+    pub fn format_of_rows(&self) -> Result<FeatureLevel> {
         Ok(self.formats()?[1])
     }
 
@@ -59,7 +53,7 @@ impl EmbeddedDir {
     ///
     /// # Errors
     /// If the mark cannot be written.
-    pub fn raise_format(&self, rows: FeatureLevel) -> Result<(), DataDirError> {
+    pub fn raise_format(&self, rows: FeatureLevel) -> Result<()> {
         match self.formats()? {
             // A process may have been killed before the mark was durable.
             [FORMAT, marked] if marked >= rows => {
@@ -69,28 +63,11 @@ impl EmbeddedDir {
         }
     }
 
-    fn formats(&self) -> Result<[FeatureLevel; 2], DataDirError> {
-        let owner = read_owner(&self.path)?;
-        Ok(if let Some(Owner::Embedded(formats)) = owner {
-            formats
-        } else {
-            [FeatureLevel::FIRST; 2]
-        })
-    }
-
-    /// The path of the directory.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// The directory of the log.
-    pub fn log_dir(&self) -> PathBuf {
-        self.path.join(LOG)
-    }
-
-    /// The directory of the engine.
-    pub fn state_dir(&self) -> PathBuf {
-        self.path.join(STATE)
+    fn formats(&self) -> Result<[FeatureLevel; 2]> {
+        match read_owner(&self.path)? {
+            Some(Owner::Embedded(formats)) => Ok(formats),
+            _ => Ok([FeatureLevel::FIRST; 2]),
+        }
     }
 
     /// Whether the engine's directory is empty, because the database is new or the engine's files
@@ -98,12 +75,12 @@ impl EmbeddedDir {
     ///
     /// # Errors
     /// If it cannot be read.
-    pub fn is_without_state(&self) -> Result<bool, DataDirError> {
+    pub fn is_without_state(&self) -> Result<bool> {
         is_empty_dir(&self.state_dir())
     }
 }
 
-fn write_identity(path: &Path, rows: FeatureLevel) -> Result<(), DataDirError> {
+fn write_identity(path: &Path, rows: FeatureLevel) -> Result<()> {
     let text = format!("{TITLE}\nformat = {FORMAT}\n{EMBEDDED_LINE}\n{ROWS}{rows}\n");
     write_atomically(path, IDENTITY, &text, "write the identity in")
 }

@@ -16,7 +16,7 @@ use std::path::Path;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
 
-use super::{DataDirError, IDENTITY, TITLE, failed, write_atomically};
+use super::{DataDirError, IDENTITY, Result, TITLE, failed, write_atomically};
 use crate::disk::if_exists;
 
 /// The third line of the identity of an embedded database. That of a node has its cluster there.
@@ -45,7 +45,7 @@ pub(super) enum Owner {
     Embedded([FeatureLevel; 2]),
 }
 
-pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>, DataDirError> {
+pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>> {
     let file = path.join(IDENTITY);
     let bytes = if_exists(fs::read(&file)).map_err(failed("read", &file))?;
     let Some(text) = bytes.as_deref().map(String::from_utf8_lossy) else { return Ok(None) };
@@ -81,7 +81,7 @@ pub(super) fn read_owner(path: &Path) -> Result<Option<Owner>, DataDirError> {
     })))
 }
 
-pub(super) fn write_identity_file(path: &Path, identity: Identity) -> Result<(), DataDirError> {
+pub(super) fn write_identity_file(path: &Path, identity: Identity) -> Result<()> {
     let Identity { cluster_id, node_id, format } = identity;
     let text = format!("{TITLE}\nformat = {format}\ncluster = {cluster_id}\nnode = {node_id}\n");
     let text = format!("{text}{CHECKSUM}{}\n", checksum(&text));

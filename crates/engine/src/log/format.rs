@@ -55,6 +55,11 @@ pub(super) enum BadHeader {
 }
 
 impl Header {
+    /// The header of the segment after `previous`, whose records end at `previous_end`. It has no length yet.
+    pub fn after(previous: u64, previous_end: u32) -> Header {
+        Header { sequence: previous + 1, previous, previous_end, length: 0 }
+    }
+
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[..8].copy_from_slice(HEADER_MAGIC);

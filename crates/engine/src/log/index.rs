@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flin_storage::ids::{GroupId, LogIndex, Term};
-use flin_storage::log::{Entry, EntryKind, LogError};
+use flin_storage::log::{Entry, EntryKind, LogError, Result};
 
 use super::locations::{EntryLocation, EntryLocations};
 use super::metadata::{Change, GroupMetadata};
@@ -62,10 +62,8 @@ impl<F> Index<F> {
     /// `change`, and drops the entries that `change` removes. The entries that an append adds
     /// follow by [`Self::push`].
     pub fn update(&mut self, id: GroupId, change: Change, metadata: GroupMetadata) {
-        let group = self
-            .groups
-            .entry(id)
-            .or_insert_with(|| GroupLog::new(metadata, EntryLocations::empty(metadata.base)));
+        let empty = || GroupLog::new(metadata, EntryLocations::empty(metadata.base));
+        let group = self.groups.entry(id).or_insert_with(empty);
         group.metadata = metadata;
         let cached_from = group.locations.len() - group.cached.len() as u64;
         let dropped = |location| remove_live(&mut self.segments, location);
@@ -100,11 +98,6 @@ impl<F> Index<F> {
             self.eviction.added(&data);
             group.cached.push_back((kind, data));
         }
-    }
-
-    /// Evicts cached entries beyond the limit, after entries up to `last` of a group were pushed.
-    pub fn evict(&mut self, id: GroupId, last: LogIndex) {
-        self.eviction.evict(&mut self.groups, id, last);
     }
 
     /// Changes the location of an entry. Returns false if there is no such entry.
@@ -154,7 +147,7 @@ impl<F> Index<F> {
         from: LogIndex,
         to: LogIndex,
         bytes_max: u64,
-    ) -> Result<Vec<EntrySource<F>>, LogError> {
+    ) -> Result<Vec<EntrySource<F>>> {
         if from >= to {
             return Ok(Vec::new());
         }
@@ -186,12 +179,7 @@ impl<F> Index<F> {
     }
 
     /// Checks that `index` is between `first` and the end of the log.
-    pub fn check_range(
-        &self,
-        group: GroupId,
-        first: LogIndex,
-        index: LogIndex,
-    ) -> Result<(), LogError> {
+    pub fn check_range(&self, group: GroupId, first: LogIndex, index: LogIndex) -> Result<()> {
         let last = self.metadata(group).map_or(LogIndex(0), |metadata| metadata.last);
         if index < first {
             return Err(LogError::Compacted { group, index, first: self.base(group).next() });
@@ -270,14 +258,11 @@ impl GroupLog {
     pub fn check_terms(&self) -> Result<(), String> {
         let GroupMetadata { base, base_term, last_term, .. } = self.metadata;
         let mut previous = base_term;
-        for (location, index) in self.locations.iter().zip(base.0 + 1..) {
-            if location.term < previous {
-                return Err(format!(
-                    "falls from term {previous} to {} at entry {index}",
-                    location.term
-                ));
+        for (&EntryLocation { term, .. }, index) in self.locations.iter().zip(base.0 + 1..) {
+            if term < previous {
+                return Err(format!("falls from term {previous} to {term} at entry {index}"));
             }
-            previous = location.term;
+            previous = term;
         }
         if previous != last_term {
             return Err(format!("ends in term {previous}, and should in {last_term}"));

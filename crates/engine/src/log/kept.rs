@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 
 use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::ids::{GroupId, LogIndex};
-use flin_storage::log::LogError;
+use flin_storage::log::{LogError, Result};
 
 use super::payload::ENTRY_HEADER_BYTES;
 use super::segment::{KEPT_EXTENSION, segment_path};
@@ -28,8 +28,7 @@ impl<D: Disk> SharedLog<D> {
         disk: D,
         dir: &Path,
         options: LogOptions,
-    ) -> Result<(Self, Vec<(u64, PathBuf)>), LogError> {
-        options.validate()?;
+    ) -> Result<(Self, Vec<(u64, PathBuf)>)> {
         let log = recovery::open(disk, dir, &options, set_aside)?;
         let act = format!("list {}", dir.display());
         let names = log.disk.list(dir).map_err(|source| LogError::Disk { act, source })?;
@@ -73,7 +72,7 @@ impl<D: Disk> SharedLog<D> {
     ///
     /// # Errors
     /// As a write.
-    pub fn begin_segment(&self) -> Result<(), LogError> {
+    pub fn begin_segment(&self) -> Result<()> {
         self.rotate(&mut self.writer(), 0)
     }
 
@@ -91,7 +90,7 @@ impl<D: Disk> SharedLog<D> {
     ///
     /// # Errors
     /// Those of the file system.
-    pub fn release_kept(&self, sequence: u64, may_be_overwritten: bool) -> Result<bool, LogError> {
+    pub fn release_kept(&self, sequence: u64, may_be_overwritten: bool) -> Result<bool> {
         let path = self.path_of(sequence).with_extension(KEPT_EXTENSION);
         let has_usual_length = |file: D::File| file.len().ok() == Some(self.pool.segment_bytes());
         if may_be_overwritten && self.disk.open(&path).is_ok_and(has_usual_length) {
@@ -111,7 +110,7 @@ impl<D: Disk> SharedLog<D> {
     ///
     /// # Errors
     /// Those of the file system.
-    pub fn remove_released(&self) -> Result<(), LogError> {
+    pub fn remove_released(&self) -> Result<()> {
         let act = format!("remove a released file in {}", self.dir.display());
         let removed = self.pool.use_released(|path| self.disk.remove(path));
         removed.map(drop).map_err(|source| LogError::Disk { act, source })

@@ -28,10 +28,15 @@ impl EntryLocation {
     pub fn stored_bytes(&self) -> u64 {
         ENTRY_HEADER_BYTES as u64 + u64::from(self.length)
     }
+
+    /// The offset after the entry's data.
+    pub fn end(&self) -> u64 {
+        u64::from(self.offset) + self.stored_bytes()
+    }
 }
 
 /// The locations of the entries `base + 1` and so on.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct EntryLocations {
     base: LogIndex,
     /// How many entries the checkpoint has, from `base + 1` on; zero once the log is replayed.
@@ -50,12 +55,7 @@ impl EntryLocations {
 
     /// `count` entries after `base`, whose locations are not known yet.
     pub fn from_checkpoint(base: LogIndex, count: u64) -> Self {
-        EntryLocations {
-            base,
-            checkpointed: count,
-            replayed: BTreeMap::new(),
-            appended: VecDeque::new(),
-        }
+        EntryLocations { base, checkpointed: count, ..EntryLocations::default() }
     }
 
     /// The number of entries, including those whose location is not known yet.

@@ -45,29 +45,15 @@ impl GroupMetadata {
 }
 
 /// A [`LogEdit`] without the data of its entries.
+///
+/// Records of the log carry the term of a compaction; it is `None` in a [`LogEdit`], and looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    Create {
-        replica: ReplicaId,
-        index: LogIndex,
-        term: Term,
-    },
-    Append {
-        first: LogIndex,
-        first_term: Term,
-        last: LogIndex,
-        last_term: Term,
-    },
+    Create { replica: ReplicaId, index: LogIndex, term: Term },
+    Append { first: LogIndex, first_term: Term, last: LogIndex, last_term: Term },
     HardState(HardState),
-    /// Records of the log carry the term; it is `None` in a [`LogEdit`], and looked up.
-    Compact {
-        index: LogIndex,
-        term: Option<Term>,
-    },
-    Reset {
-        index: LogIndex,
-        term: Term,
-    },
+    Compact { index: LogIndex, term: Option<Term> },
+    Reset { index: LogIndex, term: Term },
     Remove(ReplicaId),
 }
 
@@ -98,13 +84,9 @@ impl Change {
                         ));
                     }
                 }
-                let change = Change::Append {
-                    first: first.index,
-                    first_term: first.term,
-                    last: last.index,
-                    last_term: last.term,
-                };
-                (group, change)
+                let (first_term, last_term) = (first.term, last.term);
+                let (first, last) = (first.index, last.index);
+                (group, Change::Append { first, first_term, last, last_term })
             }
         })
     }
@@ -129,10 +111,10 @@ pub(super) fn apply(
         return Err(format!("group {group} is not hosted here"));
     };
 
+    let GroupMetadata { base, last: end, .. } = metadata;
     let changed = match change {
         Change::Create { .. } => unreachable!("handled above"),
         Change::Append { first, first_term, last, last_term } => {
-            let GroupMetadata { base, last: end, .. } = metadata;
             if first <= base || first > end.next() {
                 return Err(format!(
                     "append to group {group} at index {first}, its log spans {base}..={end}"
@@ -158,21 +140,17 @@ pub(super) fn apply(
             }
             Ok(GroupMetadata { hard_state: state, ..metadata })
         }
-        Change::Compact { index, .. } if index <= metadata.base => Ok(metadata),
-        Change::Compact { index, term } => {
-            match term.or_else(|| metadata.term(index, term_of)).filter(|_| index <= metadata.last)
-            {
-                Some(term) => Ok(GroupMetadata { base: index, base_term: term, ..metadata }),
-                None => {
-                    let GroupMetadata { base, last, .. } = metadata;
-                    Err(format!(
-                        "compaction of group {group} to index {index}, its log spans {base}..={last}"
-                    ))
-                }
+        Change::Compact { index, .. } if index <= base => Ok(metadata),
+        Change::Compact { index, term } => match term.or_else(|| metadata.term(index, term_of)) {
+            Some(base_term) if index <= end => {
+                Ok(GroupMetadata { base: index, base_term, ..metadata })
             }
-        }
-        Change::Reset { index, .. } if index < metadata.base => {
-            Err(format!("reset of group {group} to index {index}, compacted to {}", metadata.base))
+            _ => Err(format!(
+                "compaction of group {group} to index {index}, its log spans {base}..={end}"
+            )),
+        },
+        Change::Reset { index, .. } if index < base => {
+            Err(format!("reset of group {group} to index {index}, compacted to {base}"))
         }
         Change::Reset { index, term } => Ok(without_entries(metadata, index, term)),
         Change::Remove(removed) if removed == replica => {

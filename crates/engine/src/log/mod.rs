@@ -45,7 +45,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLoc
 use flin_mutant::{Bug, is_active};
 use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::ids::{GroupId, LogIndex, Term};
-use flin_storage::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
+use flin_storage::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError, Result};
 
 use self::end_marker::{EndMarker, Position};
 use self::index::Index;
@@ -87,7 +87,7 @@ impl Default for LogOptions {
 }
 
 impl LogOptions {
-    fn validate(&self) -> Result<(), LogError> {
+    fn validate(&self) -> Result<()> {
         let LogOptions { segment_bytes, budget_bytes, .. } = self;
         if !SEGMENT_BYTES.contains(segment_bytes) {
             let (min, max) = SEGMENT_BYTES.into_inner();
@@ -132,8 +132,7 @@ impl<D: Disk> SharedLog<D> {
     /// [`LogError::Corrupt`] if durable data is damaged or missing, [`LogError::Disk`] if the disk
     /// fails or a newer version of Flin wrote the log, [`LogError::Refused`] if the options are
     /// invalid.
-    pub fn open(disk: D, dir: &Path, options: LogOptions) -> Result<Self, LogError> {
-        options.validate()?;
+    pub fn open(disk: D, dir: &Path, options: LogOptions) -> Result<Self> {
         recovery::open(disk, dir, &options, D::remove)
     }
 
@@ -184,7 +183,7 @@ impl<D: Disk> SharedLog<D> {
     }
 
     /// Returns an error if the log has stopped.
-    fn check(&self) -> Result<(), LogError> {
+    fn check(&self) -> Result<()> {
         let Some(failed) = self.stopped.get() else { return Ok(()) };
         let act = "use the log, which stopped after an error; restart the node".to_owned();
         let source = io::Error::other(format!("an earlier attempt to {failed} failed"));
@@ -199,13 +198,10 @@ impl<D: Disk> SharedLog<D> {
     }
 
     /// Makes `segment` durable up to `position`, unless it is already.
-    fn sync_segment(&self, segment: &Segment<D::File>, position: u32) -> Result<(), LogError> {
+    fn sync_segment(&self, segment: &Segment<D::File>, position: u32) -> Result<()> {
         let _one_at_a_time = self.syncing.lock().expect("no thread panicked in a sync");
         self.check()?;
-        if segment.synced() >= position {
-            return Ok(());
-        }
-        if is_active(Bug::SkipSync) {
+        if segment.synced() >= position || is_active(Bug::SkipSync) {
             return Ok(());
         }
         let synced = segment.file.sync_data();
@@ -220,11 +216,11 @@ impl<D: Disk> SharedLog<D> {
 }
 
 impl<D: Disk> Log for SharedLog<D> {
-    fn write(&self, edits: &[LogEdit]) -> Result<(), LogError> {
+    fn write(&self, edits: &[LogEdit]) -> Result<()> {
         self.write_edits(edits)
     }
 
-    fn sync(&self) -> Result<(), LogError> {
+    fn sync(&self) -> Result<()> {
         let (segment, position) = {
             let writer = self.writer();
             (Arc::clone(&writer.active), writer.position)
@@ -249,7 +245,7 @@ impl<D: Disk> Log for SharedLog<D> {
         self.index().metadata(group).map_or(LogIndex(0), |metadata| metadata.last)
     }
 
-    fn term(&self, group: GroupId, index: LogIndex) -> Result<Term, LogError> {
+    fn term(&self, group: GroupId, index: LogIndex) -> Result<Term> {
         self.check()?;
         let log = self.index();
         log.check_range(group, log.base(group), index)?;
@@ -263,10 +259,10 @@ impl<D: Disk> Log for SharedLog<D> {
         from: LogIndex,
         to: LogIndex,
         bytes_max: u64,
-    ) -> Result<Vec<Entry>, LogError> {
+    ) -> Result<Vec<Entry>> {
         self.check()?;
         let sources = self.index().locate_range(group, from, to, bytes_max)?;
-        self.fetch(group, &sources)
+        read::fetch(group, &sources)
     }
 
     fn prefetched_entries(
@@ -275,16 +271,22 @@ impl<D: Disk> Log for SharedLog<D> {
         from: LogIndex,
         to: LogIndex,
         bytes_max: u64,
-    ) -> Result<Vec<Entry>, LogError> {
+    ) -> Result<Vec<Entry>> {
         self.check()?;
-        self.read_prefetched_entries(group, from, to, bytes_max)
+        let index = self.index();
+        let mut sources = index.locate_range(group, from, to, bytes_max)?;
+        if let Some(page_cache) = &self.page_cache {
+            page_cache.cut_at_cold(&index, &mut sources);
+        }
+        drop(index);
+        read::fetch(group, &sources)
     }
 
     fn size_bytes(&self) -> u64 {
         self.index().segments_bytes() + self.pool.size_bytes()
     }
 
-    fn reclaim_within(&self, bytes_max: u64) -> Result<(), LogError> {
+    fn reclaim_within(&self, bytes_max: u64) -> Result<()> {
         self.reclaim_segments(bytes_max)
     }
 
@@ -292,7 +294,7 @@ impl<D: Disk> Log for SharedLog<D> {
         self.index().older_than(kept_bytes)
     }
 
-    fn reclaim(&self) -> Result<(), LogError> {
+    fn reclaim(&self) -> Result<()> {
         self.reclaim_segments(self.budget_bytes)
     }
 }

@@ -13,7 +13,7 @@ use std::thread::{Builder, JoinHandle};
 
 use flin_storage::disk::DiskFile;
 
-use super::index::Index;
+use super::index::{EntrySource, Index};
 use super::segment::{Prefetch, Segment};
 
 /// How many of the newest segments stay cached, for readers that are a little behind.
@@ -67,8 +67,23 @@ impl<F: DiskFile> PageCache<F> {
         }
     }
 
+    /// Ends `sources` before the first one in a sealed segment that is not prefetched, and prefetches from there on.
+    pub fn cut_at_cold(&self, index: &Index<F>, sources: &mut Vec<EntrySource<F>>) {
+        let Some((active, _)) = index.segments.last_key_value() else { return };
+        let sealed = sources.iter().enumerate().filter_map(|(at, source)| match source {
+            EntrySource::Stored(_, _, it) if it.sequence < *active => Some((at, it)),
+            _ => None,
+        });
+        let cold = sealed.clone().find(|(_, segment)| !segment.is_prefetched());
+        if let Some((_, next)) = cold.or(sealed.last()) {
+            let following = index.segments.range(next.sequence..*active);
+            self.prefetch(following.map(|(_, usage)| &usage.segment));
+        }
+        sources.truncate(cold.map_or(usize::MAX, |(at, _)| at));
+    }
+
     /// Queues the first of `segments`, and those that follow it closely.
-    pub fn prefetch<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment<F>>>) {
+    fn prefetch<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment<F>>>) {
         let Some(Running { queue, .. }) = self.running.get_or_init(Running::start) else {
             // Without a thread readers wait for the disk.
             for segment in segments {

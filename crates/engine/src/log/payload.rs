@@ -50,94 +50,82 @@ const MOVED: u8 = 7;
 const CHECKPOINT: u8 = 8;
 const CHECKPOINT_END: u8 = 9;
 
-/// Appends `edit` to `out`, and the offset in `out` of each entry's header to `entry_offsets`.
-/// `base_term` is the term of the group's base after the edit.
-pub(super) fn encode_edit(
-    edit: &LogEdit,
-    base_term: Term,
-    out: &mut Vec<u8>,
-    entry_offsets: &mut Vec<usize>,
-) {
-    match edit {
-        LogEdit::Create { group, replica, index, term } => {
-            put(out, CREATE, *group, &[replica.0, index.0, term.0]);
+/// Appends operations to a payload.
+#[derive(Debug, Default)]
+pub(super) struct Encoder {
+    pub bytes: Vec<u8>,
+    /// The offset in `bytes` of each entry's header.
+    pub entry_offsets: Vec<usize>,
+}
+
+impl Encoder {
+    /// Appends `edit`. `base_term` is the term of the group's base after the edit.
+    pub fn put_edit(&mut self, edit: &LogEdit, base_term: Term) {
+        match *edit {
+            LogEdit::Create { group, replica, index, term } => {
+                self.put(CREATE, group, &[replica.0, index.0, term.0]);
+            }
+            LogEdit::Append { group, ref entries } => self.put_entries(APPEND, group, entries),
+            LogEdit::HardState { group, state } => {
+                self.put(HARD_STATE, group, &[state.term.0, state.vote.0, state.commit.0]);
+            }
+            LogEdit::Compact { group, index } => self.put(COMPACT, group, &[index.0, base_term.0]),
+            LogEdit::Reset { group, index, term } => self.put(RESET, group, &[index.0, term.0]),
+            LogEdit::Remove { group, replica } => self.put(REMOVE, group, &[replica.0]),
         }
-        LogEdit::Append { group, entries } => {
-            put_entries(out, APPEND, *group, entries, entry_offsets)
+    }
+
+    /// Appends entries that are copied from an old segment.
+    pub fn put_moved(&mut self, group: GroupId, entries: &[Entry]) {
+        self.put_entries(MOVED, group, entries);
+    }
+
+    /// Appends a checkpoint: the metadata of all groups.
+    pub fn put_checkpoint(&mut self, groups: impl Iterator<Item = (GroupId, GroupMetadata)>) {
+        for (group, metadata) in groups {
+            let GroupMetadata { record, base, base_term, last, last_term, hard_state } = metadata;
+            let (hosted, replica) = match record {
+                GroupRecord::Hosted(replica) => (1, replica),
+                GroupRecord::Removed(replica) => (0, replica),
+            };
+            self.put(CHECKPOINT, group, &[hosted, replica.0]);
+            self.put_numbers(&[base.0, base_term.0, last.0, last_term.0]);
+            self.put_numbers(&[hard_state.term.0, hard_state.vote.0, hard_state.commit.0]);
         }
-        LogEdit::HardState { group, state } => {
-            put(out, HARD_STATE, *group, &[state.term.0, state.vote.0, state.commit.0]);
+        self.put(CHECKPOINT_END, GroupId(0), &[]);
+    }
+
+    fn put(&mut self, tag: u8, group: GroupId, numbers: &[u64]) {
+        self.bytes.push(tag);
+        self.bytes.extend_from_slice(&group.0.to_le_bytes());
+        self.put_numbers(numbers);
+    }
+
+    fn put_numbers(&mut self, numbers: &[u64]) {
+        for number in numbers {
+            self.bytes.extend_from_slice(&number.to_le_bytes());
         }
-        LogEdit::Compact { group, index } => put(out, COMPACT, *group, &[index.0, base_term.0]),
-        LogEdit::Reset { group, index, term } => put(out, RESET, *group, &[index.0, term.0]),
-        LogEdit::Remove { group, replica } => put(out, REMOVE, *group, &[replica.0]),
     }
-}
 
-/// Appends entries that are copied from an old segment.
-pub(super) fn encode_moved(
-    group: GroupId,
-    entries: &[Entry],
-    out: &mut Vec<u8>,
-    entry_offsets: &mut Vec<usize>,
-) {
-    put_entries(out, MOVED, group, entries, entry_offsets);
-}
-
-/// Appends a checkpoint: the metadata of all groups.
-pub(super) fn encode_checkpoint(
-    groups: impl Iterator<Item = (GroupId, GroupMetadata)>,
-    out: &mut Vec<u8>,
-) {
-    for (group, metadata) in groups {
-        let (hosted, replica) = match metadata.record {
-            GroupRecord::Hosted(replica) => (1, replica),
-            GroupRecord::Removed(replica) => (0, replica),
-        };
-        let GroupMetadata { base, base_term, last, last_term, hard_state: state, .. } = metadata;
-        let log = [base.0, base_term.0, last.0, last_term.0];
-        put(out, CHECKPOINT, group, &[hosted, replica.0]);
-        put_numbers(out, &log);
-        put_numbers(out, &[state.term.0, state.vote.0, state.commit.0]);
-    }
-    put(out, CHECKPOINT_END, GroupId(0), &[]);
-}
-
-fn put(out: &mut Vec<u8>, tag: u8, group: GroupId, numbers: &[u64]) {
-    out.push(tag);
-    out.extend_from_slice(&group.0.to_le_bytes());
-    put_numbers(out, numbers);
-}
-
-fn put_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
-    for number in numbers {
-        out.extend_from_slice(&number.to_le_bytes());
-    }
-}
-
-fn put_entries(
-    out: &mut Vec<u8>,
-    tag: u8,
-    group: GroupId,
-    entries: &[Entry],
-    entry_offsets: &mut Vec<usize>,
-) {
-    let first = entries.first().map_or(0, |entry| entry.index.0);
-    put(out, tag, group, &[first, entries.len() as u64]);
-    for entry in entries {
-        let header = out.len();
-        entry_offsets.push(header);
-        out.extend_from_slice(&[0; 4]);
-        out.extend_from_slice(&entry.term.0.to_le_bytes());
-        out.push(match entry.kind {
-            EntryKind::Command => 0,
-            EntryKind::Configuration => 1,
-        });
-        // The caller refuses records longer than RECORD_BYTES_MAX, so this length is never truncated.
-        out.extend_from_slice(&(entry.data.len() as u32).to_le_bytes());
-        out.extend_from_slice(&entry.data);
-        let crc = entry_checksum(group, entry.index, &out[header + 4..]);
-        out[header..header + 4].copy_from_slice(&crc.to_le_bytes());
+    fn put_entries(&mut self, tag: u8, group: GroupId, entries: &[Entry]) {
+        let first = entries.first().map_or(0, |entry| entry.index.0);
+        self.put(tag, group, &[first, entries.len() as u64]);
+        let out = &mut self.bytes;
+        for entry in entries {
+            let header = out.len();
+            self.entry_offsets.push(header);
+            out.extend_from_slice(&[0; 4]);
+            out.extend_from_slice(&entry.term.0.to_le_bytes());
+            out.push(match entry.kind {
+                EntryKind::Command => 0,
+                EntryKind::Configuration => 1,
+            });
+            // The caller refuses records longer than RECORD_BYTES_MAX, so this length is never truncated.
+            out.extend_from_slice(&(entry.data.len() as u32).to_le_bytes());
+            out.extend_from_slice(&entry.data);
+            let crc = entry_checksum(group, entry.index, &out[header + 4..]);
+            out[header..header + 4].copy_from_slice(&crc.to_le_bytes());
+        }
     }
 }
 
@@ -212,26 +200,16 @@ impl Decoder<'_> {
 
         let changed = |change| Operation::Change { group, change };
         Some(match tag {
-            CREATE => changed(Change::Create {
-                replica: ReplicaId(self.u64()?),
-                index: LogIndex(self.u64()?),
-                term: Term(self.u64()?),
-            }),
+            CREATE => {
+                let replica = ReplicaId(self.u64()?);
+                changed(Change::Create { replica, index: self.index()?, term: self.term()? })
+            }
             HARD_STATE => changed(Change::HardState(self.hard_state()?)),
-            COMPACT => changed(Change::Compact {
-                index: LogIndex(self.u64()?),
-                term: Some(Term(self.u64()?)),
-            }),
-            RESET => {
-                changed(Change::Reset { index: LogIndex(self.u64()?), term: Term(self.u64()?) })
-            }
+            COMPACT => changed(Change::Compact { index: self.index()?, term: Some(self.term()?) }),
+            RESET => changed(Change::Reset { index: self.index()?, term: self.term()? }),
             REMOVE => changed(Change::Remove(ReplicaId(self.u64()?))),
-            APPEND => {
-                Operation::Append { group, first: LogIndex(self.u64()?), entries: self.entries()? }
-            }
-            MOVED => {
-                Operation::Moved { group, first: LogIndex(self.u64()?), entries: self.entries()? }
-            }
+            APPEND => Operation::Append { group, first: self.index()?, entries: self.entries()? },
+            MOVED => Operation::Moved { group, first: self.index()?, entries: self.entries()? },
             CHECKPOINT => Operation::Checkpoint { group, metadata: self.metadata()? },
             CHECKPOINT_END => Operation::CheckpointEnd,
             _ => return None,
@@ -242,12 +220,16 @@ impl Decoder<'_> {
         self.rest.try_get_u64_le().ok()
     }
 
+    fn index(&mut self) -> Option<LogIndex> {
+        self.u64().map(LogIndex)
+    }
+
+    fn term(&mut self) -> Option<Term> {
+        self.u64().map(Term)
+    }
+
     fn hard_state(&mut self) -> Option<HardState> {
-        Some(HardState {
-            term: Term(self.u64()?),
-            vote: ReplicaId(self.u64()?),
-            commit: LogIndex(self.u64()?),
-        })
+        Some(HardState { term: self.term()?, vote: ReplicaId(self.u64()?), commit: self.index()? })
     }
 
     fn metadata(&mut self) -> Option<GroupMetadata> {
@@ -258,10 +240,10 @@ impl Decoder<'_> {
         };
         Some(GroupMetadata {
             record: record(ReplicaId(self.u64()?)),
-            base: LogIndex(self.u64()?),
-            base_term: Term(self.u64()?),
-            last: LogIndex(self.u64()?),
-            last_term: Term(self.u64()?),
+            base: self.index()?,
+            base_term: self.term()?,
+            last: self.index()?,
+            last_term: self.term()?,
             hard_state: self.hard_state()?,
         })
     }
@@ -308,8 +290,9 @@ mod tests {
             LogEdit::Reset { group, index, term },
             LogEdit::Remove { group, replica },
         ];
-        let (mut bytes, mut entry_offsets) = (Vec::new(), Vec::new());
-        edits.iter().for_each(|edit| encode_edit(edit, term, &mut bytes, &mut entry_offsets));
+        let mut encoder = Encoder::default();
+        edits.iter().for_each(|edit| encoder.put_edit(edit, term));
+        let Encoder { bytes, entry_offsets } = encoder;
         let headers = |lengths: [u32; 2]| {
             let pairs = entry_offsets.iter().zip(lengths);
             pairs.map(|(at, length)| EntryHeader { term, offset: *at as u32, length }).collect()
@@ -335,9 +318,10 @@ mod tests {
 
     #[test]
     fn truncated_payload_is_refused() {
-        let (mut bytes, mut entry_offsets) = (Vec::new(), Vec::new());
+        let mut encoder = Encoder::default();
         let append = LogEdit::Append { group: GroupId(1), entries: vec![entry(6, b"six")] };
-        encode_edit(&append, Term(5), &mut bytes, &mut entry_offsets);
+        encoder.put_edit(&append, Term(5));
+        let bytes = encoder.bytes;
         for cut in 1..bytes.len() {
             assert!(decode(&bytes[..cut]).is_err(), "cut at {cut}");
         }
@@ -353,8 +337,9 @@ mod tests {
             last_term: Term(3),
             hard_state: HardState { term: Term(4), vote: ReplicaId(5), commit: LogIndex(6) },
         };
-        let mut bytes = Vec::new();
-        encode_checkpoint([(GroupId(4), metadata)].into_iter(), &mut bytes);
+        let mut encoder = Encoder::default();
+        encoder.put_checkpoint([(GroupId(4), metadata)].into_iter());
+        let bytes = encoder.bytes;
         let expected =
             vec![Operation::Checkpoint { group: GroupId(4), metadata }, Operation::CheckpointEnd];
         assert_eq!(decode(&bytes), Ok(expected));

@@ -17,17 +17,20 @@ use std::sync::Arc;
 
 use flin_storage::disk::Disk;
 use flin_storage::ids::{GroupId, LogIndex};
-use flin_storage::log::LogError;
+use flin_storage::log::{LogError, Result};
 
 use super::SharedLog;
 use super::index::{EntrySource, Index};
 use super::kept::set_aside;
 use super::locations::EntryLocation;
-use super::payload::encode_moved;
+use super::read::fetch;
 use super::segment::Segment;
 
 /// The most bytes of entries that are moved while other writes wait.
 const MOVE_BYTES_MAX: u64 = 1 << 20;
+
+/// The group and the index from which on entries are still to be moved.
+type Cursor = (GroupId, LogIndex);
 
 /// Consecutive entries of one group that are moved together.
 struct Run<F> {
@@ -36,7 +39,7 @@ struct Run<F> {
 }
 
 impl<D: Disk> SharedLog<D> {
-    pub(super) fn reclaim_segments(&self, budget_bytes: u64) -> Result<(), LogError> {
+    pub(super) fn reclaim_segments(&self, budget_bytes: u64) -> Result<()> {
         self.check()?;
         // Entries that this call moves itself are not moved again.
         let newest = self.writer().active.sequence;
@@ -51,7 +54,7 @@ impl<D: Disk> SharedLog<D> {
     }
 
     /// Drops the oldest segments as long as they have no live entries.
-    fn drop_dead_segments(&self, budget_bytes: u64) -> Result<(), LogError> {
+    fn drop_dead_segments(&self, budget_bytes: u64) -> Result<()> {
         let dead = {
             let writer = self.writer();
             // The records that made the entries dead must be durable before the entries are gone.
@@ -72,7 +75,7 @@ impl<D: Disk> SharedLog<D> {
 
     /// Copies the live entries of all segments up to `limit` into the active one. Other writes can
     /// go on in between.
-    fn move_entries(&self, limit: u64) -> Result<(), LogError> {
+    fn move_entries(&self, limit: u64) -> Result<()> {
         let mut cursor = Some((GroupId(0), LogIndex(0)));
         while let Some(from) = cursor {
             let mut writer = self.writer();
@@ -86,8 +89,8 @@ impl<D: Disk> SharedLog<D> {
             writer.begin_record();
             let mut moved = Vec::new();
             for run in runs {
-                let entries = self.fetch(run.group, &run.sources)?;
-                encode_moved(run.group, &entries, &mut writer.record, &mut writer.entry_offsets);
+                let entries = fetch(run.group, &run.sources)?;
+                writer.record.put_moved(run.group, &entries);
                 for entry in entries {
                     moved.push((run.group, entry.index, entry.term, entry.data.len() as u32));
                 }
@@ -96,7 +99,7 @@ impl<D: Disk> SharedLog<D> {
             let segment = writer.active.sequence;
             let mut index = self.index_mut();
             for ((group, at, term, length), in_record) in
-                moved.into_iter().zip(&writer.entry_offsets)
+                moved.into_iter().zip(&writer.record.entry_offsets)
             {
                 let offset = offset + *in_record as u32;
                 let location = EntryLocation { term, segment, offset, length };
@@ -128,11 +131,10 @@ impl<F> Index<F> {
     /// Takes out the oldest segments without live entries, but never the newest segment.
     fn take_dead_segments(&mut self) -> Vec<Arc<Segment<F>>> {
         let mut dead = Vec::new();
-        while self.segments.len() > 1 {
-            let oldest = self.segments.first_entry().expect("there are several");
-            if oldest.get().live_entries > 0 {
-                break;
-            }
+        while self.segments.len() > 1
+            && let Some(oldest) = self.segments.first_entry()
+            && oldest.get().live_entries == 0
+        {
             dead.push(oldest.remove().segment);
         }
         dead
@@ -159,11 +161,7 @@ impl<F> Index<F> {
 
     /// Live entries in segments up to `limit`, beginning with the group and index `from`, and where
     /// to continue. There is at least one if any are left.
-    fn entries_to_move(
-        &self,
-        from: (GroupId, LogIndex),
-        limit: u64,
-    ) -> (Vec<Run<F>>, Option<(GroupId, LogIndex)>) {
+    fn entries_to_move(&self, from: Cursor, limit: u64) -> (Vec<Run<F>>, Option<Cursor>) {
         let mut runs: Vec<Run<F>> = Vec::new();
         let mut bytes = 0;
         for (id, group) in self.groups.range(from.0..) {

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
 use flin_mutant::{Bug, is_active};
 use flin_storage::disk::{Disk, DiskFile};
-use flin_storage::log::LogError;
+use flin_storage::log::{LogError, Result};
 
 use super::end_marker::{EndMarker, Position};
 use super::format::{
@@ -47,6 +47,7 @@ struct Opened<F> {
 
 /// The content of a segment, and where its valid records end.
 struct Tail {
+    header: Header,
     bytes: Vec<u8>,
     /// The offset of the first record after the checkpoint.
     start: usize,
@@ -62,7 +63,8 @@ pub(super) fn open<D: Disk>(
     dir: &Path,
     options: &LogOptions,
     discard: fn(&D, &Path) -> io::Result<()>,
-) -> Result<SharedLog<D>, LogError> {
+) -> Result<SharedLog<D>> {
+    options.validate()?;
     let failed = |source| LogError::Disk { act: format!("open the log {}", dir.display()), source };
     disk.create_dir(dir).map_err(failed)?;
     if let Some(parent) = dir.parent() {
@@ -72,7 +74,14 @@ pub(super) fn open<D: Disk>(
     // this sync a power failure could bring its old name back after the file was overwritten.
     disk.sync_dir(dir).map_err(failed)?;
     let names = disk.list(dir).map_err(failed)?;
-    let (chain, unlinked) = find_chain(&disk, dir, &names)?;
+    let mut found = BTreeMap::new();
+    for sequence in names.iter().filter_map(|name| parse_segment_name(name)) {
+        found.insert(sequence, open_segment(&disk, segment_path(dir, sequence), sequence)?);
+    }
+    let chain = take_chain(&mut found);
+    // An interrupted reclaim or opening leaves other files behind. If one of them had a live entry,
+    // that entry is found missing at the end of the replay.
+    let unlinked = Vec::from_iter(found.into_values().map(|opened| opened.segment.path));
     let mut index = Index::new(options.cache_bytes);
     let newest = replay_chain(chain, &mut index)?;
     let end_marker = EndMarker::find(&names);
@@ -88,10 +97,10 @@ pub(super) fn open<D: Disk>(
     let pool = SegmentPool::open(&disk, dir, options, &names, recycle).map_err(failed)?;
 
     let header = match newest {
-        Some((newest, tail)) => next_header(&mut index, newest, &tail)?,
-        None => Header { sequence: 1, previous: 0, previous_end: 0, length: 0 },
+        Some(tail) => next_header(&mut index, &tail)?,
+        None => Header::after(0, 0),
     };
-    let (segment, position) = create_segment(&disk, dir, &pool, &index, header, 0)?;
+    let (segment, position) = create_segment(&disk, dir, &pool, &index, header, 0, |error| error)?;
     if header.sequence > header.previous + 1 {
         // The newest segment had no records and was replaced.
         disk.remove(&segment_path(dir, header.sequence - 1)).map_err(failed)?;
@@ -115,13 +124,8 @@ pub(super) fn open<D: Disk>(
 }
 
 /// Refuses a log whose `newest` segment ends before a position that was `durable`.
-fn check_end(
-    dir: &Path,
-    newest: Option<&(Header, Tail)>,
-    durable: Option<Position>,
-) -> Result<(), LogError> {
-    let end = newest
-        .map(|(header, tail)| Position { sequence: header.sequence, offset: tail.end as u32 });
+fn check_end(dir: &Path, newest: Option<&Tail>, durable: Option<Position>) -> Result<()> {
+    let end = newest.map(|it| Position { sequence: it.header.sequence, offset: it.end as u32 });
     let Some(durable) = durable.filter(|durable| end < Some(*durable)) else { return Ok(()) };
     let what = match end.filter(|end| end.sequence == durable.sequence) {
         Some(end) => format!("the records end at {}, and were durable up to here", end.offset),
@@ -131,17 +135,8 @@ fn check_end(
     Err(LogError::Corrupt { place, what })
 }
 
-/// The segments that are linked to the newest one, oldest first, and the files of all others.
-#[expect(clippy::type_complexity, reason = "two lists, used once")]
-fn find_chain<D: Disk>(
-    disk: &D,
-    dir: &Path,
-    names: &[String],
-) -> Result<(Vec<Opened<D::File>>, Vec<PathBuf>), LogError> {
-    let mut found = BTreeMap::new();
-    for sequence in names.iter().filter_map(|name| parse_segment_name(name)) {
-        found.insert(sequence, open_segment(disk, segment_path(dir, sequence), sequence)?);
-    }
+/// Takes the segments that are linked to the newest one out of `found`, oldest first.
+fn take_chain<F>(found: &mut BTreeMap<u64, Opened<F>>) -> Vec<Opened<F>> {
     let mut chain = Vec::new();
     let mut next = found.last_key_value().map(|(sequence, _)| *sequence);
     while let Some(opened) = next.and_then(|sequence| found.remove(&sequence)) {
@@ -149,16 +144,10 @@ fn find_chain<D: Disk>(
         chain.push(opened);
     }
     chain.reverse();
-    // An interrupted reclaim or opening leaves such files behind. If one of them had a live entry,
-    // that entry is found missing at the end of the replay.
-    Ok((chain, found.into_values().map(|opened| opened.segment.path).collect()))
+    chain
 }
 
-fn open_segment<D: Disk>(
-    disk: &D,
-    path: PathBuf,
-    sequence: u64,
-) -> Result<Opened<D::File>, LogError> {
+fn open_segment<D: Disk>(disk: &D, path: PathBuf, sequence: u64) -> Result<Opened<D::File>> {
     let failed = |source| LogError::Disk { act: format!("read {}", path.display()), source };
     let corrupt = |what: &str| LogError::Corrupt {
         place: format!("{}:0", path.display()),
@@ -190,17 +179,13 @@ fn open_segment<D: Disk>(
     Ok(Opened { header, segment: Segment::new(sequence, path, file, length, 0) })
 }
 
-/// Replays all segments into `index`. Returns the newest header and the end of its segment.
-fn replay_chain<F: DiskFile>(
-    chain: Vec<Opened<F>>,
-    index: &mut Index<F>,
-) -> Result<Option<(Header, Tail)>, LogError> {
+/// Replays all segments into `index`. Returns the end of the newest one.
+fn replay_chain<F: DiskFile>(chain: Vec<Opened<F>>, index: &mut Index<F>) -> Result<Option<Tail>> {
     let mut chain = chain.into_iter().peekable();
     let mut newest = None;
-    while let Some(Opened { header, segment }) = chain.next() {
+    while let Some(opened) = chain.next() {
         let end = chain.peek().map(|next| next.header.previous_end);
-        let tail = replay_segment(segment, end, index)?;
-        newest = Some((header, tail));
+        newest = Some(replay_segment(opened, end, index)?);
         if let Some(old) = index.segments.values().nth_back(REPLAYED_SEGMENTS) {
             old.segment.file.evict();
         }
@@ -218,10 +203,10 @@ fn replay_chain<F: DiskFile>(
 /// Replays one segment. `end` is the end of its records as the next segment has it; the newest
 /// segment is read up to its torn end, if it has one.
 fn replay_segment<F: DiskFile>(
-    segment: Segment<F>,
+    Opened { header, segment }: Opened<F>,
     end: Option<u32>,
     index: &mut Index<F>,
-) -> Result<Tail, LogError> {
+) -> Result<Tail> {
     let segment = Arc::new(segment);
     let corrupt = |offset: usize, what: String| LogError::Corrupt {
         place: segment.display_offset(offset as u64),
@@ -240,7 +225,7 @@ fn replay_segment<F: DiskFile>(
     let is_oldest = index.segments.is_empty();
     index.segments.insert(segment.sequence, SegmentUsage::new(segment.clone()));
 
-    let mut tail = Tail { bytes, start: 0, end: HEADER_BYTES, synced: 0 };
+    let mut tail = Tail { header, bytes, start: 0, end: HEADER_BYTES, synced: 0 };
     while tail.end < tail.bytes.len() {
         let offset = tail.end;
         let Some(frame) = frame_at(&tail.bytes, segment.sequence, offset) else {
@@ -279,16 +264,12 @@ fn replay_segment<F: DiskFile>(
 }
 
 /// Makes the newest segment durable, and returns the header of the next one.
-fn next_header<F: DiskFile>(
-    index: &mut Index<F>,
-    newest: Header,
-    tail: &Tail,
-) -> Result<Header, LogError> {
-    let sequence = newest.sequence + 1;
+fn next_header<F: DiskFile>(index: &mut Index<F>, tail: &Tail) -> Result<Header> {
+    let newest = tail.header;
     if tail.end == tail.start {
         // The next segment replaces one without records. Otherwise each restart would leave a file.
         index.segments.remove(&newest.sequence);
-        return Ok(Header { sequence, ..newest });
+        return Ok(Header { sequence: newest.sequence + 1, ..newest });
     }
     let segment = &index.segments[&newest.sequence].segment;
     if tail.end > tail.synced {
@@ -301,7 +282,7 @@ fn next_header<F: DiskFile>(
             source,
         })?;
     }
-    Ok(Header { sequence, previous: newest.sequence, previous_end: tail.end as u32, length: 0 })
+    Ok(Header::after(newest.sequence, tail.end as u32))
 }
 
 #[cfg(test)]
@@ -313,7 +294,7 @@ mod tests {
     use super::*;
     use crate::log::format::{FRAME_BYTES, seal};
     use crate::log::metadata::GroupMetadata;
-    use crate::log::payload::{encode_checkpoint, encode_edit, encode_moved};
+    use crate::log::payload::Encoder;
 
     const GROUP: GroupId = GroupId(1);
     const DIR: &str = "/log";
@@ -328,15 +309,15 @@ mod tests {
             last_term: Term(5),
             hard_state: HardState::default(),
         };
-        let mut payload = Vec::new();
-        encode_checkpoint([(GROUP, metadata)].into_iter(), &mut payload);
-        payload
+        let mut payload = Encoder::default();
+        payload.put_checkpoint([(GROUP, metadata)].into_iter());
+        payload.bytes
     }
 
     fn edit(edit: &LogEdit) -> Vec<u8> {
-        let mut payload = Vec::new();
-        encode_edit(edit, Term(5), &mut payload, &mut Vec::new());
-        payload
+        let mut payload = Encoder::default();
+        payload.put_edit(edit, Term(5));
+        payload.bytes
     }
 
     fn appended(index: u64) -> Vec<u8> {
@@ -401,9 +382,9 @@ mod tests {
         let what = corruption(&[checkpoint(0), edit(&falling)]);
         assert!(what.contains("falls from term 9 to 8 at entry 7"), "{what}");
         let moved = |entry: Entry| {
-            let mut payload = Vec::new();
-            encode_moved(GROUP, &[entry], &mut payload, &mut Vec::new());
-            payload
+            let mut payload = Encoder::default();
+            payload.put_moved(GROUP, &[entry]);
+            payload.bytes
         };
         let what = corruption(&[checkpoint(1), moved(entry(6, 9))]);
         assert!(what.contains("ends in term 9, and should in 5"), "{what}");

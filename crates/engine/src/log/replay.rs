@@ -93,12 +93,8 @@ impl<F> Replay<'_, F> {
         Ok(())
     }
 
-    fn location(&self, entry: &EntryHeader) -> EntryLocation {
-        EntryLocation {
-            term: entry.term,
-            segment: self.segment,
-            offset: (self.offset + FRAME_BYTES) as u32 + entry.offset,
-            length: entry.length,
-        }
+    fn location(&self, &EntryHeader { term, offset, length }: &EntryHeader) -> EntryLocation {
+        let offset = (self.offset + FRAME_BYTES) as u32 + offset;
+        EntryLocation { term, segment: self.segment, offset, length }
     }
 }

@@ -221,14 +221,9 @@ impl<D: Disk> Shared<D> {
     fn create(&self, length: u64) -> io::Result<FreeFile<D::File>> {
         let path = self.next_path(&mut self.state());
         let file = self.disk.create(&path)?;
-        match file.allocate(length) {
-            Ok(()) => Ok(FreeFile { path, file }),
-            Err(error) => {
-                // If this fails too, the file is removed when the log is opened.
-                let _ = self.disk.remove(&path);
-                Err(error)
-            }
-        }
+        // If the removal fails too, the file is removed when the log is opened.
+        file.allocate(length).inspect_err(|_| drop(self.disk.remove(&path)))?;
+        Ok(FreeFile { path, file })
     }
 
     /// What the thread does until the pool is closed. If filling a file fails, it is not tried
@@ -237,10 +232,8 @@ impl<D: Disk> Shared<D> {
     fn run(&self) {
         loop {
             let retired = {
-                let mut state = self.state();
-                while !state.has_work() {
-                    state = self.changed.wait(state).expect("as in `state`");
-                }
+                let woken = self.changed.wait_while(self.state(), |state| !state.has_work());
+                let mut state = woken.expect("as in `state`");
                 let due = self.due(&state);
                 state.retired.drain(..due).collect::<Vec<_>>()
             };
@@ -320,15 +313,13 @@ impl<D: Disk> Shared<D> {
     /// Writes zeros over the whole file. Returns false if the pool was closed before the end.
     fn fill(&self, file: &D::File) -> io::Result<bool> {
         let zeros = vec![0; FILL_BYTES];
-        let mut at = 0;
-        while at < self.segment_bytes {
+        for at in (0..self.segment_bytes).step_by(FILL_BYTES) {
             if self.state().closed {
                 return Ok(false);
             }
             let length = (self.segment_bytes - at).min(FILL_BYTES as u64);
             file.write_at(&zeros[..length as usize], at)?;
             file.sync_data()?;
-            at += length;
         }
         Ok(true)
     }

@@ -11,14 +11,14 @@ use std::sync::Arc;
 
 use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::ids::{GroupId, LogIndex, Term};
-use flin_storage::log::{LogEdit, LogError};
+use flin_storage::log::{LogEdit, LogError, Result};
 
 use super::SharedLog;
 use super::format::{FRAME_BYTES, HEADER_BYTES, Header, RECORD_BYTES_MAX, record_bytes, seal};
 use super::index::{Index, SegmentUsage};
 use super::locations::EntryLocation;
 use super::metadata::{self, Change, GroupMetadata};
-use super::payload::{ENTRY_HEADER_BYTES, encode_checkpoint, encode_edit};
+use super::payload::{ENTRY_HEADER_BYTES, Encoder};
 use super::segment::{Segment, segment_path};
 use super::segment_pool::SegmentPool;
 use crate::disk::{MAPPED_BLOCK_BYTES, MAPPED_WRITE_BYTES_MAX};
@@ -42,9 +42,7 @@ pub(super) struct Writer<F> {
     /// See [`SharedLog::expect_unsynced_writes`].
     pub is_rarely_synced: bool,
     /// The record that is being encoded: room for its frame, then its payload.
-    pub record: Vec<u8>,
-    /// The offset in `record` of each entry.
-    pub entry_offsets: Vec<usize>,
+    pub record: Encoder,
     /// For each edit of the current write its group, its change, and the group's metadata after it.
     planned: Vec<(GroupId, Change, GroupMetadata)>,
     /// The metadata after the last planned edit of each group, for the edits that follow.
@@ -57,8 +55,7 @@ impl<F> Writer<F> {
             active,
             position,
             is_rarely_synced: false,
-            record: Vec::new(),
-            entry_offsets: Vec::new(),
+            record: Encoder::default(),
             planned: Vec::new(),
             latest: HashMap::new(),
         }
@@ -66,16 +63,17 @@ impl<F> Writer<F> {
 
     /// Clears the buffers for the next record.
     pub fn begin_record(&mut self) {
-        if self.record.capacity() > BUFFER_BYTES_MAX {
-            self.record = Vec::new();
+        let Encoder { bytes, entry_offsets } = &mut self.record;
+        if bytes.capacity() > BUFFER_BYTES_MAX {
+            *bytes = Vec::new();
         }
-        self.record.clear();
-        self.record.resize(FRAME_BYTES, 0);
-        self.entry_offsets.clear();
+        bytes.clear();
+        bytes.resize(FRAME_BYTES, 0);
+        entry_offsets.clear();
     }
 
     /// Validates `edits` and computes the metadata after each of them, before anything is written.
-    fn plan(&mut self, index: &Index<F>, edits: &[LogEdit]) -> Result<(), LogError> {
+    fn plan(&mut self, index: &Index<F>, edits: &[LogEdit]) -> Result<()> {
         self.planned.clear();
         self.latest.clear();
         let mut bytes = 0;
@@ -101,8 +99,8 @@ impl<F> Writer<F> {
 
     /// Applies the planned edits, whose record is at `offset`, to the index.
     fn publish(&self, index: &mut Index<F>, edits: &[LogEdit], offset: u32) {
-        let (mut entry_offsets, has_cache) =
-            (self.entry_offsets.iter(), index.eviction.bytes_max > 0);
+        let mut entry_offsets = self.record.entry_offsets.iter();
+        let has_cache = index.eviction.bytes_max > 0;
         for (edit, (id, change, metadata)) in edits.iter().zip(&self.planned) {
             index.update(*id, *change, *metadata);
             let LogEdit::Append { entries, .. } = edit else { continue };
@@ -116,7 +114,7 @@ impl<F> Writer<F> {
                 index.push(*id, location, has_cache.then(|| (entry.kind, entry.data.clone())));
             }
             if has_cache {
-                index.evict(*id, metadata.last);
+                index.eviction.evict(&mut index.groups, *id, metadata.last);
             }
         }
     }
@@ -139,7 +137,7 @@ fn term_in(edits: &[LogEdit], id: GroupId, index: LogIndex) -> Option<Term> {
 }
 
 impl<D: Disk> SharedLog<D> {
-    pub(super) fn write_edits(&self, edits: &[LogEdit]) -> Result<(), LogError> {
+    pub(super) fn write_edits(&self, edits: &[LogEdit]) -> Result<()> {
         let mut writer = self.writer();
         self.check()?;
         if edits.is_empty() {
@@ -149,7 +147,7 @@ impl<D: Disk> SharedLog<D> {
         writer.plan(&self.index(), edits)?;
         writer.begin_record();
         for (edit, (_, _, metadata)) in edits.iter().zip(&writer.planned) {
-            encode_edit(edit, metadata.base_term, &mut writer.record, &mut writer.entry_offsets);
+            writer.record.put_edit(edit, metadata.base_term);
         }
         let offset = self.write_record(writer)?;
         writer.publish(&mut self.index_mut(), edits, offset);
@@ -157,14 +155,14 @@ impl<D: Disk> SharedLog<D> {
     }
 
     /// Writes the record in the writer's buffer, and returns its offset in the active segment.
-    pub(super) fn write_record(&self, writer: &mut Writer<D::File>) -> Result<u32, LogError> {
-        let length = record_bytes(writer.record.len() - FRAME_BYTES);
+    pub(super) fn write_record(&self, writer: &mut Writer<D::File>) -> Result<u32> {
+        let length = record_bytes(writer.record.bytes.len() - FRAME_BYTES);
         if u64::from(writer.position) + length as u64 > writer.active.length {
             self.rotate(writer, length)?;
         }
         let active = &writer.active;
         let offset = writer.position;
-        seal(&mut writer.record, active.sequence, offset, active.synced());
+        seal(&mut writer.record.bytes, active.sequence, offset, active.synced());
         // To write a part of a page that it has not cached, the kernel first reads that page from the disk. So the first
         // write to a page fills the rest of it with zeros. A mapping needs a whole block.
         let is_mapped = writer.is_rarely_synced && length <= MAPPED_WRITE_BYTES_MAX;
@@ -172,9 +170,9 @@ impl<D: Disk> SharedLog<D> {
         let page_end = |at: u64| ((at + mask) & !mask).min(active.length);
         let (start, end) = (u64::from(offset), u64::from(offset) + length as u64);
         if end > page_end(start) {
-            writer.record.resize((page_end(end) - start) as usize, 0);
+            writer.record.bytes.resize((page_end(end) - start) as usize, 0);
         }
-        active.file.write_at(&writer.record, start).map_err(|source| {
+        active.file.write_at(&writer.record.bytes, start).map_err(|source| {
             let act = format!("write {length} bytes to the log segment {}", active.path.display());
             self.stop(LogError::Disk { act, source })
         })?;
@@ -183,24 +181,12 @@ impl<D: Disk> SharedLog<D> {
     }
 
     /// Syncs the active segment and replaces it by a new one with room for a record of `length` bytes.
-    pub(super) fn rotate(
-        &self,
-        writer: &mut Writer<D::File>,
-        length: usize,
-    ) -> Result<(), LogError> {
+    pub(super) fn rotate(&self, writer: &mut Writer<D::File>, length: usize) -> Result<()> {
         self.sync_segment(&writer.active, writer.position)?;
-        let header = Header {
-            sequence: writer.active.sequence + 1,
-            previous: writer.active.sequence,
-            previous_end: writer.position,
-            length: 0,
-        };
-        let created =
-            create_segment(&self.disk, &self.dir, &self.pool, &self.index(), header, length);
-        let (segment, position) = created.map_err(|error| match error {
-            CreateError::Retryable(error) => error,
-            CreateError::Uncertain(error) => self.stop(error),
-        })?;
+        let header = Header::after(writer.active.sequence, writer.position);
+        let stop = |error| self.stop(error);
+        let (segment, position) =
+            create_segment(&self.disk, &self.dir, &self.pool, &self.index(), header, length, stop)?;
         if writer.is_rarely_synced {
             segment.file.expect_unsynced_writes();
         }
@@ -215,28 +201,15 @@ impl<D: Disk> SharedLog<D> {
     }
 }
 
-/// Why a segment was not created.
-pub(super) enum CreateError {
-    /// The log did not change; creating the segment can be tried again.
-    Retryable(LogError),
-    /// The segment may or may not be there after a crash.
-    Uncertain(LogError),
-}
-
-impl From<CreateError> for LogError {
-    fn from(error: CreateError) -> LogError {
-        match error {
-            CreateError::Retryable(error) | CreateError::Uncertain(error) => error,
-        }
-    }
-}
-
 /// Creates the segment that `header` describes, with a checkpoint and room for a record of `length`
 /// bytes, and returns it with the offset of its first record. The header's length is set here. On
 /// return the segment and its name are durable.
 ///
 /// The file gets its name last. So a file with the name of a segment and a bad header is damaged;
 /// it cannot be the result of a crash while the segment was created.
+///
+/// An error after which the segment may or may not survive a crash passes through `stop`. After any
+/// other one the log has not changed, and the call can be repeated.
 pub(super) fn create_segment<D: Disk>(
     disk: &D,
     dir: &Path,
@@ -244,31 +217,32 @@ pub(super) fn create_segment<D: Disk>(
     index: &Index<D::File>,
     header: Header,
     length: usize,
-) -> Result<(Segment<D::File>, u32), CreateError> {
+    stop: impl FnOnce(LogError) -> LogError,
+) -> Result<(Segment<D::File>, u32)> {
     let path = segment_path(dir, header.sequence);
     let failed = |act: &str, source: io::Error| LogError::Disk {
         act: format!("{act} the log segment {}", path.display()),
         source,
     };
-    let mut record = vec![0; FRAME_BYTES];
-    let groups = index.groups.iter().map(|(id, group)| (*id, group.metadata));
-    encode_checkpoint(groups, &mut record);
+    let mut encoder = Encoder { bytes: vec![0; FRAME_BYTES], ..Encoder::default() };
+    encoder.put_checkpoint(index.groups.iter().map(|(id, group)| (*id, group.metadata)));
+    let mut record = encoder.bytes;
     seal(&mut record, header.sequence, HEADER_BYTES as u32, 0);
     let length = pool.segment_bytes().max((HEADER_BYTES + record.len() + length) as u64);
     let header = Header { length: u32::try_from(length).expect("at most 1 GiB"), ..header };
     let mut bytes = header.encode().to_vec();
     bytes.append(&mut record);
 
-    let free = pool.take(length).map_err(|e| CreateError::Retryable(failed("allocate", e)))?;
+    let free = pool.take(length).map_err(|e| failed("allocate", e))?;
     let written = free.file.write_at(&bytes, 0).and_then(|()| free.file.sync_data());
     if let Err(error) = written {
         // If this fails too, the file is removed when the log is opened.
         let _ = disk.remove(&free.path);
-        return Err(CreateError::Retryable(failed("write the header of", error)));
+        return Err(failed("write the header of", error));
     }
     disk.rename(&free.path, &path)
         .and_then(|()| disk.sync_dir(dir))
-        .map_err(|e| CreateError::Uncertain(failed("rename a file to", e)))?;
+        .map_err(|e| stop(failed("rename a file to", e)))?;
     let position = u32::try_from(bytes.len()).expect("a checkpoint takes a few megabytes at most");
     Ok((Segment::new(header.sequence, path, free.file, length, position), position))
 }

@@ -6,7 +6,6 @@
 //! Blocks of data that are read once would still push them out. The table caches records itself, so only a sample of their lookups
 //! fills this cache. Blocks that are read often get in all the same.
 
-use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use flin_data::keys::is_user_record;
@@ -19,6 +18,8 @@ const LOOKUPS_PER_FILL: usize = 16;
 /// About the bytes of a file for each byte of its index. Compressed files have more blocks, and so fewer.
 const FILE_BYTES_PER_INDEX_BYTE: u64 = 96;
 
+#[derive(derive_more::Debug)]
+#[debug("BlockCache {{ own_bytes: {own_bytes}, .. }}")]
 pub(super) struct BlockCache {
     pub(super) cache: Cache,
     own_bytes: usize,
@@ -49,12 +50,6 @@ impl BlockCache {
         let loan = ((indexes + filters) as usize).saturating_sub(self.own_bytes / 2).min(bytes_max);
         self.cache.clone().set_capacity(self.own_bytes + loan);
         loan
-    }
-}
-
-impl fmt::Debug for BlockCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BlockCache").field("own_bytes", &self.own_bytes).finish_non_exhaustive()
     }
 }
 

@@ -78,11 +78,8 @@ pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
     let Ok(manifest) = fs::read(&path) else { return Ok(()) };
     let Some(damage) = find_damage(&manifest) else { return Ok(()) };
     if damage.edits_before < FIRST_EDITS || damage.edits_after > UNSYNCED_EDITS_MAX {
-        let what = format!(
-            "{} is damaged at byte {}, and not by a power failure",
-            path.display(),
-            damage.offset
-        );
+        let (path, offset) = (path.display(), damage.offset);
+        let what = format!("{path} is damaged at byte {offset}, and not by a power failure");
         return Err(io::Error::new(ErrorKind::InvalidData, what));
     }
     fs::write(db.with_file_name(TORN_COPY), &manifest)?;

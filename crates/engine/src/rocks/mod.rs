@@ -212,10 +212,7 @@ impl RocksEngine {
 }
 
 /// The options with which the engine opens RocksDB.
-fn db_options(
-    options: &RocksOptions,
-    cache: &Cache,
-) -> std::result::Result<Options, rocksdb::Error> {
+fn db_options(options: &RocksOptions, cache: &Cache) -> Result<Options, rocksdb::Error> {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
@@ -265,6 +262,17 @@ fn db_options(
     db.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     db.set_max_manifest_file_size(MANIFEST_BYTES_MAX);
     Ok(db)
+}
+
+/// The options of a manual compaction. One that `is_forced` also writes the last level again.
+fn compact_options(is_forced: bool) -> CompactOptions {
+    let mut options = CompactOptions::default();
+    // Automatic compactions go on, because writes may wait for them.
+    options.set_exclusive_manual_compaction(false);
+    if is_forced {
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    }
+    options
 }
 
 /// Writes do not go to RocksDB's write-ahead log.
@@ -382,13 +390,8 @@ impl Engine for RocksEngine {
     }
 
     fn reclaim(&self, from: &[u8], to: &[u8]) {
-        let mut options = CompactOptions::default();
-        // Automatic compactions go on, because writes may wait for them.
-        options.set_exclusive_manual_compaction(false);
         self.blob_gc.set_cutoff(&self.db, 1.0);
-        if self.blob_gc.is_worth_forcing(&self.db) {
-            options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        }
+        let options = compact_options(self.blob_gc.is_worth_forcing(&self.db));
         self.db.compact_range_opt(Some(from), Some(to), &options);
         self.blob_gc.set_cutoff(&self.db, blob_gc::AGE_CUTOFF);
     }
@@ -400,10 +403,8 @@ impl Engine for RocksEngine {
     fn disk_bytes(&self, (from, to): &KeyRange) -> DiskBytes {
         let rows = self.db.get_approximate_sizes(&[rocksdb::Range::new(from, to)]);
         let unflushed = property(&self.db, "rocksdb.cur-size-all-mem-tables");
-        DiskBytes {
-            rows: rows.into_iter().sum(),
-            shared: blob_gc::file_bytes(&self.db) + unflushed,
-        }
+        let shared = blob_gc::file_bytes(&self.db) + unflushed;
+        DiskBytes { rows: rows.into_iter().sum(), shared }
     }
 
     fn scrub(&self, from: &[u8], bytes: usize) -> Result<Option<Vec<u8>>> {

@@ -137,9 +137,7 @@ pub(super) fn scrub(db: &DB, from: &[u8], bytes_max: usize) -> Result<Option<Vec
     cursor.status().map(|()| None).map_err(|error| EngineError::new("check the tables", error))
 }
 
-pub(super) fn get(
-    value: std::result::Result<Option<Vec<u8>>, rocksdb::Error>,
-) -> Result<Option<Bytes>> {
+pub(super) fn get(value: Result<Option<Vec<u8>>, rocksdb::Error>) -> Result<Option<Bytes>> {
     let value = value.map_err(|e| EngineError::new("read a value", e))?;
     Ok(value.map(Bytes::from))
 }

@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 use flin_data::keys::{partition_of_row, partition_range};
 use flin_storage::engine::{Engine, KeyRange, Reader};
-use rocksdb::{BottommostLevelCompaction, CompactOptions, WriteBatch};
+use rocksdb::WriteBatch;
 
 use super::blob_gc::{file_bytes, property};
 use super::files::{Level, ingest};
@@ -34,7 +34,7 @@ use super::flush::flush_despite_backlog;
 #[cfg(doc)]
 use super::replacements::Replacements;
 use super::stage::FIRST_FILE_BYTES;
-use super::{RocksEngine, without_wal};
+use super::{RocksEngine, compact_options, without_wal};
 
 /// How long a replacement waits for the compactions that are running. After that its files may be written once more.
 const COMPACTIONS_WAIT: Duration = Duration::from_secs(60);
@@ -101,9 +101,7 @@ impl RocksEngine {
     fn drop_rows(&self, ranges: &[KeyRange]) -> io::Result<()> {
         self.drop_files(ranges)?;
 
-        let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(false);
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        let options = compact_options(true);
         for (from, to) in ranges {
             self.db.compact_range_opt(Some(from), Some(to), &options);
         }

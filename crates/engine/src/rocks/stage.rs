@@ -186,7 +186,7 @@ impl RocksStage {
     }
 
     /// The open file, or else the next one.
-    fn file(&mut self) -> std::result::Result<&mut SstFileWriter<'static>, rocksdb::Error> {
+    fn file(&mut self) -> Result<&mut SstFileWriter<'static>, rocksdb::Error> {
         if self.open.is_none() {
             self.files += 1;
             let file = SstFileWriter::create(&FILE_OPTIONS);
@@ -257,9 +257,8 @@ fn decode_ranges(bytes: &[u8]) -> Option<Vec<KeyRange>> {
         keys.push(bytes.split_off(..length as usize)?.to_vec());
         if keys.len() as u64 > 2 * u64::from(further) {
             keys.push(bytes.to_vec());
-            return Some(
-                keys.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect(),
-            );
+            let pairs = keys.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone()));
+            return Some(pairs.collect());
         }
     }
 }

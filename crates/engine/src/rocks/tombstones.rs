@@ -6,14 +6,16 @@
 //! the last such scan is compacted. The more time a range wastes, the more likely it is that one.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
 use flin_storage::engine::KeyRange;
 use flin_storage::mutex::lock;
+use rocksdb::DB;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
-use rocksdb::{BottommostLevelCompaction, CompactOptions, DB};
+
+use super::compact_options;
 
 /// A scan may pass so many tombstones, and one more for each row, before it counts.
 const FREE_TOMBSTONES: u64 = 256;
@@ -80,10 +82,8 @@ impl TombstoneCompactor {
 
         let (db, allowance, (from, to)) = (self.db.clone(), self.allowance.clone(), range());
         let compact = move || {
-            let (begun, mut options) = (Instant::now(), CompactOptions::default());
-            options.set_exclusive_manual_compaction(false);
-            options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-            db.compact_range_opt(Some(from), Some(to), &options);
+            let begun = Instant::now();
+            db.compact_range_opt(Some(from), Some(to), &compact_options(true));
             let took_ms = i64::try_from(begun.elapsed().as_millis()).unwrap_or(i64::MAX);
             let next = took_ms.max(WASTED_MS_MIN).saturating_mul(TOMBSTONES_PER_MS);
             allowance.store(next, Ordering::Relaxed);
@@ -96,8 +96,7 @@ impl TombstoneCompactor {
 /// The thread must not keep the database open.
 impl Drop for TombstoneCompactor {
     fn drop(&mut self) {
-        let thread = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(thread) = thread {
+        if let Some(thread) = lock(&self.thread).take() {
             self.db.cancel_all_background_work(false);
             let _ = thread.join();
         }

@@ -32,12 +32,11 @@ struct IndexRow {
 
 impl<'a> DrainedRows<'a> {
     pub(super) fn of(content: &'a Content) -> Self {
-        let rows = Vec::with_capacity(content.histories().len());
         let mut drained = DrainedRows {
             content,
             index_bytes: Vec::new(),
             index_rows: Vec::new(),
-            rows,
+            rows: Vec::with_capacity(content.histories().len()),
             bytes: 0,
             overcount: None,
         };
@@ -60,7 +59,8 @@ impl<'a> DrainedRows<'a> {
                 indexes::for_each_change(key, (old, &indexes::entry_of(value)), &mut scratch, add);
             }
         }
-        drained.sort();
+        sort_by_heads(&mut drained.rows, |position| content.histories()[*position].last().key());
+        sort_by_heads(&mut drained.index_rows, |row| row.pair(&drained.index_bytes).0);
         drained
     }
 
@@ -89,11 +89,6 @@ impl<'a> DrainedRows<'a> {
             .push((head_of(key), IndexRow { start, key_length: key.len(), value_length }));
         self.index_bytes.extend_from_slice(key);
         self.index_bytes.extend_from_slice(value.unwrap_or_default());
-    }
-
-    fn sort(&mut self) {
-        sort_by_heads(&mut self.rows, |position| self.content.histories()[*position].last().key());
-        sort_by_heads(&mut self.index_rows, |row| row.pair(&self.index_bytes).0);
     }
 }
 

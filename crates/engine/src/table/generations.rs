@@ -58,10 +58,9 @@ impl Generations {
         while edits.len() > 0 {
             let mut hashes = [KeyHash::default(); PREFETCHED_KEYS];
             let hashes = &mut hashes[..edits.len().min(PREFETCHED_KEYS)];
-            hashes
-                .iter_mut()
-                .zip(edits.as_slice())
-                .for_each(|(hash, edit)| *hash = index.hash(edit.key()));
+            for (hash, edit) in hashes.iter_mut().zip(edits.as_slice()) {
+                *hash = index.hash(edit.key());
+            }
             let active = self.active.read();
             index.prefetch(hashes, |position| active.touch(position));
             drop(active);

@@ -46,7 +46,7 @@ pub(super) enum Reuse {
     Soon,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Index {
     shards: Vec<Mutex<Shard>>,
     /// The most memory of the clean rows of one shard.
@@ -111,12 +111,9 @@ impl Index {
         Index {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             shard_bytes_max: clean_bytes_max / SHARDS,
-            lent_bytes: AtomicUsize::new(0),
-            reserved_bytes: AtomicUsize::new(0),
             // Clients choose the keys, so the hash function has a secret.
             hasher: ahash::RandomState::new(),
-            epoch: AtomicU64::new(0),
-            last_range_tombstone: AtomicU64::new(0),
+            ..Index::default()
         }
     }
 
@@ -252,10 +249,9 @@ impl Index {
             let Shard { slots, clean_bytes, .. } = &mut *self.shard(hash);
             // No two edits have the same sequence.
             let is_drained = |slot: &Slot| slot.position.is_some() && slot.version.since == since;
+            let room_bytes = own_bytes.saturating_sub(*clean_bytes);
             match slots.find_entry(hash.0, is_drained) {
-                Ok(entry)
-                    if entry.get().stays_when_clean(own_bytes.saturating_sub(*clean_bytes)) =>
-                {
+                Ok(entry) if entry.get().stays_when_clean(room_bytes) => {
                     let slot = entry.into_mut();
                     (slot.position, slot.is_released) = (None, false);
                     *clean_bytes += slot.clean_bytes();

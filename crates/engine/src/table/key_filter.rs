@@ -58,9 +58,8 @@ impl KeyFilter {
 
     pub(super) fn add(&self, hash: KeyHash, record: &[u8]) {
         let (word, mut bits) = self.bits_of(hash);
-        if RecordHeader::parse(record)
-            .is_none_or(|(it, _)| it.expires.is_some() || it.has_elements())
-        {
+        let header = RecordHeader::parse(record);
+        if header.is_none_or(|(it, _)| it.expires.is_some() || it.has_elements()) {
             bits |= self.bits_of(with_other_rows(hash)).1;
         }
         let before = word.load(Relaxed);

@@ -70,7 +70,7 @@ use self::key_filter::KeyFilter;
 use self::last_uses::LastUses;
 pub use self::overcount::exact_state;
 use self::row::Row;
-use self::shared::{BeforeDrain, Shared};
+use self::shared::Shared;
 use self::snapshot::Snapshot;
 
 /// A first scan sorts the dirty rows of its key space, and a flush deletes them one by one, while other threads wait.
@@ -127,14 +127,12 @@ impl<E: Engine> Table<E> {
     }
 
     /// Keeps no hash index. It is for a new table whose readers never `SCAN`.
-    #[must_use]
     pub fn without_hash_index(self) -> Self {
         self.shared.dirty().active.write().lacks_hash_index = true;
         self
     }
 
     /// Keeps a [filter](key_filter) of so many `bytes`. It is for a new table that installs nothing, and has one `partition`.
-    #[must_use]
     pub fn with_key_filter(self, partition: PartitionId, bytes: usize) -> Self {
         self.shared.key_filter.get_or_init(|| KeyFilter::new(partition, bytes));
         match self.flusher() {
@@ -145,19 +143,17 @@ impl<E: Engine> Table<E> {
     }
 
     /// Tracks the [last use](Engine::last_use) of records in so many `bytes`, eight for each.
-    #[must_use]
     pub fn with_last_uses(self, bytes: usize) -> Self {
         self.shared.last_uses.get_or_init(|| LastUses::new(bytes));
         self
     }
 
     /// Calls `prepare` before the engine gets any rows. It makes durable what they point to.
-    #[must_use]
     pub fn before_each_drain(
         self,
         prepare: impl Fn() -> Result<()> + Send + Sync + 'static,
     ) -> Self {
-        self.shared.before_drain.get_or_init(|| BeforeDrain(Box::new(prepare)));
+        self.shared.before_drain.get_or_init(|| Box::new(prepare));
         self
     }
 

@@ -1,6 +1,5 @@
 //! What readers, writers and the flusher of a table share: lookups, and the drains.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{
     Arc, Condvar, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard,
@@ -28,7 +27,7 @@ const LOAN_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two steps of building the filter, in which other threads can begin a drain.
 const STEP_INTERVAL: Duration = Duration::from_millis(1);
 
-#[derive(Debug)]
+#[derive(derive_more::Debug)]
 pub(super) struct Shared<E> {
     pub(super) engine: E,
     pub(super) index: Index,
@@ -46,18 +45,13 @@ pub(super) struct Shared<E> {
     /// Why the engine did not take a batch. It gets no more then, and the table keeps what it has.
     failure: OnceLock<String>,
     pub(super) closed: AtomicBool,
+    #[debug(skip)]
     pub(super) before_drain: OnceLock<BeforeDrain>,
     pub(super) key_filter: OnceLock<KeyFilter>,
     pub(super) last_uses: OnceLock<LastUses>,
 }
 
-pub(super) struct BeforeDrain(pub(super) Box<dyn Fn() -> Result<()> + Send + Sync>);
-
-impl fmt::Debug for BeforeDrain {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("BeforeDrain")
-    }
-}
+type BeforeDrain = Box<dyn Fn() -> Result<()> + Send + Sync>;
 
 impl<E: Engine> Shared<E> {
     pub(super) fn new(engine: E, cache_bytes: usize) -> Self {
@@ -93,14 +87,13 @@ impl<E: Engine> Shared<E> {
     /// Adds and publishes a batch.
     pub(super) fn write(&self, dirty: &mut Generations, batch: WriteBatch) {
         if let Some(uses) = self.last_uses.get() {
-            for edit in
-                batch.edits.iter().filter(|it| matches!(it, Edit::Record { value: None, .. }))
-            {
+            let is_removal = |edit: &&Edit| matches!(edit, Edit::Record { value: None, .. });
+            for edit in batch.edits.iter().filter(is_removal) {
                 uses.forget(self.index.hash(edit.key()));
             }
         }
-        self.published
-            .store(dirty.write(&self.index, batch, self.published()).0, Ordering::Release);
+        let last = dirty.write(&self.index, batch, self.published());
+        self.published.store(last.0, Ordering::Release);
     }
 
     /// See [`Generations::seal`].
@@ -161,11 +154,8 @@ impl<E: Engine> Shared<E> {
         // A tombstone stays until the rows that it hides have left the index.
         if let Some(Slot { version, .. }) = self.index.read(hash, key) {
             let hides = |rows: &Arc<DirtyRows>| rows.read().hides_version(&version, as_of);
-            return Ok(if dirty.newest_first().any(hides) {
-                None
-            } else {
-                version.row.into_value()
-            });
+            let is_hidden = dirty.newest_first().any(hides);
+            return Ok(if is_hidden { None } else { version.row.into_value() });
         }
         if is_user_record(key) && self.lacks(hash) {
             return Ok(None);
@@ -176,10 +166,8 @@ impl<E: Engine> Shared<E> {
         }
         // The key may have been written again after its range, and have left the index with a drain that is not over yet.
         if dirty.newest_first().any(|rows| rows.read().hides(key, as_of)) {
-            return Ok(dirty
-                .newest_first()
-                .find_map(|rows| rows.read().search(key, as_of))
-                .flatten());
+            let found = dirty.newest_first().find_map(|rows| rows.read().search(key, as_of));
+            return Ok(found.flatten());
         }
         drop(dirty);
         let value = self.engine.get(key)?;
@@ -250,10 +238,7 @@ impl<E: Engine> Shared<E> {
             thread::park_timeout(if self.build_filter() { STEP_INTERVAL } else { CHECK_INTERVAL });
             let slows_down_reads = self.dirty().active.read().slows_down_reads();
             // A failure is returned to the next writer.
-            let _ = match slows_down_reads {
-                true => self.drain(None),
-                false => self.drain_sealed(),
-            };
+            let _ = if slows_down_reads { self.drain(None) } else { self.drain_sealed() };
         }
         // What the engine does not take is still in the log.
         let _ = self.drain(None);
@@ -294,7 +279,7 @@ impl<E: Engine> Shared<E> {
             rows.count_blind_writes(&self.engine, filter.partition)?;
             sealed.records().for_each(|(hash, record)| filter.add(hash, record));
         }
-        self.before_drain.get().map_or(Ok(()), |prepare| prepare.0())?;
+        self.before_drain.get().map_or(Ok(()), |prepare| prepare())?;
         self.engine.write_rows(&rows)
     }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use flin_data::keys::{group_key, group_range};
 use flin_storage::engine::{Edit, WriteBatch as Batch};
 use flin_storage::ids::{GroupId, PartitionId};
+use rocksdb::{BottommostLevelCompaction, CompactOptions};
 use tempfile::TempDir;
 
 use super::*;
