@@ -1,6 +1,5 @@
 //! A clock that never goes back while a database is open.
 
-use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -39,11 +38,5 @@ impl Clock {
         if self.latest.load(Ordering::Relaxed) < moment.0 {
             self.latest.fetch_max(moment.0, Ordering::Relaxed);
         }
-    }
-}
-
-impl fmt::Debug for Clock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Clock").field("latest", &self.latest).finish_non_exhaustive()
     }
 }

@@ -47,7 +47,7 @@ pub(crate) struct Collector {
 }
 
 /// How much of a file is needed.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct FileUsage {
     segment: u64,
     bytes: u64,
@@ -209,26 +209,17 @@ impl<D: ValueDisk> Collection<'_, D> {
     /// The live bytes of the database, and of each file.
     fn count(&self) -> Result<(u64, Vec<FileUsage>)> {
         let unused = self.files.by_segment.iter().map(|(&segment, file)| {
-            (
-                segment,
-                FileUsage {
-                    segment,
-                    bytes: file.size_bytes(),
-                    live_bytes: 0,
-                    longest_value_bytes: 0,
-                },
-            )
+            (segment, FileUsage { segment, bytes: file.size_bytes(), ..FileUsage::default() })
         });
         let (mut inline_bytes, mut usages) = (0, BTreeMap::from_iter(unused));
         self.scan(|key, record| {
-            match ValuePointer::of(record)
-                .and_then(|it| Some((usages.get_mut(&it.segment)?, it.length)))
+            if let Some(ValuePointer { segment, length, .. }) = ValuePointer::of(record)
+                && let Some(usage) = usages.get_mut(&segment)
             {
-                Some((usage, length)) => {
-                    usage.live_bytes += key.len() as u64 + u64::from(length);
-                    usage.longest_value_bytes = usage.longest_value_bytes.max(length.into());
-                }
-                None => inline_bytes += (key.len() + record.len()) as u64,
+                usage.live_bytes += key.len() as u64 + u64::from(length);
+                usage.longest_value_bytes = usage.longest_value_bytes.max(length.into());
+            } else {
+                inline_bytes += (key.len() + record.len()) as u64;
             }
             Ok(())
         })?;
@@ -311,10 +302,9 @@ impl<D: ValueDisk> Collection<'_, D> {
 
     fn check_cancelled(&self) -> Result<()> {
         if (self.is_cancelled)() {
-            Err(Error::try_later("the database is being closed"))
-        } else {
-            Ok(())
+            return Err(Error::try_later("the database is being closed"));
         }
+        Ok(())
     }
 }
 

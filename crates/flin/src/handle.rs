@@ -1,6 +1,5 @@
 //! The handle of an open database, with the operations on keys.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +16,8 @@ use crate::maintenance::Maintenance;
 /// last one closes it.
 ///
 /// Every call blocks until it is done. No read but [`Flin::count`] waits for writes.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Flin {{ .. }}")]
 pub struct Flin {
     // Dropped first, because its threads use the database.
     _maintenance: Arc<Maintenance>,
@@ -43,16 +43,10 @@ pub enum Swap {
     Found(Option<Bytes>),
 }
 
-impl fmt::Debug for Flin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Flin").finish_non_exhaustive()
-    }
-}
-
 impl Flin {
-    /// The handle of an open database.
-    pub(crate) fn new(maintenance: Maintenance, database: Arc<Database>) -> Self {
-        Flin { _maintenance: Arc::new(maintenance), database }
+    /// The handle of an open database, whose background threads it starts.
+    pub(crate) fn start(database: Arc<Database>) -> Result<Self> {
+        Ok(Flin { _maintenance: Arc::new(Maintenance::start(database.clone())?), database })
     }
 
     /// Returns the value of `key`; `None` if there is no such key, or it has expired.
@@ -65,8 +59,8 @@ impl Flin {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Bytes>>> {
-        self.database
-            .get_many(&Vec::from_iter(keys.into_iter().map(|key| record_key(key.as_ref()))))
+        let keys = Vec::from_iter(keys.into_iter().map(|key| record_key(key.as_ref())));
+        self.database.get_many(&keys)
     }
 
     /// Returns whether `key` exists.

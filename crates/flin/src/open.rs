@@ -14,7 +14,7 @@ use crate::clock::Clock;
 use crate::database::{self, Database, Dependencies};
 use crate::error::{Error, Result};
 use crate::handle::Flin;
-use crate::maintenance::{LOG_BYTES_MAX, Maintenance};
+use crate::maintenance::LOG_BYTES_MAX;
 use crate::options::{Durability, Options};
 use crate::value_log::ValueLog;
 
@@ -45,9 +45,7 @@ impl Options {
     /// As [`Flin::open`].
     pub fn open(self, path: impl AsRef<Path>) -> Result<Flin> {
         let dependencies = open_files(path.as_ref(), &self)?;
-        let database = Arc::new(Database::open(dependencies, self.durability)?);
-        let maintenance = Maintenance::start(database.clone())?;
-        Ok(Flin::new(maintenance, database))
+        Flin::start(Arc::new(Database::open(dependencies, self.durability)?))
     }
 }
 

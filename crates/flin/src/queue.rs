@@ -91,11 +91,6 @@ impl Queue {
         self.db.database.read(&Read::Queue { key: self.key.clone(), read })
     }
 
-    /// Does a write for a single message, and returns whether its lease was not over.
-    fn write_one(&self, write: QueueWrite) -> Result<bool> {
-        self.write(write).map(parse)
-    }
-
     /// Adds a message and returns its id.
     pub fn push(&self, payload: impl AsRef<[u8]>) -> Result<u64> {
         self.push_with(payload, Push::default())
@@ -129,7 +124,7 @@ impl Queue {
     /// Acknowledges a message, which removes it. Returns false if its lease was over: then it is or
     /// will be delivered again.
     pub fn ack(&self, message: &Message) -> Result<bool> {
-        self.write_one(QueueWrite::Acknowledge { receipts: vec![message.receipt] })
+        self.write(QueueWrite::Acknowledge { receipts: vec![message.receipt] }).map(parse)
     }
 
     /// The older name of [`Queue::ack`].
@@ -147,7 +142,7 @@ impl Queue {
     ) -> Result<bool> {
         let delay_ms = if delay.is_zero() { 0 } else { ttl_ms(delay).unsigned_abs() };
         let receipts = vec![message.receipt];
-        self.write_one(QueueWrite::Return { receipts, delay_ms, reason: bytes(reason) })
+        self.write(QueueWrite::Return { receipts, delay_ms, reason: bytes(reason) }).map(parse)
     }
 
     /// The older name of [`Queue::nack`].
@@ -164,7 +159,7 @@ impl Queue {
     /// was over.
     pub fn extend(&self, message: &Message, lease: Duration) -> Result<bool> {
         let visible_ms = ttl_ms(lease).unsigned_abs();
-        self.write_one(QueueWrite::Extend { receipts: vec![message.receipt], visible_ms })
+        self.write(QueueWrite::Extend { receipts: vec![message.receipt], visible_ms }).map(parse)
     }
 
     /// Sets after how many deliveries without an acknowledgement a message becomes a dead letter.

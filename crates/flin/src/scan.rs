@@ -4,6 +4,7 @@ use std::ops::{Bound, RangeBounds};
 use std::vec;
 
 use bytes::Bytes;
+use flin_data::keys::{prefix_end, successor};
 use flin_data::operation::{KEY_BYTES_MAX, Read, Reply};
 
 use crate::error::Result;
@@ -107,24 +108,13 @@ fn range_of<K: AsRef<[u8]>>(range: &impl RangeBounds<K>) -> Option<Range> {
 
 /// The keys that begin with `prefix`.
 fn range_of_prefix(prefix: &[u8]) -> Option<Range> {
-    Some((Bytes::copy_from_slice(prefix), after_prefix(prefix)))
+    Some((Bytes::copy_from_slice(prefix), prefix_end(prefix).map(Bytes::from)))
 }
 
 /// The next key after `key`; `None` if it is the last possible one.
 fn next_key(key: &[u8]) -> Option<Bytes> {
     // No key is longer than `KEY_BYTES_MAX`, so no other key begins with one that long.
-    if key.len() >= KEY_BYTES_MAX {
-        after_prefix(key)
-    } else {
-        Some(flin_data::keys::successor(key).into())
-    }
-}
-
-/// The first key after all that begin with `prefix`; `None` if there can be none.
-fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
-    let last = prefix.iter().rposition(|byte| *byte != 0xFF)?;
-    let mut next = prefix[..=last].to_vec();
-    next[last] += 1;
+    let next = if key.len() >= KEY_BYTES_MAX { prefix_end(key)? } else { successor(key) };
     Some(next.into())
 }
 

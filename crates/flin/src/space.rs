@@ -60,6 +60,10 @@ pub(crate) struct Space {
 }
 
 impl Space {
+    pub fn new(live_bytes: u64) -> Self {
+        Space { live_bytes: live_bytes.into(), ..Space::default() }
+    }
+
     pub fn exceeds(&self, file_bytes: u64, threshold: Threshold) -> bool {
         file_bytes > threshold.bytes(self.live_bytes.load(Relaxed))
     }

@@ -69,10 +69,8 @@ impl<D: ValueDisk> Database<D> {
             let page = log.entries(GROUP, writer.state.applied.next(), last.next(), PAGE_BYTES);
             for entry in page.map_err(Error::of_opened_log)? {
                 let command = Command::decode(entry.data).map_err(|error| {
-                    Error::unusable(format!(
-                        "write {} in the log cannot be decoded: {error}",
-                        entry.index
-                    ))
+                    let index = entry.index;
+                    Error::unusable(format!("write {index} in the log cannot be decoded: {error}"))
                 })?;
                 self.apply_command(&mut writer.state, command).map_err(Error::of_opened_engine)?;
             }
@@ -103,11 +101,8 @@ impl<D: ValueDisk> Database<D> {
 
     fn apply_command(&self, state: &mut PartitionState, command: Command) -> engine::Result<Reply> {
         let (reader, mut rows) = (WithHashRows(&self.engine), WriteBatch::default());
-        let entry = Committed {
-            index: state.applied.next(),
-            term: INITIAL_TERM,
-            content: Content::Command(command),
-        };
+        let content = Content::Command(command);
+        let entry = Committed { index: state.applied.next(), term: INITIAL_TERM, content };
         let mut run = Apply::begin(&reader, PARTITION, state.clone());
         let reply = run.entry(PARTITION, FeatureLevel::FIRST, entry)?.pop();
         run.finish(&mut rows, |_, after| *state = after)?;
@@ -146,19 +141,11 @@ impl<D: ValueDisk> Database<D> {
         let (mut rows, mut reply) =
             (WriteBatch { edits: Vec::with_capacity(writes.len()) }, Reply::Nil);
         for KeyWrite { key, value } in writes {
-            reply = replace_record(
-                &self.engine,
-                (PARTITION, state),
-                key,
-                value.and_then(&mut record),
-                &mut rows,
-            )?;
+            let record = value.and_then(&mut record);
+            reply = replace_record(&self.engine, (PARTITION, state), key, record, &mut rows)?;
         }
-        if rows
-            .edits
-            .iter()
-            .any(|it| matches!(it, Edit::Record { replaced: IndexEntry::UNKNOWN, .. }))
-        {
+        let is_blind = |it: &Edit| matches!(it, Edit::Record { replaced: IndexEntry::UNKNOWN, .. });
+        if rows.edits.iter().any(is_blind) {
             self.may_overcount.store(true, Ordering::SeqCst);
         }
         self.engine.write_with_state(rows, (PARTITION, state)).map(|()| reply)

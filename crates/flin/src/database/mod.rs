@@ -108,9 +108,9 @@ impl<D: ValueDisk> Database<D> {
         let log = values.log.clone();
         // With the mark, damage at the end of the log cannot pass for a write that a crash has torn.
         let table = table.without_hash_index().before_each_drain(move || {
-            log.sync()
-                .map(|()| log.mark_end())
-                .map_err(|error| EngineError::new("sync the log", error))
+            log.sync().map_err(|error| EngineError::new("sync the log", error))?;
+            log.mark_end();
+            Ok(())
         });
 
         let state = load_state(&table)?;
@@ -123,15 +123,11 @@ impl<D: ValueDisk> Database<D> {
             cached_keys_max,
             may_overcount: table.may_overcount()?.into(),
             clock,
-            space: Space::default(),
+            space: Space::new(live_bytes.map_or(0, u64::from_be_bytes)),
             engine: table,
             values,
             directory,
         };
-        database
-            .space
-            .live_bytes
-            .store(live_bytes.map_or(0, u64::from_be_bytes), Ordering::Relaxed);
         database.with_writer(|writer| database.recover(writer))?;
         Ok(database)
     }
@@ -157,13 +153,13 @@ impl<D: ValueDisk> Database<D> {
         result
     }
 
-    /// Converts an error of the log. If the log still works, the disk is full: it could not create
+    /// Converts a result of the log. If it has failed and still works, the disk is full: it could not create
     /// a segment, and has written nothing.
-    fn log_failed(&self, error: LogError) -> Error {
-        match self.values.log.write(&[]) {
+    fn check_log(&self, result: std::result::Result<(), LogError>) -> Result<()> {
+        result.map_err(|error| match self.values.log.write(&[]) {
             Ok(()) => Error::try_later(error),
             Err(_) => Error::stopped(error),
-        }
+        })
     }
 
     /// Notes that the database is about to get `rows` of this format.
@@ -191,14 +187,13 @@ impl<D: ValueDisk> Database<D> {
     pub fn set_live_bytes(&self, bytes: u64) -> Result<()> {
         self.space.live_bytes.store(bytes, Ordering::Relaxed);
         let value = Bytes::copy_from_slice(&bytes.to_be_bytes());
-        Ok(self
-            .engine
-            .write(WriteBatch { edits: vec![Edit::Put { key: LIVE_BYTES_KEY.into(), value }] })?)
+        let edits = vec![Edit::Put { key: LIVE_BYTES_KEY.into(), value }];
+        Ok(self.engine.write(WriteBatch { edits })?)
     }
 
     /// Makes everything written so far durable.
     pub fn sync(&self) -> Result<()> {
-        self.values.log.sync().map_err(|error| self.log_failed(error))
+        self.check_log(self.values.log.sync())
     }
 
     /// Returns `error` for every write from now on.
@@ -241,13 +236,10 @@ impl<D: ValueDisk> Database<D> {
         let flushed =
             PartitionState::load_persisted(&self.engine, PARTITION)?.map(|state| state.applied);
         if let Some(index) = flushed.filter(|index| *index >= log.first_index(GROUP)) {
-            log.write(&[LogEdit::Compact { group: GROUP, index }])
-                .map_err(|error| self.log_failed(error))?;
+            self.check_log(log.write(&[LogEdit::Compact { group: GROUP, index }]))?;
         }
         // Writers wait for what a reclaim has left to sync. And without a limit it moves no entry that is being applied.
-        log.sync()
-            .and_then(|()| log.reclaim_within(u64::MAX))
-            .map_err(|error| self.log_failed(error))
+        self.check_log(log.sync().and_then(|()| log.reclaim_within(u64::MAX)))
     }
 
     /// Leaves an empty log, so that opening reads no value, and a damaged one costs no other key.
@@ -257,8 +249,6 @@ impl<D: ValueDisk> Database<D> {
             return Ok(());
         }
         self.checkpoint()?;
-        log.begin_segment()
-            .and_then(|()| log.reclaim_within(0))
-            .map_err(|error| self.log_failed(error))
+        self.check_log(log.begin_segment().and_then(|()| log.reclaim_within(0)))
     }
 }

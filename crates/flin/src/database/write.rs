@@ -58,9 +58,8 @@ impl Request {
                 earlier.writes.binary_search_by_key(&&batch.writes[0].key, |it| &it.key).is_ok()
             }
             (Request::Batch(batch, _), LoggedWrite::Command(earlier)) => {
-                Write::written_keys(&earlier.writes).is_none_or(|keys| {
-                    keys.iter().any(|key| key == user_key_of_data(&batch.writes[0].key))
-                })
+                let is_own = |key: &Bytes| key == user_key_of_data(&batch.writes[0].key);
+                Write::written_keys(&earlier.writes).is_none_or(|keys| keys.iter().any(is_own))
             }
         }
     }
@@ -107,11 +106,10 @@ impl<D: ValueDisk> Database<D> {
                     batch.put(user_key_of_data(key), Some(value), expiry);
                 }
             }
-            if batch.is_empty() {
-                Ok(())
-            } else {
-                self.commit(writer, Request::Batch(batch, Condition::Always)).map(drop)
+            if !batch.is_empty() {
+                self.commit(writer, Request::Batch(batch, Condition::Always))?;
             }
+            Ok(())
         })?;
         values.iter().for_each(|(key, ..)| self.engine.release(key));
         Ok(())
@@ -163,10 +161,8 @@ impl<D: ValueDisk> Database<D> {
             }
             replies.push(reply);
 
-            if unsynced
-                .iter()
-                .any(|(_, earlier)| group.peek().is_none_or(|next| next.depends_on(earlier)))
-            {
+            let next = group.peek();
+            if unsynced.iter().any(|(_, earlier)| next.is_none_or(|it| it.depends_on(earlier))) {
                 self.sync()?;
                 for (at, logged) in mem::take(&mut unsynced) {
                     let applied = self.apply(writer, logged)?;
@@ -201,11 +197,8 @@ impl<D: ValueDisk> Database<D> {
                     return Ok((None, reply));
                 }
                 let (data, start) = batch.command.finish(stamp);
-                (
-                    data.clone(),
-                    LoggedWrite::Batch(LoggedBatch { writes: batch.writes, data, start, stamp }),
-                    reply,
-                )
+                let logged = LoggedBatch { writes: batch.writes, data: data.clone(), start, stamp };
+                (data, LoggedWrite::Batch(logged), reply)
             }
         };
 
@@ -214,10 +207,7 @@ impl<D: ValueDisk> Database<D> {
         }
         let index = LogIndex(writer.state.applied.next().0 + unapplied as u64);
         let entries = vec![Entry { index, term: INITIAL_TERM, kind: EntryKind::Command, data }];
-        self.values
-            .log
-            .write(&[LogEdit::Append { group: GROUP, entries }])
-            .map_err(|error| self.log_failed(error))?;
+        self.check_log(self.values.log.write(&[LogEdit::Append { group: GROUP, entries }]))?;
         Ok((Some(logged), reply))
     }
 

@@ -27,10 +27,9 @@ impl Files {
         let ValuePointer { segment, offset, length, checksum } = pointer;
         let failed = |why: io::Error| {
             let key = user_key_of_data(key).escape_ascii();
-            EngineError::new(
-                format!("read the value of `{key}` at byte {offset} of log segment {segment}"),
-                why,
-            )
+            let act =
+                format!("read the value of `{key}` at byte {offset} of log segment {segment}");
+            EngineError::new(act, why)
         };
         let damaged = |what| failed(io::Error::new(ErrorKind::InvalidData, what));
 
