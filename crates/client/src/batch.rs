@@ -31,7 +31,7 @@ impl Topic {
         &self,
         entries: impl IntoIterator<Item = (K, impl IntoIterator<Item = (N, V)>)>,
     ) -> Result<Vec<Place>> {
-        let places = self.publish_entries(collect(entries), None).await?;
+        let places = Publication { topic: self, once: None }.publish(collect(entries)).await?;
         Ok(places.into_iter().flatten().collect())
     }
 
@@ -45,39 +45,43 @@ impl Topic {
         once: Once<'_>,
         entries: impl IntoIterator<Item = (K, impl IntoIterator<Item = (N, V)>)>,
     ) -> Result<Vec<Option<Place>>> {
-        self.publish_entries(collect(entries), Some(once)).await
+        Publication { topic: self, once: Some(once) }.publish(collect(entries)).await
     }
+}
 
-    async fn publish_entries(
-        &self,
-        entries: Vec<Entry>,
-        once: Option<Once<'_>>,
-    ) -> Result<Vec<Option<Place>>> {
+/// One call that publishes entries.
+#[derive(Clone, Copy)]
+struct Publication<'a> {
+    topic: &'a Topic,
+    /// `None` if it cannot be repeated.
+    once: Option<Once<'a>>,
+}
+
+impl Publication<'_> {
+    async fn publish(self, entries: Vec<Entry>) -> Result<Vec<Option<Place>>> {
+        let Publication { topic, once } = self;
         if once.is_some() {
             // If the topic was created again with other shards, one of them may know this publication with other entries.
-            self.forget_shards();
+            topic.forget_shards();
         }
-        match self.try_to_publish(&entries, once).await {
+        match self.try_to_publish(&entries).await {
             // No shard has added anything: the topic may have been created again with other shards.
             Err(Error::Refused(_)) if once.is_none() => {
-                self.forget_shards();
-                self.try_to_publish(&entries, once).await
+                topic.forget_shards();
+                self.try_to_publish(&entries).await
             }
             told => told,
         }
     }
 
-    async fn try_to_publish(
-        &self,
-        entries: &[Entry],
-        once: Option<Once<'_>>,
-    ) -> Result<Vec<Option<Place>>> {
-        let shards = self.shards().await;
+    async fn try_to_publish(self, entries: &[Entry]) -> Result<Vec<Option<Place>>> {
+        let Publication { topic, once } = self;
+        let shards = topic.shards().await;
         // A repeated publication has to go to the same shard, which recognizes it.
-        let turn = once.map_or_else(|| self.turn(), |once| once.sequence);
+        let turn = once.map_or_else(|| topic.turn(), |once| once.sequence);
         let mut parts: BTreeMap<&Bytes, Vec<Numbered>> = BTreeMap::new();
         for entry in entries.iter().cloned().enumerate() {
-            parts.entry(self.shard_of(&shards, &entry.1.key, turn)).or_default().push(entry);
+            parts.entry(topic.shard_of(&shards, &entry.1.key, turn)).or_default().push(entry);
         }
         let most = if once.is_some() { BATCH_BYTES_MAX } else { BATCH_BYTES };
         let parts: Vec<_> =
@@ -88,8 +92,7 @@ impl Topic {
             );
             return Err(Error::Refused(words));
         }
-        let parts =
-            parts.into_iter().map(|(shard, batches)| self.publish_part(shard, batches, once));
+        let parts = parts.into_iter().map(|(shard, batches)| self.send(shard, batches));
         let mut placed = Placed::with_capacity(entries.len());
         let mut failed = None;
         for (places, error) in join_all(parts).await {
@@ -114,15 +117,10 @@ impl Topic {
     }
 
     /// Sends batches to one shard, one after the other, until one fails.
-    async fn publish_part(
-        &self,
-        shard: &Bytes,
-        batches: Vec<Vec<Numbered>>,
-        once: Option<Once<'_>>,
-    ) -> (Placed, Option<Error>) {
+    async fn send(self, shard: &Bytes, batches: Vec<Vec<Numbered>>) -> (Placed, Option<Error>) {
         let mut placed = Placed::new();
         for batch in batches {
-            match self.publish_batch(shard, batch, once).await {
+            match self.send_batch(shard, batch).await {
                 Ok(places) => placed.extend(places),
                 Err(error) => return (placed, Some(error)),
             }
@@ -130,33 +128,27 @@ impl Topic {
         (placed, None)
     }
 
-    async fn publish_batch(
-        &self,
-        shard: &Bytes,
-        entries: Vec<Numbered>,
-        once: Option<Once<'_>>,
-    ) -> Result<Placed> {
+    async fn send_batch(self, shard: &Bytes, entries: Vec<Numbered>) -> Result<Placed> {
+        let Publication { topic, once } = self;
         let effect = if once.is_some() { Effect::Idempotent } else { Effect::NotIdempotent };
         // A single entry needs no batch, and may be too large for one.
         if let [(number, entry)] = &entries[..] {
             let request = Request::of_key("T.PUBLISH", shard, effect).arg(&entry.key[..]);
             let fields = entry.fields.iter().map(|field| (&field.name, &field.value));
             let request = with_fields(with_once(request, once), fields);
-            let (stream, id): (_, Option<EntryId>) = self.client.ask(request).await?;
+            let (stream, id): (_, Option<EntryId>) = topic.client.ask(request).await?;
             return Ok(vec![(*number, id.map(|id| Place { stream, id }))]);
         }
         let (numbers, entries): (Vec<_>, _) = entries.into_iter().unzip();
         let batch = Batch::pack(entries).map_err(|error| Error::Refused(error.to_string()))?;
         let request = Request::of_key("T.BATCH", shard, effect).arg(&batch.frame()[..]);
-        let ends: Option<(EntryId, EntryId)> = self.client.ask(with_once(request, once)).await?;
+        let ends: Option<(EntryId, EntryId)> = topic.client.ask(with_once(request, once)).await?;
         let Some((first, _)) = ends else {
             return Ok(numbers.into_iter().map(|number| (number, None)).collect());
         };
-        let place = |sequence| {
-            let id = EntryId { sequence, ..first };
-            Some(Place { stream: shard.clone(), id })
-        };
-        Ok(numbers.into_iter().zip((first.sequence..).map(place)).collect())
+        let ids = (first.sequence..).map(|sequence| EntryId { sequence, ..first });
+        let places = ids.map(|id| Some(Place { stream: shard.clone(), id }));
+        Ok(numbers.into_iter().zip(places).collect())
     }
 }
 

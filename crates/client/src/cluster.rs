@@ -35,7 +35,7 @@ const SLOTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Cluster {
     /// The addresses that the program gave: ports that answer for every key.
-    seeds: Vec<(Address, Arc<Node>)>,
+    seeds: Vec<Arc<Node>>,
     /// The index of the one in use.
     seed: AtomicUsize,
     map: RwLock<SlotMap>,
@@ -56,9 +56,8 @@ type Ranges = Vec<(u16, u16, (String, u16, String, Value))>;
 impl Cluster {
     /// `addresses` is not empty.
     pub(crate) fn new(addresses: Vec<Address>) -> Cluster {
-        let seed = |address: Address| (address.clone(), Arc::new(Node::new(address)));
         Cluster {
-            seeds: addresses.into_iter().map(seed).collect(),
+            seeds: addresses.into_iter().map(Node::new).map(Arc::new).collect(),
             seed: AtomicUsize::new(0),
             map: RwLock::default(),
             refreshing: tokio::sync::Mutex::default(),
@@ -167,7 +166,7 @@ impl Cluster {
         for (first, last, (host, port, ..)) in ranges {
             let address = (host, port);
             let node = map.nodes.get(&address).or_else(|| known.nodes.get(&address)).cloned();
-            let Some(node) = node.or_else(|| self.node_at(&address)) else { continue };
+            let node = node.unwrap_or_else(|| self.node_at(&address));
             let slots = (first..=last).filter_map(Slot::new);
             map.leaders.extend(slots.map(|slot| (slot, node.clone())));
             map.nodes.insert(address, node);
@@ -176,9 +175,8 @@ impl Cluster {
     }
 
     /// A node from the map, with the credentials of the seeds.
-    fn node_at(&self, (host, port): &(String, u16)) -> Option<Arc<Node>> {
-        let (like, _) = self.seeds.first()?;
-        Some(Arc::new(Node::new(like.with_host(host.clone(), *port))))
+    fn node_at(&self, (host, port): &(String, u16)) -> Arc<Node> {
+        Arc::new(Node::new(self.seeds[0].address.with_host(host.clone(), *port)))
     }
 
     fn leader(&self, slot: Option<Slot>) -> Option<Arc<Node>> {
@@ -187,18 +185,18 @@ impl Cluster {
     }
 
     fn is_seed(&self, node: &Arc<Node>) -> bool {
-        self.seeds.iter().any(|(_, seed)| Arc::ptr_eq(seed, node))
+        self.seeds.iter().any(|seed| Arc::ptr_eq(seed, node))
     }
 
     fn seed(&self) -> Arc<Node> {
         let seed = self.seed.load(Ordering::Relaxed) % self.seeds.len();
-        self.seeds[seed].1.clone()
+        self.seeds[seed].clone()
     }
 
     /// Uses another seed from now on, if `failed` is the one in use.
     fn switch_seed_from(&self, failed: &Arc<Node>) {
         let seed = self.seed.load(Ordering::Relaxed);
-        if Arc::ptr_eq(&self.seeds[seed % self.seeds.len()].1, failed) {
+        if Arc::ptr_eq(&self.seeds[seed % self.seeds.len()], failed) {
             let next = seed.wrapping_add(1);
             let _ = self.seed.compare_exchange(seed, next, Ordering::Relaxed, Ordering::Relaxed);
         }

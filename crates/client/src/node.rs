@@ -27,7 +27,7 @@ const IDLE_MAX: usize = 100;
 
 /// The connections to one node.
 pub(crate) struct Node {
-    address: Address,
+    pub(crate) address: Address,
     /// One connection for all requests that do not block.
     shared: tokio::sync::Mutex<Shared>,
     /// Connections for blocking requests, one for each: it would delay others on the same connection.
@@ -74,10 +74,8 @@ impl Node {
 
     /// Whether it was reachable lately, or it is time to try again.
     pub(crate) fn is_reachable(&self) -> bool {
-        self.unreachable_since
-            .lock()
-            .expect(POISON)
-            .is_none_or(|since| since.elapsed() > UNREACHABLE_TIME)
+        let since = self.unreachable_since.lock().expect(POISON);
+        since.is_none_or(|since| since.elapsed() > UNREACHABLE_TIME)
     }
 
     /// Sends a request and waits for its answer, which may be an error reply.

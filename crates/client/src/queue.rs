@@ -219,7 +219,7 @@ impl Queue {
             ("shards", settings.shards),
         ];
         let request = self.request("Q.CONFIG", Effect::NotIdempotent);
-        self.client.ask(values.iter().fold(request, |request, pair| request.arg(pair))).await
+        self.client.ask(request.arg(&values[..])).await
     }
 
     /// Makes at most 1,000 dead messages ready again, and returns how many.
@@ -247,26 +247,23 @@ impl Queue {
 
 /// Each of these returns false if the lease had ended: another consumer has the message, or will get it.
 impl Message {
-    fn request(&self, name: &'static str, effect: Effect) -> Request {
-        self.queue.request(name, effect)
-    }
-
     /// Removes the message, because it is done.
     pub async fn ack(&self) -> Result<bool> {
-        let request = self.request("Q.ACK", Effect::NotIdempotent).arg(&self.receipt);
+        let request = self.queue.request("Q.ACK", Effect::NotIdempotent).arg(&self.receipt);
         self.queue.client.ask(request).await
     }
 
     /// Gives the message back, to be delivered again after `delay`; zero: after the retry delay of the queue. After too many deliveries it is dead, with this reason.
     pub async fn nack(&self, delay: Duration, reason: &str) -> Result<bool> {
-        let request = self.request("Q.NACK", Effect::NotIdempotent).arg("DELAY").arg(ms(delay));
+        let request =
+            self.queue.request("Q.NACK", Effect::NotIdempotent).arg("DELAY").arg(ms(delay));
         let request = request.arg("REASON").arg(reason).arg("RECEIPTS").arg(&self.receipt);
         self.queue.client.ask(request).await
     }
 
     /// Extends the lease to `lease` from now.
     pub async fn extend(&self, lease: Duration) -> Result<bool> {
-        let request = self.request("Q.EXTEND", Effect::Idempotent).arg(ms(lease));
+        let request = self.queue.request("Q.EXTEND", Effect::Idempotent).arg(ms(lease));
         self.queue.client.ask(request.arg(&self.receipt)).await
     }
 }

@@ -1,7 +1,6 @@
 //! Streams: append-only entries for any number of readers.
 
 use std::collections::HashMap;
-use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -26,7 +25,10 @@ pub struct Stream {
 }
 
 /// The id of an entry, which is also its position in the stream: ids only grow.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display,
+)]
+#[display("{ms}-{sequence}")]
 pub struct EntryId {
     /// When the entry was added, in milliseconds since 1970.
     pub ms: u64,
@@ -52,12 +54,6 @@ struct Piece(Vec<Entry>);
 impl EntryId {
     /// The place before every entry.
     pub const START: EntryId = EntryId { ms: 0, sequence: 0 };
-}
-
-impl fmt::Display for EntryId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.ms, self.sequence)
-    }
 }
 
 impl FromStr for EntryId {

@@ -99,9 +99,7 @@ impl Assignments {
 
     /// Adds the entries that were fetched from the positions of the last [`Assignments::to_read`].
     pub(super) fn keep(&mut self, mut found: Found) {
-        for assignment in
-            self.assignments.values_mut().filter(|assignment| !assignment.is_releasing)
-        {
+        for assignment in self.assignments.values_mut().filter(|it| !it.is_releasing) {
             let entries = found.remove(&assignment.stream).unwrap_or_default();
             assignment.read = entries.last().map_or(assignment.read, |entry| entry.id);
             assignment.waiting.extend(entries);
@@ -128,12 +126,10 @@ impl Assignments {
     /// Handles an entry that the program has dropped. If it was not done it has to be delivered again, and its shard is released
     /// for that.
     pub(super) fn finish(&mut self, Finished { entry, is_done }: Finished) {
-        let assignment = self.assignments.get_mut(&entry.shard);
-        let Some(assignment) =
-            assignment.filter(|assignment| assignment.generation == entry.generation)
-        else {
+        let Some(assignment) = self.assignments.get_mut(&entry.shard) else { return };
+        if assignment.generation != entry.generation {
             return;
-        };
+        }
         if let Some((_, state)) = assignment.out.iter_mut().find(|(id, _)| *id == entry.id) {
             *state = if is_done { State::Done } else { State::Dropped };
         }

@@ -199,19 +199,14 @@ fn ignore_transient<T: Default>(result: Result<T>) -> Result<T> {
 
 impl FromRedisValue for Grant {
     fn from_redis_value(value: Value) -> std::result::Result<Grant, ParsingError> {
-        fn part<T: FromRedisValue>(
-            parts: &mut HashMap<String, Value>,
-            name: &str,
-        ) -> std::result::Result<T, ParsingError> {
-            from_redis_value(parts.remove(name).unwrap_or(Value::Nil))
-        }
-        let mut parts = from_redis_value(value)?;
+        let mut parts: HashMap<String, Value> = from_redis_value(value)?;
+        let mut part = |name: &str| parts.remove(name).unwrap_or(Value::Nil);
         Ok(Grant {
-            shard: part(&mut parts, "shard")?,
-            stream: part(&mut parts, "stream")?,
-            generation: part(&mut parts, "generation")?,
-            position: part(&mut parts, "position")?,
-            wanted: part(&mut parts, "wanted")?,
+            shard: from_redis_value(part("shard"))?,
+            stream: from_redis_value(part("stream"))?,
+            generation: from_redis_value(part("generation"))?,
+            position: from_redis_value(part("position"))?,
+            wanted: from_redis_value(part("wanted"))?,
         })
     }
 }
