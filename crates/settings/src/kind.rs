@@ -1,51 +1,48 @@
 //! The types of settings, with their allowed values.
 
-use core::net::SocketAddr;
 use std::fmt;
 
 use crate::Value;
 
 /// The type of a setting and its allowed values.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, derive_more::Display)]
+#[expect(missing_docs, reason = "`min` and `max` are the lowest and the highest allowed value")]
 pub enum Kind {
     /// A text that is not empty.
+    #[display("a text")]
     Text,
     /// A text; empty if there is none.
+    #[display("a text, or empty for none")]
     OptionalText,
     /// A path that is not empty.
+    #[display("a path")]
     Path,
     /// A path; empty if there is none.
+    #[display("a path, or empty for none")]
     OptionalPath,
     /// An IP address and port to listen on.
+    #[display("an IP address and port")]
     Address,
     /// A host and port to connect to; empty if there is none.
+    #[display("a host and port (`host:port`), or empty for none")]
     OptionalHostPort,
     /// `true` or `false`.
+    #[display("true or false")]
     Flag,
     /// A number between two bounds, which are allowed themselves.
-    Number {
-        /// The lowest allowed value.
-        min: u64,
-        /// The highest allowed value.
-        max: u64,
-    },
+    #[display("a number from {min} to {max}")]
+    Number { min: u64, max: u64 },
     /// A number of bytes between two bounds.
-    Bytes {
-        /// The lowest allowed value.
-        min: u64,
-        /// The highest allowed value.
-        max: u64,
-    },
+    #[display("a size from {} to {}", Size(*min), Size(*max))]
+    Bytes { min: u64, max: u64 },
     /// A number of bytes between two bounds; empty if the node derives it from other settings.
-    OptionalBytes {
-        /// The lowest allowed value.
-        min: u64,
-        /// The highest allowed value.
-        max: u64,
-    },
+    #[display("a size from {} to {}, or empty", Size(*min), Size(*max))]
+    OptionalBytes { min: u64, max: u64 },
     /// One of these words.
+    #[display("{}", _0.join(" or "))]
     OneOf(&'static [&'static str]),
     /// A log level, or a list of levels by module.
+    #[display("one of {}, {LOG_OFF}, or a list like info,flin_node=debug", LOG_LEVELS.join(", "))]
     LogFilter,
 }
 
@@ -78,31 +75,24 @@ impl Kind {
     /// # Errors
     /// The allowed values, as in "must be a number from 1 to 10".
     pub fn parse(self, text: &str) -> Result<Value, String> {
-        let refused = || format!("must be {self}");
-        match self {
-            Kind::Text if text.is_empty() => Err(refused()),
-            Kind::Text | Kind::OptionalText => Ok(Value::Text(text.to_owned())),
-            Kind::Path if text.is_empty() => Err(refused()),
-            Kind::Path | Kind::OptionalPath => Ok(Value::Path(text.into())),
-            Kind::Address => text.parse::<SocketAddr>().map(Value::Address).map_err(|_| refused()),
-            Kind::OptionalHostPort if text.is_empty() || is_host_port(text) => {
-                Ok(Value::Text(text.to_owned()))
-            }
-            Kind::OptionalHostPort => Err(refused()),
-            Kind::Flag => text.parse().map(Value::Flag).map_err(|_| refused()),
-            Kind::Number { min, max } => within(number(text), min, max).ok_or_else(refused),
-            Kind::OptionalBytes { .. } if text.is_empty() => Ok(Value::Text(String::new())),
+        let as_text = || Value::Text(text.to_owned());
+        let value = match self {
+            Kind::Text | Kind::Path if text.is_empty() => None,
+            Kind::Text | Kind::OptionalText => Some(as_text()),
+            Kind::Path | Kind::OptionalPath => Some(Value::Path(text.into())),
+            Kind::Address => text.parse().ok().map(Value::Address),
+            Kind::OptionalHostPort => (text.is_empty() || is_host_port(text)).then(as_text),
+            Kind::Flag => text.parse().ok().map(Value::Flag),
+            Kind::Number { min, max } => within(number(text), min, max),
+            Kind::OptionalBytes { .. } if text.is_empty() => Some(as_text()),
             Kind::Bytes { min, max } | Kind::OptionalBytes { min, max } => {
-                let Size(bytes) = Size::parse(text).ok_or_else(|| UNKNOWN_UNIT.to_owned())?;
-                within(Some(bytes), min, max).ok_or_else(refused)
+                let Size(bytes) = Size::parse(text).ok_or(UNKNOWN_UNIT)?;
+                within(Some(bytes), min, max)
             }
-            Kind::OneOf(words) if words.contains(&text) => Ok(Value::Text(text.to_owned())),
-            Kind::OneOf(_) => Err(refused()),
-            Kind::LogFilter if text.split(',').all(is_directive) => {
-                Ok(Value::Text(text.to_owned()))
-            }
-            Kind::LogFilter => Err(refused()),
-        }
+            Kind::OneOf(words) => words.contains(&text).then(as_text),
+            Kind::LogFilter => text.split(',').all(is_directive).then(as_text),
+        };
+        value.ok_or_else(|| format!("must be {self}"))
     }
 
     /// The lowest and the highest allowed value of a number or size.
@@ -118,34 +108,6 @@ impl Kind {
     /// Whether the value is a number of bytes, which may be written with a unit.
     pub fn is_size(self) -> bool {
         matches!(self, Kind::Bytes { .. } | Kind::OptionalBytes { .. })
-    }
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Kind::Text => f.write_str("a text"),
-            Kind::OptionalText => f.write_str("a text, or empty for none"),
-            Kind::Path => f.write_str("a path"),
-            Kind::OptionalPath => f.write_str("a path, or empty for none"),
-            Kind::Address => f.write_str("an IP address and port"),
-            Kind::OptionalHostPort => {
-                f.write_str("a host and port (`host:port`), or empty for none")
-            }
-            Kind::Flag => f.write_str("true or false"),
-            Kind::Number { min, max } => write!(f, "a number from {min} to {max}"),
-            Kind::Bytes { min, max } => {
-                write!(f, "a size from {} to {}", Size(*min), Size(*max))
-            }
-            Kind::OptionalBytes { min, max } => {
-                write!(f, "a size from {} to {}, or empty", Size(*min), Size(*max))
-            }
-            Kind::OneOf(words) => f.write_str(&words.join(" or ")),
-            Kind::LogFilter => {
-                let levels = LOG_LEVELS.join(", ");
-                write!(f, "one of {levels}, {LOG_OFF}, or a list like info,flin_node=debug")
-            }
-        }
     }
 }
 

@@ -89,15 +89,10 @@ fn allowed_in_spec(setting: &Setting) -> String {
         true => format!("{number} ({})", Size(number)),
         false => number.to_string(),
     };
-    match (least_in_spec(setting), setting.kind) {
-        (
-            Some(least),
-            Kind::Number { max, .. } | Kind::Bytes { max, .. } | Kind::OptionalBytes { max, .. },
-        ) => {
-            format!("{} to {}", number(least), number(max))
-        }
-        (_, Kind::LogFilter) => LOG_LEVELS.join(", "),
-        (_, kind) => kind.to_string(),
+    match (least_in_spec(setting).zip(setting.kind.bounds()), setting.kind) {
+        (Some((least, (_, max))), _) => format!("{} to {}", number(least), number(max)),
+        (None, Kind::LogFilter) => LOG_LEVELS.join(", "),
+        (None, kind) => kind.to_string(),
     }
 }
 

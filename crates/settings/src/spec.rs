@@ -39,17 +39,11 @@ fn default_number(key: &str) -> u64 {
 
 /// A value in `spec.config` with which no node would start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the variant explains its fields")]
 pub enum Refused {
-    /// The value is not one of the allowed ones.
+    /// The value of the setting `key` is not allowed. `reason` has the allowed ones, in the words of the node.
     #[error("{} = {value}: {reason}", field_name(.key))]
-    Value {
-        /// The setting.
-        key: &'static str,
-        /// The value.
-        value: String,
-        /// The allowed values, in the words of the node.
-        reason: String,
-    },
+    Value { key: &'static str, value: String, reason: String },
     /// It breaks a rule between settings, in the words of the node.
     #[error("{0}")]
     Rule(String),

@@ -1,15 +1,15 @@
 //! Parsed values, and how they become the fields of [`Settings`](crate::Settings).
 
 use core::net::SocketAddr;
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 /// A value that was parsed by the [`Kind`](crate::Kind) of its setting.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Value {
     /// A text, a word or a host with its port.
     Text(String),
     /// A path.
+    #[display("{}", _0.display())]
     Path(PathBuf),
     /// An address to listen on.
     Address(SocketAddr),
@@ -17,18 +17,6 @@ pub enum Value {
     Flag(bool),
     /// A number, of bytes for instance.
     Number(u64),
-}
-
-impl fmt::Display for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Value::Text(text) => text.fmt(f),
-            Value::Path(path) => path.display().fmt(f),
-            Value::Address(address) => address.fmt(f),
-            Value::Flag(flag) => flag.fmt(f),
-            Value::Number(number) => number.fmt(f),
-        }
-    }
 }
 
 /// The Rust type of a setting's field.

@@ -5,23 +5,14 @@ use std::path::PathBuf;
 
 /// Why certificates cannot be read, used or issued. No message contains a key.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum Error {
-    /// A file cannot be read or written.
+    /// The file at `path` cannot be read or written, and the system reported `cause`.
     #[error("cannot use {path}: {cause}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What the system reported.
-        cause: io::Error,
-    },
-    /// Something has the wrong content, or is missing.
+    File { path: PathBuf, cause: io::Error },
+    /// Something, usually a file, has the wrong content or is missing. `problem` also says what to do.
     #[error("{name} {problem}")]
-    Invalid {
-        /// What it is, usually the name of a file.
-        name: String,
-        /// What is wrong with it, and what to do.
-        problem: String,
-    },
+    Invalid { name: String, problem: String },
     /// A certificate cannot be issued.
     #[error("issue a certificate")]
     Issue(#[from] rcgen::Error),

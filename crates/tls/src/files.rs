@@ -27,10 +27,8 @@ pub(crate) fn read(path: &Path) -> Result<Option<String>, Error> {
         Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(None),
         Err(cause) => return Err(Error::File { path: path.to_owned(), cause }),
         Ok(count) if count as u64 > FILE_BYTES_MAX => {
-            return Err(Error::invalid(
-                path.display(),
-                "is larger than 1 MiB; is it the right file?",
-            ));
+            let problem = "is larger than 1 MiB; is it the right file?";
+            return Err(Error::invalid(path.display(), problem));
         }
         Ok(_) => {}
     }

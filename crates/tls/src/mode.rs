@@ -1,13 +1,15 @@
 //! Whether a node speaks TLS.
 
-use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
+
+use strum::{Display, IntoStaticStr};
 
 use crate::{Error, MODE_FILE, files};
 
 /// Whether a node speaks TLS. Nodes with neighbouring modes work together.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Display, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Mode {
     /// Plain connections only.
     #[default]
@@ -32,17 +34,7 @@ impl Mode {
 
     /// The name in lower case.
     pub fn name(self) -> &'static str {
-        match self {
-            Mode::Off => "off",
-            Mode::Optional => "optional",
-            Mode::Required => "required",
-        }
-    }
-}
-
-impl fmt::Display for Mode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
+        self.into()
     }
 }
 

@@ -1,6 +1,5 @@
 //! The TLS configuration of a node, which follows the files of a directory.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,7 +9,8 @@ use tokio::sync::watch;
 use crate::{CERTIFICATE_FILE, Certificates, Configuration, Error, KEY_FILE, MODE_FILE, Mode, Pem};
 
 /// The TLS configuration of a node. Clones share it. The default is off for ever.
-#[derive(Clone, Default)]
+#[derive(Clone, derive_more::Debug, Default)]
+#[debug("NodeTls({})", self.mode())]
 pub struct NodeTls(Arc<Shared>);
 
 #[derive(Default)]
@@ -68,10 +68,8 @@ impl NodeTls {
             return Ok(false);
         }
         let certificates = pem.map(Certificates::new).transpose()?;
-        if before
-            .zip(certificates.as_ref())
-            .is_some_and(|(old, new)| old.is_valid() && !new.is_valid())
-        {
+        let replaced = before.zip(certificates.as_ref());
+        if replaced.is_some_and(|(old, new)| old.is_valid() && !new.is_valid()) {
             let problem = "has expired or is not valid yet; renew it, or correct the clock";
             return Err(Error::invalid(CERTIFICATE_FILE, problem));
         }
@@ -93,12 +91,6 @@ impl NodeTls {
     /// The mode in effect, again after each change of the configuration.
     pub fn modes(&self) -> watch::Receiver<Mode> {
         self.0.modes.subscribe()
-    }
-}
-
-impl fmt::Debug for NodeTls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "NodeTls({})", self.mode())
     }
 }
 

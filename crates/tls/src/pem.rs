@@ -19,7 +19,8 @@ use x509_parser::extensions::GeneralName;
 use crate::{CA_FILE, CERTIFICATE_FILE, Error, KEY_FILE, MODE_FILE, Mode, files};
 
 /// The certificate of a node, its key, and the CAs that it trusts.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, derive_more::Debug, PartialEq, Eq)]
+#[debug("Pem({})", self.fingerprint())]
 pub struct Pem {
     /// The certificate, followed by intermediate ones.
     pub certificate: String,
@@ -99,12 +100,6 @@ impl Pem {
     }
 }
 
-impl std::fmt::Debug for Pem {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Pem({})", self.fingerprint())
-    }
-}
-
 /// What a certificate says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateInfo {
@@ -156,11 +151,9 @@ pub fn install_provider() {
 /// The trust bundle in `pem`, which errors call `name`.
 pub(crate) fn roots(name: &str, pem: &str) -> Result<Arc<RootCertStore>, Error> {
     let mut roots = RootCertStore::empty();
+    let malformed = |error| Error::invalid(name, format!("has a malformed certificate: {error}"));
     for certificate in certificates(name, pem)? {
-        let added = roots.add(certificate);
-        added.map_err(|error| {
-            Error::invalid(name, format!("has a malformed certificate: {error}"))
-        })?;
+        roots.add(certificate).map_err(malformed)?;
     }
     Ok(Arc::new(roots))
 }

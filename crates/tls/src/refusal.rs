@@ -3,9 +3,11 @@
 use std::io::{self, ErrorKind};
 
 use rustls::{AlertDescription as Alert, CertificateError as Certificate, Error};
+use strum::IntoStaticStr;
 
 /// Why a connection was refused, by either side. The message says what to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Refusal {
     /// A plain connection where TLS is required.
     #[error(
@@ -17,6 +19,7 @@ pub enum Refusal {
     #[error(
         "TLS seems to be off on the server: connect without it, or set the TLS mode to optional"
     )]
+    #[strum(serialize = "tls_off")]
     Off,
     /// No certificate on the port for nodes.
     #[error(
@@ -75,17 +78,7 @@ impl Refusal {
 
     /// The reason as the label of a metric.
     pub fn label(self) -> &'static str {
-        match self {
-            Refusal::Plain => "plain",
-            Refusal::Off => "tls_off",
-            Refusal::NoCertificate => "no_certificate",
-            Refusal::UnknownCa => "unknown_ca",
-            Refusal::Expired => "expired",
-            Refusal::BadCertificate => "bad_certificate",
-            Refusal::Timeout => "timeout",
-            Refusal::Memory => "memory",
-            Refusal::Handshake => "handshake",
-        }
+        self.into()
     }
 }
 
