@@ -108,11 +108,10 @@ impl Envelope {
     /// [`Malformed`] for a level without sections, for one that this version does not know, and for damage.
     pub fn decode(bytes: Bytes) -> Result<Envelope, Malformed> {
         let mut input = Decoder::new(bytes);
-        let unknown = input.expected("feature level");
-        let level = FeatureLevel(input.byte()?.into());
-        if !(FeatureLevel::THIRD..=FeatureLevel::NEWEST_OF_DATA).contains(&level) {
-            return Err(unknown);
-        }
+        let known = FeatureLevel::THIRD..=FeatureLevel::NEWEST_OF_DATA;
+        let level = input.take_as("feature level", |number: u8| {
+            Some(FeatureLevel(number.into())).filter(|level| known.contains(level))
+        })?;
         let stamp: Timestamp = input.take()?;
         let unordered = input.expected("order of sections");
         let sections = input.take_as("partition of a section", |sections: Vec<Section>| {
@@ -136,12 +135,7 @@ impl Envelope {
 
 impl Section {
     /// A section with these writes, and without a link.
-    pub fn new(
-        partition: PartitionId,
-        index: LogIndex,
-        digest: Digest,
-        writes: &[Write],
-    ) -> Section {
+    pub fn new(partition: PartitionId, index: LogIndex, digest: Digest, writes: &[Write]) -> Self {
         let mut encoded = Vec::new();
         writes.iter().for_each(|write| write.append_to(&mut encoded));
         Section { partition, index, link: 0, digest, writes: encoded.into() }

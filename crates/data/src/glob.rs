@@ -51,13 +51,9 @@ fn one(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
     match *pattern.get(at)? {
         b'?' => Some(at + 1),
         b'[' => class(pattern, at + 1, byte),
-        b'\\' if at + 1 < pattern.len() => literal(pattern[at + 1], byte, at + 2),
-        literally => literal(literally, byte, at + 1),
+        b'\\' if at + 1 < pattern.len() => (pattern[at + 1] == byte).then_some(at + 2),
+        literal => (literal == byte).then_some(at + 1),
     }
-}
-
-fn literal(expected: u8, byte: u8, next: usize) -> Option<usize> {
-    if expected == byte { Some(next) } else { None }
 }
 
 /// The same for the class whose inside begins at `at`.

@@ -94,9 +94,8 @@ impl Ownership {
             }
             HandoverStep::Resolve(outcome) if outcome.id > self.resolved.id => {
                 let frozen = next.frozen.take_if(|frozen| frozen.id == outcome.id);
-                next.partitions.extend(
-                    frozen.filter(|_| !outcome.is_taken).into_iter().flat_map(|it| it.partitions),
-                );
+                let returned = frozen.filter(|_| !outcome.is_taken);
+                next.partitions.extend(returned.into_iter().flat_map(|it| it.partitions));
                 // An earlier freeze has to be resolved first.
                 if next.frozen.as_ref().is_none_or(|frozen| frozen.id > outcome.id) {
                     next.resolved = outcome;

@@ -234,10 +234,6 @@ impl Refusal {
             _ => format!("ERR {self}"),
         }
     }
-
-    pub(crate) fn number(self) -> u8 {
-        self as u8
-    }
 }
 
 /// Refuses a key that is too long.

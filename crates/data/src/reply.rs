@@ -8,7 +8,7 @@ use crate::refusal::Refusal;
 
 /// The reply to one operation. The documentation of the operation says which one it returns.
 #[wire]
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::From)]
 pub enum Reply {
     /// Done.
     Ok = 1,
@@ -27,6 +27,7 @@ pub enum Reply {
     /// A page of pairs in key order.
     Pairs(PairPage) = 8,
     /// The operation was refused and changed nothing.
+    #[from]
     Refused(Refusal) = 9,
 }
 
@@ -111,18 +112,12 @@ impl Reply {
 
     /// The number.
     pub fn to_integer(&self) -> Result<i64, UnexpectedReply> {
-        match self {
-            Reply::Int(number) => Ok(*number),
-            other => Err(other.unexpected()),
-        }
+        if let Reply::Int(number) = self { Ok(*number) } else { Err(self.unexpected()) }
     }
 
     /// The elements of an array.
     pub fn into_array(self) -> Result<Vec<Reply>, UnexpectedReply> {
-        match self {
-            Reply::Array(replies) => Ok(replies),
-            other => Err(other.unexpected()),
-        }
+        if let Reply::Array(replies) = self { Ok(replies) } else { Err(self.unexpected()) }
     }
 
     /// The elements of an array that has `N` of them.
@@ -142,12 +137,6 @@ impl Reply {
             Reply::Type(_) => "a type",
             Reply::Keys(_) | Reply::Pairs(_) => "a page",
         })
-    }
-}
-
-impl From<Refusal> for Reply {
-    fn from(refusal: Refusal) -> Reply {
-        Reply::Refused(refusal)
     }
 }
 

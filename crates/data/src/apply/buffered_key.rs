@@ -1,5 +1,7 @@
 //! A key in the write buffer: what the engine holds, and what the run makes of it.
 
+use bytes::Bytes;
+
 use crate::apply::element_changes::ElementChanges;
 use crate::apply::ledger::Ledger;
 use crate::apply::record_edits::RecordEdits;
@@ -105,9 +107,7 @@ impl BufferedKey {
 
         let timer = self.current.as_ref().and_then(Record::first_timer);
         if timer != self.stored_timer {
-            let mut index = |expires, exists| {
-                edits.index(partition, &EngineKey::Timer(expires, key), exists);
-            };
+            let mut index = |at, exists| edits.index(partition, &EngineKey::Timer(at, key), exists);
             self.stored_timer.into_iter().for_each(|expires| index(expires, false));
             timer.into_iter().for_each(|expires| index(expires, true));
         }
@@ -124,16 +124,6 @@ impl BufferedKey {
 impl KeyEntry<'_> {
     pub fn record(&self) -> Option<&Record> {
         self.key.current.as_ref()
-    }
-
-    /// What the run has changed about the elements at this key.
-    pub(super) fn element_changes(&self) -> &ElementChanges {
-        &self.key.element_changes
-    }
-
-    /// As [`KeyEntry::element_changes`], to change more.
-    pub(super) fn element_changes_mut(&mut self) -> &mut ElementChanges {
-        &mut self.key.element_changes
     }
 
     /// Has to precede the first element of a collection that has none.
@@ -159,6 +149,12 @@ impl KeyEntry<'_> {
     /// Replaces the record and returns the old one. Elements are kept only if the data type stays the same, and can have some.
     pub fn set(&mut self, record: Record) -> Option<Record> {
         self.set_with_version(Record { version: self.next_version(), ..record })
+    }
+
+    /// Sets the value of a string, keeps its expiry, and returns the old value.
+    pub fn set_string(&mut self, value: Bytes) -> Bytes {
+        let expires = self.record().and_then(|record| record.expires);
+        self.set(Record::string(expires, value)).map(|old| old.value).unwrap_or_default()
     }
 
     fn set_with_version(&mut self, record: Record) -> Option<Record> {

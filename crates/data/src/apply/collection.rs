@@ -1,6 +1,6 @@
 //! A collection that is being changed.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -62,25 +62,20 @@ impl PartitionBuffer<'_> {
                 Extent::decode(record.value.clone()).map_err(|_| unreadable_record(partition))?
             }
         };
-        let layout = entry.record().map_or(Layout::Plain, |record| record.layout);
-        let key_expiry = entry.record().and_then(Record::key_expiry);
-        let field_expiries = entry.record().and_then(Record::field_expiries);
-        let (key, is_changed) = (key.clone(), false);
-        let collection = Collection {
-            entry,
+        Ok(Some(Collection {
             reader,
             partition,
-            key,
+            key: key.clone(),
             kind,
-            layout,
+            layout: entry.record().map_or(Layout::Plain, |record| record.layout),
             extent,
             metadata,
-            key_expiry,
-            field_expiries,
+            key_expiry: entry.record().and_then(Record::key_expiry),
+            field_expiries: entry.record().and_then(Record::field_expiries),
             version,
-            is_changed,
-        };
-        Ok(Some(collection))
+            is_changed: false,
+            entry,
+        }))
     }
 }
 
@@ -107,11 +102,7 @@ impl Collection<'_> {
 
     /// Removes all elements one by one, and returns them.
     pub fn take_all(&mut self) -> Result<Vec<(Bytes, Bytes)>> {
-        let mut all = Vec::new();
-        self.visit(&[], &mut |element, value| {
-            all.push((Bytes::copy_from_slice(element), Bytes::copy_from_slice(value)));
-            ControlFlow::Continue(())
-        })?;
+        let all = self.with_prefix(&[])?;
         all.iter().for_each(|(element, value)| self.remove_existing(element.clone(), value.len()));
         Ok(all)
     }
@@ -187,7 +178,7 @@ impl Collection<'_> {
 
     /// Removes the `count` elements of `range`, which have so many `bytes` with their values. It begins alike in all calls.
     pub fn remove_range(&mut self, range: Range<Bytes>, count: u64, bytes: usize) {
-        self.entry.element_changes_mut().remove_range(range);
+        self.entry.key.element_changes.remove_range(range);
         self.extent.count = self.extent.count.saturating_sub(count);
         self.subtract_bytes(bytes);
         self.is_changed = true;
@@ -195,7 +186,7 @@ impl Collection<'_> {
 
     /// Removes every element.
     pub fn clear(&mut self) {
-        self.entry.element_changes_mut().clear();
+        self.entry.key.element_changes.clear();
         self.extent = Extent::default();
         self.field_expiries = None;
         self.is_changed = true;
@@ -203,13 +194,13 @@ impl Collection<'_> {
 
     fn change(&mut self, element: Bytes, value: Option<Bytes>) {
         let bytes = CHANGE_BYTES + element.len() + value.as_ref().map_or(0, Bytes::len);
-        let freed = self.entry.element_changes_mut().set(element, value);
+        let freed = self.entry.key.element_changes.set(element, value);
         self.entry.add_memory_bytes(bytes.saturating_sub(freed));
         self.is_changed = true;
     }
 
     fn merged(&self) -> MergedElements<'_> {
-        self.entry.element_changes().over(self.reader, self.partition, &self.key)
+        self.entry.key.element_changes.over(self.reader, self.partition, &self.key)
     }
 
     fn subtract_bytes(&mut self, bytes: usize) {
@@ -246,9 +237,9 @@ impl Collection<'_> {
         }
         if self.extent.count == 0 && self.metadata.is_empty() {
             // The elements were removed one by one or all at once. Removing the record would clear them again, which costs a scan.
-            let changes = std::mem::take(self.entry.element_changes_mut());
+            let changes = std::mem::take(&mut self.entry.key.element_changes);
             self.entry.remove();
-            *self.entry.element_changes_mut() = changes;
+            self.entry.key.element_changes = changes;
             return;
         }
         let expires = field_expiries.map_or(self.key_expiry, |it| it.of_record(self.extent));
@@ -257,14 +248,8 @@ impl Collection<'_> {
             true => self.entry.next_version(),
             false => self.record().and_then(|record| record.version),
         };
-        let record = Record {
-            kind: self.kind,
-            expires,
-            layout: self.layout,
-            version,
-            namespace: None,
-            value,
-        };
+        let Collection { kind, layout, .. } = self;
+        let record = Record { kind, expires, layout, version, namespace: None, value };
         if self.entry.record() != Some(&record) {
             self.entry.set(record);
         }

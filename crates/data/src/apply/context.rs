@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::apply::buffered_key::{KeyEntry, KeyEntryWithoutValue};
 use crate::apply::collection::Collection;
 use crate::apply::digest::Digest;
 use crate::apply::ledger::Ledger;
@@ -12,11 +13,32 @@ use crate::apply::write_buffer::{PartitionBuffer, PartitionKeys, WriteBuffer};
 use crate::event::{EventLog, KeyEvent};
 use crate::keys::removals::absent_mark;
 use crate::keys::{Kind, PartitionState, Record};
-use crate::limits::COMMAND_BYTES_MAX;
 use crate::queue::state::has_several_shards;
+use crate::refusal::Refusal;
+use crate::reply::Reply;
 use crate::transaction::intents::Intents;
-use flin_storage::engine::{Reader, Result, WriteBatch};
+use flin_storage::engine::{EngineError, Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
+
+/// Why a write was not done.
+#[derive(derive_more::From)]
+pub(crate) enum WriteError {
+    /// Every replica refuses it, and the refusal is its reply.
+    Refused(Refusal),
+    /// There is no deterministic reply, and the node stops.
+    Engine(EngineError),
+}
+
+pub(crate) type WriteResult<T = Reply> = std::result::Result<T, WriteError>;
+
+/// The reply of a write, which may be a refusal.
+pub(crate) fn reply_of(result: WriteResult) -> Result<Reply> {
+    match result {
+        Ok(reply) => Ok(reply),
+        Err(WriteError::Refused(refusal)) => Ok(refusal.into()),
+        Err(WriteError::Engine(error)) => Err(error),
+    }
+}
 
 /// One partition of a run, while a write is applied to it.
 pub(crate) struct ApplyContext<'a> {
@@ -144,13 +166,13 @@ impl ApplyContext<'_> {
         }
         self.state.last_time = self.command.stamp;
         self.state.due_from = self.state.due_from.min(self.command.stamp);
-        self.buffer.ledger.set_time(self.command.stamp);
+        self.buffer.ledger.now = self.command.stamp;
         ahead_ms
     }
 
     /// The [mark](crate::operation::Read::Mark) of `key`.
     pub fn mark(&mut self, key: &Bytes) -> Result<u64> {
-        let mark = self.buffer.entry(key, self.state.last_time)?.record().map(Record::mark);
+        let mark = self.entry(key)?.record().map(Record::mark);
         let (reader, buffered) = (self.buffer.reader, &self.buffer.ledger.removals);
         mark.map_or_else(|| absent_mark(reader, buffered, self.partition, key, None), Ok)
     }
@@ -177,9 +199,14 @@ impl ApplyContext<'_> {
         self.count_replaced_value(key, total_bytes.min(before + bytes));
     }
 
-    /// Whether the command keeps more than [`COMMAND_BYTES_MAX`] in memory.
-    pub fn is_command_too_large(&self) -> bool {
-        self.command.value_bytes > COMMAND_BYTES_MAX
+    /// The entry of `key`. A record that has expired is removed first.
+    pub fn entry(&mut self, key: &Bytes) -> Result<KeyEntry<'_>> {
+        self.buffer.entry(key, self.state.last_time)
+    }
+
+    /// As [`ApplyContext::entry`], but does not read the value.
+    pub fn entry_without_value(&mut self, key: &Bytes) -> Result<KeyEntryWithoutValue<'_>> {
+        self.buffer.entry_without_value(key, self.state.last_time)
     }
 
     /// The collection at `key`, empty if there is none; `None` if the key holds another data type.
@@ -207,17 +234,15 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Lets `ExpireDue` find a [timer](Record::first_timer), which may be due already.
+    /// Lets `ExpireDue` find an expiry or a [timer](Record::first_timer), which may be due already.
     pub fn note_timer(&mut self, timer: Option<Timestamp>) {
         self.state.due_from = timer.map_or(self.state.due_from, |at| at.min(self.state.due_from));
     }
 
-    /// Whether `key` is a queue with several shards. Only `QueueWrite::Delete` may remove one: the other shards would stay.
-    pub fn is_sharded_queue(&mut self, key: &Bytes) -> Result<bool> {
-        let now = self.now();
-        if self.buffer.entry_without_value(key, now)?.kind() != Some(Kind::Queue) {
-            return Ok(false);
-        }
-        self.buffer.entry(key, now)?.record().map_or(Ok(false), has_several_shards)
+    /// Refuses a `key` that is a queue with several shards. Only `QueueWrite::Delete` may remove one: the other shards would stay.
+    pub fn check_removable(&mut self, key: &Bytes) -> WriteResult<()> {
+        let is_sharded = self.entry_without_value(key)?.kind() == Some(Kind::Queue)
+            && self.entry(key)?.record().map_or(Ok(false), has_several_shards)?;
+        if is_sharded { Err(Refusal::SpreadQueue.into()) } else { Ok(()) }
     }
 }

@@ -40,7 +40,7 @@ impl Digest {
             Reply::Array(replies) => {
                 replies.iter().fold(self.with_number(4, replies.len() as u64), Digest::with_reply)
             }
-            Reply::Refused(refusal) => self.with_number(5, refusal.number().into()),
+            Reply::Refused(refusal) => self.with_number(5, *refusal as u64),
             // Only reads have such replies.
             Reply::Type(_) | Reply::Keys(_) | Reply::Pairs(_) => self,
         }

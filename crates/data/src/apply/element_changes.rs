@@ -125,7 +125,11 @@ impl ElementChanges {
         if self.cleared && self.stored > ELEMENTS_DELETED_MAX {
             out.edits.push(Edit::delete_range(element_range(partition, namespace)));
         } else if self.cleared && self.stored > 0 {
-            delete_all(namespace, reader, partition, out)?;
+            let (from, to) = element_range(partition, namespace);
+            reader.scan(&from, &to, &mut |engine_key, _| {
+                out.edits.push(Edit::Delete { key: Bytes::copy_from_slice(engine_key) });
+                ControlFlow::Continue(())
+            })?;
         } else if let Some(range) = self.removed.filter(|_| has_stored) {
             let [from, to] = [range.start, range.end]
                 .map(|element| EngineKey::Element(namespace, &element).to_bytes(partition));
@@ -138,20 +142,6 @@ impl ElementChanges {
         out.edits.extend(edits);
         Ok(())
     }
-}
-
-/// Adds the edits that remove every element that the engine holds in `namespace`.
-fn delete_all(
-    namespace: &[u8],
-    reader: &dyn Reader,
-    partition: PartitionId,
-    out: &mut WriteBatch,
-) -> Result<()> {
-    let (from, to) = element_range(partition, namespace);
-    reader.scan(&from, &to, &mut |engine_key, _| {
-        out.edits.push(Edit::Delete { key: Bytes::copy_from_slice(engine_key) });
-        ControlFlow::Continue(())
-    })
 }
 
 /// The elements of a key as a run sees them: its changes merged with what the engine holds.
@@ -174,27 +164,23 @@ impl<'a> MergedElements<'a> {
         count: u64,
     ) -> Self {
         static NONE: BTreeMap<Bytes, Option<Bytes>> = BTreeMap::new();
-        MergedElements {
-            reader,
-            partition,
-            namespace,
-            has_stored: count > 0,
-            removed: None,
-            changed: &NONE,
-        }
+        let has_stored = count > 0;
+        MergedElements { reader, partition, namespace, has_stored, removed: None, changed: &NONE }
     }
 
     fn is_removed(&self, element: &[u8]) -> bool {
         self.removed.is_some_and(|range| range.start[..] <= *element && *element < range.end[..])
     }
 
+    fn engine_key(&self, element: &[u8]) -> Bytes {
+        EngineKey::Element(self.namespace, element).to_bytes(self.partition)
+    }
+
     pub fn get(&self, element: &[u8]) -> Result<Option<Bytes>> {
         match self.changed.get(element) {
             Some(changed) => Ok(changed.clone()),
             None if !self.has_stored || self.is_removed(element) => Ok(None),
-            None => self
-                .reader
-                .get(&EngineKey::Element(self.namespace, element).to_bytes(self.partition)),
+            None => self.reader.get(&self.engine_key(element)),
         }
     }
 
@@ -214,10 +200,8 @@ impl<'a> MergedElements<'a> {
             if !self.has_stored {
                 return Ok(());
             }
-            let engine_key =
-                |element| EngineKey::Element(self.namespace, element).to_bytes(self.partition);
             let end = || Bytes::from(element_range(self.partition, self.namespace).1);
-            let (from, to) = (engine_key(from), to.map_or_else(end, engine_key));
+            let (from, to) = (self.engine_key(from), to.map_or_else(end, |to| self.engine_key(to)));
             direction.scan(self.reader, &from, &to, &mut |key, value| {
                 let element = element_of(key, self.namespace);
                 if self.is_removed(element) {

@@ -31,12 +31,12 @@ impl PartitionBuffer<'_> {
         }
         entry.add_memory_bytes(bytes);
         if clears {
-            entry.element_changes_mut().clear();
+            entry.key.element_changes.clear();
         }
         if clears || !had_elements {
             entry.begin_elements();
         }
-        let changes = entry.element_changes_mut();
+        let changes = &mut entry.key.element_changes;
         elements.into_iter().for_each(|(element, value)| _ = changes.set(element, value));
         if let Some(collection) = self.collection(&key, header.kind, now)? {
             collection.touch();
@@ -47,13 +47,13 @@ impl PartitionBuffer<'_> {
     /// Removes `from`, and gives its elements to `to` without touching them. The record of `to` has to describe them already.
     pub fn move_elements(&mut self, from: &Bytes, to: &Bytes, now: Timestamp) -> Result<()> {
         // The keys exchange their elements, and those of the target are removed with the source.
-        let moved = mem::take(self.entry(from, now)?.element_changes_mut()).detached(from);
-        let mut target = self.entry(to, now)?;
-        let mut replaced = mem::replace(target.element_changes_mut(), moved).detached(to);
+        let moved = mem::take(&mut self.entry(from, now)?.key.element_changes).detached(from);
+        let target = self.entry(to, now)?.key;
+        let mut replaced = mem::replace(&mut target.element_changes, moved).detached(to);
         replaced.clear();
         let mut source = self.entry(from, now)?;
         source.remove();
-        *source.element_changes_mut() = replaced;
+        source.key.element_changes = replaced;
         Ok(())
     }
 }

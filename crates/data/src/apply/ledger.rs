@@ -13,6 +13,7 @@ use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 /// A version is the index of its entry, and so many bits that count the entry's writes.
 const WRITE_BITS: u32 = 20;
 
+#[derive(Default)]
 pub(crate) struct Ledger {
     /// That of the current command.
     pub level: FeatureLevel,
@@ -23,43 +24,26 @@ pub(crate) struct Ledger {
     pub is_workspace: bool,
     /// The index of the current entry, and how many namespaces it has made.
     namespaces: (LogIndex, u32),
-    now: Timestamp,
+    /// The partition's time.
+    pub(super) now: Timestamp,
     /// The stamps that the run has left, by bucket.
     pub removals: BTreeMap<u16, u64>,
 }
 
 impl Ledger {
     pub fn new(size: DataSize) -> Self {
-        Ledger {
-            level: FeatureLevel::FIRST,
-            version: None,
-            size,
-            is_workspace: false,
-            namespaces: Default::default(),
-            now: Timestamp(0),
-            removals: BTreeMap::new(),
-        }
+        Ledger { level: FeatureLevel::FIRST, size, ..Ledger::default() }
     }
 
     /// Begins a command in a partition with so many `keys`.
-    pub fn begin_command(
-        &mut self,
-        level: FeatureLevel,
-        index: LogIndex,
-        now: Timestamp,
-        keys: u64,
-    ) {
+    pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, keys: u64) {
         self.version = (level >= FeatureLevel::THIRD).then_some(index.0 << WRITE_BITS);
-        (self.level, self.now, self.namespaces) = (level, now, (index, 0));
+        (self.level, self.namespaces) = (level, (index, 0));
         if !self.is_kept() {
             self.size = DataSize::default();
         } else if keys == 0 {
             self.size = DataSize::EMPTY;
         }
-    }
-
-    pub fn set_time(&mut self, now: Timestamp) {
-        self.now = now;
     }
 
     pub fn begin_write(&mut self) {

@@ -36,13 +36,14 @@ use std::mem;
 
 use flin_mutant::{Bug, is_active};
 
-use crate::apply::context::{ApplyContext, PartitionRun};
+use crate::apply::context::{ApplyContext, PartitionRun, WriteResult, reply_of};
 use crate::apply::write_buffer::WriteBuffer;
 use crate::command::{Command, Committed, Content};
 use crate::database::operation::DatabaseWrite;
 use crate::envelope::Section;
 use crate::event::{EventLog, of_write};
 use crate::keys::{Owner, PartitionState};
+use crate::limits::COMMAND_BYTES_MAX;
 use crate::operation::Write;
 use crate::read::read_buffered;
 use crate::refusal::Refusal;
@@ -299,10 +300,10 @@ impl ApplyContext<'_> {
 
     fn execute_with_events(&mut self, write: Write) -> Result<Reply> {
         if !self.buffer.event_log.is_enabled {
-            return self.execute(write);
+            return reply_of(self.execute(write));
         }
         let keys_before = self.buffer.key_count();
-        let reply = self.execute(write.clone())?;
+        let reply = reply_of(self.execute(write.clone()))?;
         let buffer = &mut self.buffer;
         let is_absent = write.keys().first().is_some_and(|key| buffer.is_absent(key));
         // An `Ok` for a key that was absent all along, as from LTRIM, is no event.
@@ -312,81 +313,65 @@ impl ApplyContext<'_> {
         Ok(reply)
     }
 
-    fn execute(&mut self, write: Write) -> Result<Reply> {
-        let context = self;
-        if let Err(refusal) = write.check() {
-            return Ok(refusal.into());
+    fn execute(&mut self, write: Write) -> WriteResult {
+        write.check()?;
+        restore::apply::admit(self, &write)?;
+        if self.command.value_bytes > COMMAND_BYTES_MAX {
+            return Err(Refusal::BatchTooLarge.into());
         }
-        if let Some(refusal) = restore::apply::refusal(context, &write) {
-            return Ok(refusal.into());
-        }
-        if context.is_command_too_large() {
-            return Ok(Refusal::BatchTooLarge.into());
-        }
-        if let Some(key) = write.string_key() {
-            let entry = context.buffer.entry(key, context.state.last_time)?;
-            if let Some(record) = entry.record()
-                && let Some(refusal) =
-                    string::apply::refusal(&write, record, context.state.last_time)?
-            {
-                return Ok(refusal.into());
-            }
-        }
-        match write {
+        string::apply::admit(self, &write)?;
+
+        let reply = match write {
             Write::Set { key, value, expiry, condition, return_old } => {
-                string::apply::set(context, &key, value, expiry, condition, return_old)
+                string::apply::set(self, &key, value, expiry, condition, return_old)?
             }
-            Write::SetMany { pairs } => string::apply::set_many(context, pairs),
-            Write::String { key, write } => string::update::apply(context, &key, write),
-            Write::GetDel { key } => string::apply::get_del(context, &key),
-            Write::GetEx { key, expiry } => string::apply::get_ex(context, &key, expiry),
-            Write::Increment { key, by } => string::apply::increment(context, &key, by),
-            Write::Append { key, value } => string::apply::append(context, &key, &value),
+            Write::SetMany { pairs } => string::apply::set_many(self, pairs)?,
+            Write::String { key, write } => string::update::apply(self, &key, write)?,
+            Write::GetDel { key } => string::apply::get_del(self, &key)?,
+            Write::GetEx { key, expiry } => string::apply::get_ex(self, &key, expiry)?,
+            Write::Increment { key, by } => string::apply::increment(self, &key, by)?,
+            Write::Append { key, value } => string::apply::append(self, &key, &value)?,
             Write::SetRange { key, offset, value } => {
-                string::apply::set_range(context, &key, offset, &value)
+                string::apply::set_range(self, &key, offset, &value)?
             }
             Write::CompareAndSet { key, expected, value } => {
-                string::apply::compare_and_set(context, &key, expected.as_ref(), value)
+                string::apply::compare_and_set(self, &key, expected.as_ref(), value)?
             }
-            Write::Members { key, kind, write } => {
-                members::apply::apply(context, &key, kind, write)
-            }
-            Write::List { key, write } => list::apply::apply(context, &key, write),
-            Write::SortedSet { key, write } => sorted_set::apply::apply(context, &key, write),
-            Write::Queue { key, write } => queue::apply::apply(context, &key, write),
-            Write::Stream { key, write } => stream::apply::apply(context, &key, write),
-            Write::Topic { key, write } => topic::apply::apply(context, &key, write),
-            Write::Delete { keys } => keys::delete(context, &keys),
-            Write::Expire { key, at, condition } => keys::expire(context, &key, at, condition),
-            Write::Rename { key, to } => keys::rename(context, &key, &to),
-            Write::Persist { key } => keys::persist(context, &key),
-            Write::Ask(read) => {
-                let reply = read_buffered(&context.buffer, context.state, &read)?;
-                context.count_value_bytes(reply.value_bytes());
-                Ok(reply)
-            }
+            Write::Members { key, kind, write } => members::apply::apply(self, &key, kind, write)?,
+            Write::List { key, write } => list::apply::apply(self, &key, write)?,
+            Write::SortedSet { key, write } => sorted_set::apply::apply(self, &key, write)?,
+            Write::Queue { key, write } => queue::apply::apply(self, &key, write)?,
+            // A stream counts the bytes of its reply itself.
+            Write::Stream { key, write } => return Ok(stream::apply::apply(self, &key, write)?),
+            Write::Topic { key, write } => topic::apply::apply(self, &key, write)?,
+            Write::Delete { keys } => self.delete(&keys)?,
+            Write::Expire { key, at, condition } => self.expire(&key, at, condition)?,
+            Write::Rename { key, to } => self.rename(&key, &to)?,
+            Write::Persist { key } => self.persist(&key)?,
+            Write::Ask(read) => read_buffered(&self.buffer, self.state, &read)?,
             Write::Atomic(_) | Write::IfUnchanged { .. } | Write::Transaction { .. } => {
-                Ok(Refusal::NestedBatch.into())
+                return Err(Refusal::NestedBatch.into());
             }
+            // The status of a standby does not count against the limit of the command.
             Write::Restore { id, write: RestoreWrite::Standby(write) } => {
-                standby::apply::apply(context, id, write)
+                return Ok(standby::apply::apply(self, id, write)?);
             }
-            Write::Restore { id, write } => restore::apply::apply(context, id, write),
-            Write::IndexTimers => timers::apply::index_older(context).map(|()| Reply::Ok),
-            Write::Database(write) => keys::change_databases(context, write),
+            Write::Restore { id, write } => restore::apply::apply(self, id, write)?,
+            Write::IndexTimers => timers::apply::index_older(self).map(|()| Reply::Ok)?,
+            Write::Database(write) => self.change_databases(write)?,
             Write::Flush => {
-                context.buffer.flush();
-                Ok(Reply::Ok)
+                self.buffer.flush();
+                Reply::Ok
             }
             Write::ExpireDue { limit } => {
                 let limit = limit.min(EXPIRE_DUE_MAX) as usize;
-                let (from, now) = (context.state.due_from, context.now());
-                let (removed, due_from) =
-                    context.buffer.remove_due(from, now, limit, &context.state.transactions)?;
-                context.state.due_from = due_from.min(timers::apply::fire_due(context, limit)?);
-                Ok(Reply::of_size(removed))
+                let (removed, due_from) = self.buffer.remove_due(self.state, limit)?;
+                self.state.due_from = due_from.min(timers::apply::fire_due(self, limit)?);
+                Reply::of_size(removed)
             }
-        }
+        };
+        self.count_value_bytes(reply.value_bytes());
+        Ok(reply)
     }
 }
 

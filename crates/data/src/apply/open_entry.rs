@@ -234,14 +234,9 @@ impl<'a> OpenEntry<'a> {
 
     /// Executes a read that names its keys.
     pub(crate) fn read(&mut self, partition: PartitionId, read: &Read) -> Result<Reply> {
-        let outcome = match self.apply.state(partition) {
-            Some(_) => None,
-            None => {
-                let before = self.state_before(partition);
-                Some(read_partition(self.reader, partition, before, self.stamp, read)?)
-            }
-        };
-        let reply = match outcome {
+        let before = self.apply.state(partition).is_none().then(|| self.state_before(partition));
+        let outcome = before.map(|it| read_partition(self.reader, partition, it, self.stamp, read));
+        let reply = match outcome.transpose()? {
             Some(ReadOutcome::Reply(reply)) => reply,
             // A section moves the partition's time on, and then a key that has expired is absent.
             Some(ReadOutcome::ExpireFirst) | None => {

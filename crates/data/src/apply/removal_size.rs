@@ -36,8 +36,8 @@ impl OpenEntry<'_> {
             Write::SortedSet { key, write: SortedSetWrite::RemoveRange { range } } => {
                 let removed = self.members(partition, key, range.clone())?;
                 // A set that loses all members is deleted as one range.
-                let is_cleared = removed == 0
-                    || removed == self.members(partition, key, SortedRange::Rank(0, -1))?;
+                let is_cleared =
+                    removed == 0 || removed == self.members(partition, key, SortedRange::ALL)?;
                 Ok(if is_cleared { 0 } else { removed })
             }
             Write::Stream { key, write: StreamWrite::Group { name, write } } => {

@@ -54,11 +54,8 @@ pub fn replace_record(
     state.add_keys(Database::of(name), i64::from(record.is_some()) - i64::from(old.is_some()));
     let reply = if record.is_some() { Reply::Ok } else { Reply::Int(was_alive.into()) };
     if old.is_some() || record.is_some() {
-        out.edits.push(Edit::Record {
-            key,
-            value: record,
-            replaced: indexes::entry_of(old.as_deref()),
-        });
+        let replaced = indexes::entry_of(old.as_deref());
+        out.edits.push(Edit::Record { key, value: record, replaced });
     }
     Ok(reply)
 }

@@ -20,9 +20,7 @@ use crate::apply::record_edits::RecordEdits;
 use crate::database::Database;
 use crate::event::EventLog;
 use crate::key_map::SecretSeed;
-use crate::keys::{
-    EngineKey, Kind, PartitionState, Record, Space, hash_of, space_range, unreadable_record,
-};
+use crate::keys::{EngineKey, Kind, PartitionState, Record, Space, hash_of, space_range};
 use crate::transaction::change::KeyChange;
 use flin_storage::engine::{Edit, Reader, Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
@@ -62,6 +60,7 @@ impl Equivalent<Name<Bytes>> for Name<&[u8]> {
 }
 
 /// What a run knows of one partition's keys.
+#[derive(Default)]
 pub(crate) struct PartitionKeys {
     partition: PartitionId,
     /// A flush or an undo begins the next generation, in which the buffer has none of its keys.
@@ -151,33 +150,19 @@ impl PartitionKeys {
     pub fn new(partition: PartitionId, state: &PartitionState) -> Self {
         PartitionKeys {
             partition,
-            generation: 0,
-            positions: Vec::new(),
-            used: Vec::new(),
             default_keys: state.keys_in(Database::DEFAULT),
             database_keys: state.database_keys.clone(),
             has_stored_rows: state.keys > 0,
-            flushed: false,
-            log_index: LogIndex(0),
-            versions_all_kinds: false,
-            index_offset: 0,
-            orphans: Vec::new(),
+            ..PartitionKeys::default()
         }
     }
 
     /// Adds the edits of a flush, and of restored elements.
     pub fn finish(&mut self, out: &mut WriteBatch) {
         if self.flushed && self.has_stored_rows {
-            for space in [
-                Space::Data,
-                Space::Element,
-                Space::Hash,
-                Space::DatabaseHash,
-                Space::Expiry,
-                Space::Timer,
-            ] {
-                let (from, to) = space_range(self.partition, space);
-                out.edits.push(Edit::DeleteRange { from: from.into(), to: to.into() });
+            use Space::{Data, DatabaseHash, Element, Expiry, Hash, Timer};
+            for space in [Data, Element, Hash, DatabaseHash, Expiry, Timer] {
+                out.edits.push(Edit::delete_range(space_range(self.partition, space)));
             }
         }
         out.edits.append(&mut self.orphans);
@@ -197,8 +182,8 @@ impl PartitionBuffer<'_> {
         self.own.versions_all_kinds = state.transactions.is_used();
         self.own.index_offset = state.restore.index_offset;
 
-        let (index, keys) = (self.offset_index(), self.key_count());
-        self.ledger.begin_command(level, index, state.last_time, keys);
+        self.ledger.now = state.last_time;
+        self.ledger.begin_command(level, self.offset_index(), self.key_count());
     }
 
     /// In the rest of this command every change of a collection changes its record.
@@ -457,23 +442,19 @@ fn load_header(
     }
     scratch.clear();
     EngineKey::Hash(hash_of(key), key).write(partition, scratch);
-    match reader.get(scratch)? {
-        // Earlier builds left the values of the index empty.
-        Some(header) if header.is_empty() => {
-            load(reader, partition, key, scratch).map(BufferedKey::new)
-        }
-        header => Ok(match parse(partition, header)? {
-            None => BufferedKey::new(None),
+    let header = reader.get(scratch)?;
+    // Earlier builds left the values of the index empty.
+    if !header.as_ref().is_some_and(Bytes::is_empty) {
+        match parse(partition, header)? {
+            None => return Ok(BufferedKey::new(None)),
             // Such a record is short, and says where its elements are.
-            Some(entry) if entry.header().has_elements() => {
-                BufferedKey::new(load(reader, partition, key, scratch)?)
-            }
-            Some(entry) => BufferedKey::of_index(&entry),
-        }),
+            Some(entry) if entry.header().has_elements() => {}
+            Some(entry) => return Ok(BufferedKey::of_index(&entry)),
+        }
     }
+    load(reader, partition, key, scratch).map(BufferedKey::new)
 }
 
 fn parse(partition: PartitionId, found: Option<Bytes>) -> Result<Option<Record>> {
-    let Some(bytes) = found else { return Ok(None) };
-    Record::parse(&bytes).map(Some).ok_or_else(|| unreadable_record(partition))
+    found.map(|row| Record::read(&row, partition)).transpose()
 }

@@ -6,6 +6,8 @@
 
 pub(crate) mod page;
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 
 use crate::codec::{self, Wire};
@@ -35,6 +37,38 @@ pub(crate) trait Elements {
     fn visit_prefix(&self, prefix: &[u8], from: &[u8], visit: Visit<'_>) -> Result<()> {
         self.visit_range(from, prefix_end(prefix).as_deref(), visit)
     }
+
+    /// Copies of the elements that begin with `prefix`, with their values.
+    fn with_prefix(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
+        let mut found = Vec::new();
+        self.visit_prefix(prefix, prefix, &mut |element, value| {
+            found.push((Bytes::copy_from_slice(element), Bytes::copy_from_slice(value)));
+            ControlFlow::Continue(())
+        })?;
+        Ok(found)
+    }
+}
+
+/// What `convert` makes of the first `limit` elements with `from <= element < to`, and their values.
+pub(crate) fn map_range<T>(
+    collection: &dyn Elements,
+    (from, to): (&[u8], Option<&[u8]>),
+    limit: usize,
+    convert: impl Fn(&[u8], &[u8]) -> T,
+) -> Result<Vec<T>> {
+    let mut found = Vec::new();
+    if limit > 0 {
+        collection.visit_range(from, to, &mut |element, value| {
+            found.push(convert(element, value));
+            continue_if(found.len() < limit)
+        })?;
+    }
+    Ok(found)
+}
+
+/// Lets a scan go on, or ends it.
+pub(crate) fn continue_if(goes_on: bool) -> ControlFlow<()> {
+    if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
 }
 
 /// Elements that can also be read backwards.
@@ -51,6 +85,11 @@ pub(crate) trait Stored: Wire {
 
     fn decode(bytes: Bytes) -> Result<Self> {
         codec::decode(bytes).map_err(|error| EngineError::new("read a collection", error))
+    }
+
+    /// The value in the `metadata` of a record, which are empty if there is no record.
+    fn of_metadata(metadata: &Bytes) -> Result<Option<Self>> {
+        (!metadata.is_empty()).then(|| Self::decode(metadata.clone())).transpose()
     }
 }
 

@@ -93,18 +93,12 @@ impl GroupState {
     /// As [`GroupState::load`].
     pub fn load_separate(reader: &dyn Reader) -> Result<Vec<(GroupId, GroupState)>> {
         let mut records = Vec::new();
-        reader.scan(
-            &group_key(GroupId(1)),
-            &group_range(GroupId(u16::MAX)).1,
-            &mut |key, record| {
-                records.extend(
-                    key.last_chunk().map(|id| {
-                        (GroupId(u16::from_be_bytes(*id)), Bytes::copy_from_slice(record))
-                    }),
-                );
-                ControlFlow::Continue(())
-            },
-        )?;
+        let (from, (_, to)) = (group_key(GroupId(1)), group_range(GroupId(u16::MAX)));
+        reader.scan(&from, &to, &mut |key, record| {
+            let group = key.last_chunk().map(|id| GroupId(u16::from_be_bytes(*id)));
+            records.extend(group.map(|group| (group, Bytes::copy_from_slice(record))));
+            ControlFlow::Continue(())
+        })?;
         let decode =
             |(group, record)| Ok((group, GroupState::decode(record).map_err(unreadable(group))?));
         records.into_iter().map(decode).collect()
@@ -124,12 +118,8 @@ impl GroupState {
     }
 
     fn within(record: PartitionState) -> Option<GroupState> {
-        let PartitionState {
-            applied, applied_term, owner: Owner::FirstGroup(configuration), ..
-        } = record
-        else {
-            return None;
-        };
+        let PartitionState { applied, applied_term, owner, .. } = record;
+        let Owner::FirstGroup(configuration) = owner else { return None };
         Some(GroupState { applied, applied_term, configuration, ..GroupState::default() })
     }
 

@@ -89,32 +89,25 @@ impl<'a> EngineKey<'a> {
         let key = match prefix[2] {
             b'D' => EngineKey::Data(rest),
             b'E' => {
-                let (length, rest) = rest.split_first_chunk::<LENGTH_BYTES>()?;
-                let length = length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
-                let (key, element) = rest.split_at_checked(length)?;
+                let (length, rest) = split_number::<LENGTH_BYTES>(rest)?;
+                let (key, element) = rest.split_at_checked(length as usize)?;
                 EngineKey::Element(key, element)
             }
             b'H' => {
-                let (hash, key) = split_hash(rest)?;
+                let (hash, key) = split_number::<HASH_BYTES>(rest)?;
                 (Database::of(key) == Database::DEFAULT).then_some(EngineKey::Hash(hash, key))?
             }
             b'I' => {
                 let [number @ 1..=u8::MAX, rest @ ..] = rest else { return None };
-                let (hash, key) = split_hash(rest)?;
+                let (hash, key) = split_number::<HASH_BYTES>(rest)?;
                 (Database::of(key).number() == *number).then_some(EngineKey::Hash(hash, key))?
             }
             b'M' if rest.is_empty() => EngineKey::Meta,
             b'P' => EngineKey::Intent(rest),
             b'R' => EngineKey::Removal(u16::from_be_bytes(rest.try_into().ok()?)),
             b'S' => EngineKey::Standby(rest),
-            b'T' => {
-                let (moment, key) = split_moment(rest)?;
-                EngineKey::Expiry(moment, key)
-            }
-            b'X' => {
-                let (moment, key) = split_moment(rest)?;
-                EngineKey::Timer(moment, key)
-            }
+            b'T' => split_moment(rest).map(|(moment, key)| EngineKey::Expiry(moment, key))?,
+            b'X' => split_moment(rest).map(|(moment, key)| EngineKey::Timer(moment, key))?,
             _ => return None,
         };
         Some((partition_of_row(bytes)?, key))
@@ -170,19 +163,17 @@ impl<'a> EngineKey<'a> {
 
     /// The number of bytes that [`EngineKey::write`] appends.
     pub fn size_bytes(&self) -> usize {
-        PREFIX_BYTES
-            + match self {
-                EngineKey::Meta => 0,
-                EngineKey::Removal(_) => size_of::<u16>(),
-                EngineKey::Data(key) | EngineKey::Intent(key) | EngineKey::Standby(key) => {
-                    key.len()
-                }
-                EngineKey::Element(key, element) => LENGTH_BYTES + key.len() + element.len(),
-                EngineKey::Hash(_, key) => {
-                    usize::from(Database::of(key) != Database::DEFAULT) + HASH_BYTES + key.len()
-                }
-                EngineKey::Expiry(_, key) | EngineKey::Timer(_, key) => MOMENT_BYTES + key.len(),
+        let rest = match self {
+            EngineKey::Meta => 0,
+            EngineKey::Removal(_) => size_of::<u16>(),
+            EngineKey::Data(key) | EngineKey::Intent(key) | EngineKey::Standby(key) => key.len(),
+            EngineKey::Element(key, element) => LENGTH_BYTES + key.len() + element.len(),
+            EngineKey::Hash(_, key) => {
+                usize::from(Database::of(key) != Database::DEFAULT) + HASH_BYTES + key.len()
             }
+            EngineKey::Expiry(_, key) | EngineKey::Timer(_, key) => MOMENT_BYTES + key.len(),
+        };
+        PREFIX_BYTES + rest
     }
 
     /// The whole engine key.
@@ -229,7 +220,7 @@ pub fn group_range(group: GroupId) -> KeyRange {
 }
 
 /// The range of one key space of `partition`; the end is excluded.
-pub fn space_range(partition: PartitionId, space: Space) -> (Vec<u8>, Vec<u8>) {
+pub fn space_range(partition: PartitionId, space: Space) -> KeyRange {
     let [high, low] = prefix_of(partition);
     (vec![high, low, space as u8], vec![high, low, space as u8 + 1])
 }
@@ -243,36 +234,23 @@ pub fn hash_range(partition: PartitionId, database: Database, position: u64) -> 
 }
 
 /// The range of the expiry index with `first <= expiry <= last`.
-pub fn expiry_range(
-    partition: PartitionId,
-    first: Timestamp,
-    last: Timestamp,
-) -> (Vec<u8>, Vec<u8>) {
+pub fn expiry_range(partition: PartitionId, first: Timestamp, last: Timestamp) -> KeyRange {
     time_range(partition, Space::Expiry, first, last)
 }
 
 /// As [`expiry_range`], for the index of timers.
-pub(crate) fn timer_range(
-    partition: PartitionId,
-    first: Timestamp,
-    last: Timestamp,
-) -> (Vec<u8>, Vec<u8>) {
+pub(crate) fn timer_range(partition: PartitionId, first: Timestamp, last: Timestamp) -> KeyRange {
     time_range(partition, Space::Timer, first, last)
 }
 
-fn time_range(
-    partition: PartitionId,
-    space: Space,
-    first: Timestamp,
-    last: Timestamp,
-) -> (Vec<u8>, Vec<u8>) {
+fn time_range(partition: PartitionId, space: Space, first: Timestamp, last: Timestamp) -> KeyRange {
     let (start, end) = space_range(partition, space);
     let from = |ms: u64| [&start[..], &ms.to_be_bytes()].concat();
     (from(first.0), last.0.checked_add(1).map_or(end, from))
 }
 
 /// The range of the elements of the collection at `key`; the end is excluded.
-pub(crate) fn element_range(partition: PartitionId, key: &[u8]) -> (Vec<u8>, Vec<u8>) {
+pub(crate) fn element_range(partition: PartitionId, key: &[u8]) -> KeyRange {
     let from = EngineKey::Element(key, &[]).to_bytes(partition).to_vec();
     let to = prefix_end(&from).expect("the key space is a letter, not 0xFF");
     (from, to)
@@ -317,16 +295,16 @@ pub fn user_key_of_data(engine_key: &[u8]) -> &[u8] {
     &engine_key[PREFIX_BYTES.min(engine_key.len())..]
 }
 
-fn split_hash(rest: &[u8]) -> Option<(u64, &[u8])> {
-    let (hash, key) = rest.split_first_chunk::<HASH_BYTES>()?;
+/// The number in the first `BYTES` bytes, big endian, and what follows it.
+fn split_number<const BYTES: usize>(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    let (number, rest) = bytes.split_first_chunk::<BYTES>()?;
     let mut wide = [0; 8];
-    wide[8 - HASH_BYTES..].copy_from_slice(hash);
-    Some((u64::from_be_bytes(wide), key))
+    wide[8 - BYTES..].copy_from_slice(number);
+    Some((u64::from_be_bytes(wide), rest))
 }
 
 fn split_moment(rest: &[u8]) -> Option<(Timestamp, &[u8])> {
-    let (moment, key) = rest.split_first_chunk::<MOMENT_BYTES>()?;
-    Some((Timestamp(u64::from_be_bytes(*moment)), key))
+    split_number::<MOMENT_BYTES>(rest).map(|(ms, key)| (Timestamp(ms), key))
 }
 
 #[cfg(test)]

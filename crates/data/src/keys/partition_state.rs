@@ -22,7 +22,7 @@ const VERSION: u8 = 6;
 
 /// The persisted state of a partition besides its data. It is written in the same batch as the effects of the applied entries, so
 /// that a crash keeps both or neither.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionState {
     /// The partition's index. It counts the log entries that have a section for it, so it goes on when another group takes the
     /// partition over. While the record is also that of its first group, it is the index of that group's last applied entry.
@@ -70,6 +70,12 @@ pub enum Owner {
     },
 }
 
+impl Default for Owner {
+    fn default() -> Self {
+        Owner::FirstGroup(Configuration::default())
+    }
+}
+
 /// Orders the states of a partition, in whichever groups they were reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionVersion {
@@ -81,25 +87,12 @@ pub struct PartitionVersion {
 impl PartitionState {
     /// A new partition.
     pub fn initial() -> Self {
-        PartitionState {
-            applied: INITIAL_INDEX,
-            applied_term: INITIAL_TERM,
-            owner: Owner::FirstGroup(Configuration::default()),
-            last_time: Timestamp(0),
-            keys: 0,
-            size: DataSize::default(),
-            database_keys: BTreeMap::new(),
-            due_from: Timestamp(0),
-            timers_indexed_until: 0,
-            restore: RestoreState::default(),
-            role: Role::Primary,
-            transactions: TransactionTable::default(),
-        }
+        PartitionState { applied: INITIAL_INDEX, applied_term: INITIAL_TERM, ..Self::blank() }
     }
 
     /// A partition before any entry.
     pub fn blank() -> Self {
-        PartitionState { applied: LogIndex(0), applied_term: Term(0), ..PartitionState::initial() }
+        PartitionState::default()
     }
 
     /// Reads the record of `partition`; `None` if there is none.
@@ -114,10 +107,7 @@ impl PartitionState {
     ///
     /// # Errors
     /// As [`PartitionState::load`].
-    pub fn load_persisted(
-        engine: &dyn Engine,
-        partition: PartitionId,
-    ) -> Result<Option<PartitionState>> {
+    pub fn load_persisted(engine: &dyn Engine, partition: PartitionId) -> Result<Option<Self>> {
         PartitionState::found(partition, engine.get_persisted(&PartitionState::key(partition))?)
     }
 
@@ -237,54 +227,36 @@ impl PartitionState {
     /// [`Malformed`] for anything that it does not produce, and for a later version.
     pub fn decode(bytes: Bytes) -> std::result::Result<PartitionState, Malformed> {
         let mut input = Decoder::new(bytes);
-        let error = input.expected("version");
-        let version = input.byte()?;
-        if !(1..=VERSION).contains(&version) {
-            return Err(error);
-        }
+        let version =
+            input.take_as("version", |it: u8| (1..=VERSION).contains(&it).then_some(it))?;
 
-        let (applied, applied_term, last_time, keys) = input.take()?;
-        let owner = match version {
+        let mut state = PartitionState::blank();
+        (state.applied, state.applied_term, state.last_time, state.keys) = input.take()?;
+        state.owner = match version {
             4.. => match input.take::<(HandoverId, GroupId)>()? {
                 (epoch, GroupId::META) => Owner::Listed { epoch },
                 (epoch, target) => Owner::Frozen { epoch, target },
             },
             _ => Owner::FirstGroup(input.take()?),
         };
-        let due_from = if version >= 2 { input.take()? } else { Timestamp(0) };
-        let (transactions, database_keys, restore) =
-            if version >= 3 { input.take()? } else { Default::default() };
-        let size = match version {
-            4.. => {
-                DataSize { bytes: input.varint()?, counted_until: input.varint()?.wrapping_sub(1) }
-            }
-            _ => DataSize::default(),
-        };
-        let timers_indexed_until = match version {
-            5.. => input.take_as("position", |it: u64| {
-                (it != 1 || version > 5).then(|| it.wrapping_sub(1))
-            })?,
-            _ => 0,
-        };
-        let role = match version {
-            6.. => input.take_as("role", |it: Role| (it != Role::Primary).then_some(it))?,
-            _ => Role::Primary,
-        };
-        input.end()?;
-        Ok(PartitionState {
-            applied,
-            applied_term,
-            owner,
-            last_time,
-            keys,
-            size,
-            database_keys,
-            due_from,
-            timers_indexed_until,
-            transactions,
-            restore,
-            role,
-        })
+        if version >= 2 {
+            state.due_from = input.take()?;
+        }
+        if version >= 3 {
+            (state.transactions, state.database_keys, state.restore) = input.take()?;
+        }
+        if version >= 4 {
+            state.size.bytes = input.varint()?;
+            state.size.counted_until = input.varint()?.wrapping_sub(1);
+        }
+        if version >= 5 {
+            let position = |it: u64| (it != 1 || version > 5).then(|| it.wrapping_sub(1));
+            state.timers_indexed_until = input.take_as("position", position)?;
+        }
+        if version >= 6 {
+            state.role = input.take_as("role", |it: Role| (it != Role::Primary).then_some(it))?;
+        }
+        input.end().map(|()| state)
     }
 }
 

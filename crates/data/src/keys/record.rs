@@ -3,6 +3,7 @@
 use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes};
+use strum::{FromRepr, IntoStaticStr, VariantArray};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Decoder, Malformed, Wire, put_varint, wire};
@@ -12,7 +13,10 @@ use flin_storage::ids::{PartitionId, Timestamp};
 
 /// The data type of a user key's value. The numbers are persisted.
 #[wire]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, FromRepr, IntoStaticStr, VariantArray,
+)]
+#[strum(serialize_all = "lowercase")]
 #[repr(u8)]
 pub enum Kind {
     /// A string of bytes, counters included.
@@ -30,39 +34,18 @@ pub enum Kind {
     /// Several streams, and the groups that read them.
     Topic = 7,
     /// Members in the order of their scores.
+    #[strum(serialize = "zset")]
     SortedSet = 8,
 }
 
 impl Kind {
     /// Every data type, by number.
-    pub const ALL: [Kind; 8] = [
-        Kind::String,
-        Kind::Hash,
-        Kind::Set,
-        Kind::List,
-        Kind::Queue,
-        Kind::Stream,
-        Kind::Topic,
-        Kind::SortedSet,
-    ];
-
-    /// The data type of this number.
-    pub fn of(number: u8) -> Option<Kind> {
-        Kind::ALL.into_iter().find(|kind| *kind as u8 == number)
-    }
+    pub const ALL: [Kind; Self::VARIANTS.len()] =
+        *Self::VARIANTS.first_chunk().expect("the lengths are equal");
 
     /// Its name in the reply to TYPE.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Kind::String => "string",
-            Kind::Hash => "hash",
-            Kind::Set => "set",
-            Kind::List => "list",
-            Kind::Queue => "queue",
-            Kind::Stream => "stream",
-            Kind::Topic => "topic",
-            Kind::SortedSet => "zset",
-        }
+        self.into()
     }
 
     /// Whether it is a collection of members: a hash or a set.
@@ -182,8 +165,8 @@ impl RecordHeader {
         let number = (tag & !(HAS_VERSION | HAS_BLOCKS | HAS_NAMESPACE)).div_ceil(2);
         let (kind, layout) = match (number, tag & HAS_BLOCKS) {
             (POINTER_KIND, 0) => (Kind::String, Layout::Pointer),
-            (_, 0) => (Kind::of(number)?, Layout::Plain),
-            _ => (Kind::of(number)?, Layout::Blocks),
+            (_, 0) => (Kind::from_repr(number)?, Layout::Plain),
+            _ => (Kind::from_repr(number)?, Layout::Blocks),
         };
         let expires = match tag.is_multiple_of(2) {
             false => None,
@@ -203,14 +186,8 @@ impl RecordHeader {
 impl Record {
     /// A string.
     pub fn string(expires: Option<Timestamp>, value: impl Into<Bytes>) -> Record {
-        Record {
-            kind: Kind::String,
-            expires,
-            layout: Layout::Plain,
-            version: None,
-            namespace: None,
-            value: value.into(),
-        }
+        let (kind, layout) = (Kind::String, Layout::Plain);
+        Record { kind, expires, layout, version: None, namespace: None, value: value.into() }
     }
 
     /// Whether the record has expired at `now`.
@@ -291,6 +268,11 @@ impl Record {
         Some(Record { kind, expires, layout, version, namespace, value: bytes.slice(start..) })
     }
 
+    /// As [`Record::parse`], for a row that `partition` holds.
+    pub(crate) fn read(row: &Bytes, partition: PartitionId) -> Result<Record, EngineError> {
+        Record::parse(row).ok_or_else(|| unreadable_record(partition))
+    }
+
     /// The size of its elements, which are none for a plain string.
     pub(crate) fn extent(&self) -> Extent {
         let decoded = self.header().has_elements().then(|| Extent::decode(self.value.clone()));
@@ -302,15 +284,14 @@ impl Record {
         self.value.len() as u64 + self.extent().bytes
     }
 
-    pub(crate) fn field_expiries(&self) -> Option<FieldExpiries> {
-        let value = (self.kind == Kind::Hash && self.layout == Layout::Plain)
-            .then(|| self.value.clone())?;
-        FieldExpiries::parse(&Extent::decode(value).ok()?.1)
+    /// What its data type keeps behind the extent.
+    pub(crate) fn metadata(&self) -> Option<Bytes> {
+        Extent::decode(self.value.clone()).ok().map(|(_, metadata)| metadata)
     }
 
-    /// When the first field of a hash expires.
-    pub(crate) fn first_field_expiry(&self) -> Option<Timestamp> {
-        self.field_expiries().map(|expiries| expiries.earliest)
+    pub(crate) fn field_expiries(&self) -> Option<FieldExpiries> {
+        let has_rows = self.kind == Kind::Hash && self.layout == Layout::Plain;
+        if has_rows { FieldExpiries::parse(&self.metadata()?) } else { None }
     }
 
     /// The expiry that clients have given to the key.

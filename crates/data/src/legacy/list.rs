@@ -6,10 +6,11 @@ use std::ops::{ControlFlow, Range};
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
-use crate::collection::ReversibleElements;
+use crate::apply::context::WriteResult;
+use crate::collection::{ReversibleElements, continue_if};
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::list::operation::End;
-use crate::list::sequence::{Sequence, SequenceMut, VisitValue, WriteResult};
+use crate::list::sequence::{Sequence, SequenceMut, VisitValue};
 use crate::refusal::Refusal;
 use flin_storage::engine::{EngineError, Result};
 
@@ -86,7 +87,7 @@ impl<E: ReversibleElements> Sequence for PositionalList<E> {
         let next = &mut |_: &[u8], value: &[u8]| {
             let index = if from == End::Front { indexes.next() } else { indexes.next_back() };
             is_done = index.is_none_or(|it| visit(it, value).is_break()) || indexes.is_empty();
-            if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            continue_if(!is_done)
         };
         match from {
             End::Front => self.rows.visit_range(&start, Some(&end), next)?,
@@ -104,16 +105,14 @@ impl SequenceMut for PositionalList<Collection<'_>> {
         } else {
             (End::Front, 0..old.start)
         };
-        let Some(moved) = self.values(moved, COMMAND_BYTES_MAX)? else {
-            return Ok(Err(Refusal::BatchTooLarge));
-        };
+        let moved = self.values(moved, COMMAND_BYTES_MAX)?.ok_or(Refusal::BatchTooLarge)?;
         self.discard((old.end - old.start) + moved.len() as u64, end)?;
         self.moved = (moved.len() + new.len()) as u64;
         let values = match end {
             End::Back => new.into_iter().chain(moved).collect(),
             End::Front => moved.into_iter().chain(new).rev().collect(),
         };
-        self.push(values, end).map(Ok)
+        Ok(self.push(values, end)?)
     }
 
     fn push(&mut self, values: Vec<Bytes>, end: End) -> Result<()> {
@@ -153,13 +152,10 @@ impl SequenceMut for PositionalList<Collection<'_>> {
 
     fn remove(&mut self, indexes: &[u64]) -> WriteResult<()> {
         let span = indexes[0]..indexes[indexes.len() - 1] + 1;
-        let Some(between) = self.values(span.clone(), COMMAND_BYTES_MAX)? else {
-            return Ok(Err(Refusal::BatchTooLarge));
-        };
-        let kept = between
-            .into_iter()
-            .zip(span.clone())
-            .filter(|(_, index)| indexes.binary_search(index).is_err());
+        let between =
+            self.values(span.clone(), COMMAND_BYTES_MAX)?.ok_or(Refusal::BatchTooLarge)?;
+        let between = between.into_iter().zip(span.clone());
+        let kept = between.filter(|(_, index)| indexes.binary_search(index).is_err());
         self.splice(span, kept.map(|(value, _)| value).collect())
     }
 

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::collection::Elements;
+use crate::collection::{Elements, map_range};
 use crate::keys::HASH_BITS;
 use crate::limits::SCAN_COUNT_MAX;
 use crate::members::layout::start_of_hash;
@@ -21,16 +21,13 @@ const NEIGHBOURS: u64 = 16;
 
 /// The elements of `count` different random members. The collection has more members than that.
 pub(crate) fn distinct(members: &dyn Elements, count: u64, seed: u64) -> Result<BTreeSet<Bytes>> {
-    let mut random = Random::new(seed);
+    let mut random = Random(seed);
     let mut chosen = BTreeSet::new();
     let member_count = members.extent().count;
     // When most members are wanted, single random choices would mostly find members that are chosen already.
     if count > member_count / 2 || count > u64::from(SCAN_COUNT_MAX) {
-        let mut all = Vec::new();
-        members.visit(&[], &mut |element, _| {
-            all.push(Bytes::copy_from_slice(element));
-            ControlFlow::Continue(())
-        })?;
+        let copy = |element: &[u8], _: &[u8]| Bytes::copy_from_slice(element);
+        let mut all = map_range(members, (&[], None), usize::MAX, copy)?;
         while (chosen.len() as u64) < count && !all.is_empty() {
             let index = random.below(all.len() as u64) as usize;
             chosen.insert(all.swap_remove(index));

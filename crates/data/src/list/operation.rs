@@ -66,13 +66,7 @@ pub enum ListRead {
 
 impl ListWrite {
     pub(crate) fn grows(&self) -> bool {
-        match self {
-            ListWrite::Push { .. } | ListWrite::Set { .. } | ListWrite::Insert { .. } => true,
-            ListWrite::Pop { .. }
-            | ListWrite::Move { .. }
-            | ListWrite::Remove { .. }
-            | ListWrite::Trim { .. } => false,
-        }
+        matches!(self, ListWrite::Push { .. } | ListWrite::Set { .. } | ListWrite::Insert { .. })
     }
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {

@@ -1,15 +1,13 @@
 //! Reads of lists.
 
-use std::ops::ControlFlow;
-
-use crate::keys::{Kind, Layout};
+use crate::collection::continue_if;
+use crate::keys::Layout;
 use crate::legacy::list::PositionalList;
 use crate::limits::REPLY_BYTES_MAX;
 use crate::list::operation::ListRead;
 use crate::list::sequence::Sequence;
 use crate::list::tree::ListTree;
 use crate::read::collection::StoredCollection;
-use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use flin_storage::engine::Result;
@@ -32,18 +30,15 @@ fn reply_to(list: &dyn Sequence, read: &ListRead) -> Result<Reply> {
             Reply::of_value(found.and_then(|mut values| values.pop()))
         }
         ListRead::Range { start, stop } => {
-            match list.values(list.index_range(*start, *stop), REPLY_BYTES_MAX)? {
-                Some(values) => Reply::Array(values.into_iter().map(Reply::Bytes).collect()),
-                None => Refusal::ReplyTooLarge.into(),
-            }
+            let values = list.values(list.index_range(*start, *stop), REPLY_BYTES_MAX)?;
+            values.map_or(Refusal::ReplyTooLarge.into(), Reply::of)
         }
         ListRead::Find { value, from, skip, count, within } => {
             let (wanted, mut seen, mut found) = (*skip..skip.saturating_add(*count), 0, Vec::new());
             list.find(value, list.at_end(*from, *within), *from, &mut |index| {
                 found.extend(wanted.contains(&seen).then(|| Reply::of_count(index)));
                 seen += 1;
-                let is_done = seen >= wanted.end || found.len() > INDEXES_MAX;
-                if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                continue_if(seen < wanted.end && found.len() <= INDEXES_MAX)
             })?;
             match found.len() > INDEXES_MAX {
                 true => Refusal::ReplyTooLarge.into(),
@@ -51,9 +46,4 @@ fn reply_to(list: &dyn Sequence, read: &ListRead) -> Result<Reply> {
             }
         }
     })
-}
-
-/// Whether the list at `key` has a value to pop.
-pub(crate) fn has_values(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<bool> {
-    Ok(view.record_of_kind(key, Kind::List)?.is_some())
 }

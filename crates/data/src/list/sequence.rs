@@ -4,12 +4,10 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
+use crate::apply::context::WriteResult;
+use crate::collection::continue_if;
 use crate::list::operation::End;
-use crate::refusal::Refusal;
 use flin_storage::engine::Result;
-
-/// The result, or why nothing was done; the outer error is that of the engine.
-pub(crate) type WriteResult<T> = Result<std::result::Result<T, Refusal>>;
 
 /// Called with an index and its value until it breaks.
 pub(crate) type VisitValue<'a> = &'a mut dyn FnMut(u64, &[u8]) -> ControlFlow<()>;
@@ -65,7 +63,7 @@ pub(crate) trait Sequence {
         self.visit_from(indexes, from, &mut |_, value| {
             bytes += value.len();
             values.push(Bytes::copy_from_slice(value));
-            if bytes > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            continue_if(bytes <= bytes_max)
         })?;
         Ok(values)
     }

@@ -11,11 +11,12 @@ use std::ops::{ControlFlow, Range};
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
+use crate::apply::context::WriteResult;
 use crate::codec::{Decoder, put_bytes, put_varint, split_bytes};
 use crate::collection::Elements;
 use crate::list::node::{CHILD_BYTES, Child, bytes_max, children, corrupt, skip, split};
 use crate::list::operation::End;
-use crate::list::sequence::{Sequence, SequenceMut, VisitValue, WriteResult};
+use crate::list::sequence::{Sequence, SequenceMut, VisitValue};
 use flin_storage::engine::Result;
 use flin_storage::merge::Direction;
 
@@ -39,10 +40,8 @@ impl<E: Elements> ListTree<E> {
     }
 
     fn load(&self, child: Child) -> Result<Bytes> {
-        self.rows
-            .get(&child.element())?
-            .filter(|node| node.len() == child.bytes)
-            .ok_or_else(corrupt)
+        let node = self.rows.get(&child.element())?;
+        node.filter(|node| node.len() == child.bytes).ok_or_else(corrupt)
     }
 
     /// Visits the `wanted` values of a node that has the indexes `own`.
@@ -73,19 +72,11 @@ impl<E: Elements> ListTree<E> {
                     (own.start + others..own.end, own.start..own.start + others)
                 }
             };
-            if indexes.start < wanted.end
-                && wanted.start < indexes.end
-                && self
-                    .visit_node(
-                        (&self.load(child)?, height - 1),
-                        indexes,
-                        wanted,
-                        direction,
-                        visit,
-                    )?
-                    .is_break()
-            {
-                return Ok(ControlFlow::Break(()));
+            if indexes.start < wanted.end && wanted.start < indexes.end {
+                let below = (&self.load(child)?[..], height - 1);
+                if self.visit_node(below, indexes, wanted, direction, visit)?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
             }
         }
         if own.is_empty() { Ok(ControlFlow::Continue(())) } else { Err(corrupt()) }
@@ -147,9 +138,8 @@ impl ListTree<Collection<'_>> {
     ) -> Result<Vec<u8>> {
         let Some(below) = height.checked_sub(1) else {
             let rest = skip(node, old.start)?;
-            return Ok(
-                [&node[..node.len() - rest.len()], new, skip(rest, old.end - old.start)?].concat()
-            );
+            let before = &node[..node.len() - rest.len()];
+            return Ok([before, new, skip(rest, old.end - old.start)?].concat());
         };
         // The children at `changed` give way to nodes with the slots of `middle`.
         let (mut changed, mut middle, mut start) = (0..0, Vec::new(), 0);
@@ -217,13 +207,12 @@ impl ListTree<Collection<'_>> {
         for (node, count) in split(slots, height)? {
             let spare = self.spare.pop();
             self.last_id += u64::from(spare.is_none());
-            let child =
-                Child { id: spare.map_or(self.last_id, |row| row.id), count, bytes: node.len() };
+            let id = spare.map_or(self.last_id, |row| row.id);
+            let child = Child { id, count, bytes: node.len() };
+            let node = Bytes::copy_from_slice(node);
             match spare {
-                Some(row) => {
-                    self.rows.replace(child.element(), row.bytes, Bytes::copy_from_slice(node))
-                }
-                None => self.rows.insert_new(child.element(), Bytes::copy_from_slice(node)),
+                Some(row) => self.rows.replace(child.element(), row.bytes, node),
+                None => self.rows.insert_new(child.element(), node),
             }
             child.put(&mut parent);
         }
@@ -249,7 +238,7 @@ impl<E: Elements> Sequence for ListTree<E> {
 
 impl SequenceMut for ListTree<Collection<'_>> {
     fn splice(&mut self, old: Range<u64>, new: Vec<Bytes>) -> WriteResult<()> {
-        self.replace(old, &new).map(Ok)
+        Ok(self.replace(old, &new)?)
     }
 
     fn push(&mut self, mut values: Vec<Bytes>, end: End) -> Result<()> {
@@ -269,7 +258,7 @@ impl SequenceMut for ListTree<Collection<'_>> {
 
     fn remove(&mut self, indexes: &[u64]) -> WriteResult<()> {
         let mut runs = indexes.chunk_by(|a, b| a + 1 == *b).rev();
-        runs.try_for_each(|run| self.replace(run[0]..run[0] + run.len() as u64, &[])).map(Ok)
+        Ok(runs.try_for_each(|run| self.replace(run[0]..run[0] + run.len() as u64, &[]))?)
     }
 
     fn clear(&mut self) {

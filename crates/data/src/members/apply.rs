@@ -3,14 +3,14 @@
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
-use crate::apply::context::ApplyContext;
-use crate::apply::expiry::holds;
+use crate::apply::context::{ApplyContext, WriteResult, reply_of};
+use crate::apply::expiry::{holds, resolve};
 use crate::collection::Elements;
 use crate::keys::Kind;
 use crate::legacy;
 use crate::limits::{KEY_BYTES_MAX, REPLY_BYTES_MAX};
-use crate::members::expiry::apply::{ExpiringHash, field_expiry};
-use crate::members::expiry::layout::RESERVED;
+use crate::members::expiry::apply::ExpiringHash;
+use crate::members::expiry::layout::{EXPIRY_MAX, RESERVED};
 use crate::members::layout::{decode, element_of};
 use crate::members::operation::{MemberPart, MembersWrite, NO_EXPIRY, NO_FIELD};
 use crate::members::random::Draws;
@@ -28,59 +28,47 @@ pub(crate) fn apply(
     key: &Bytes,
     kind: Kind,
     write: MembersWrite,
-) -> Result<Reply> {
+) -> WriteResult {
     let now = context.now();
-    let Some(collection) = context.collection(key, kind)? else {
-        return Ok(Refusal::WrongType.into());
-    };
+    let collection = context.collection(key, kind)?.ok_or(Refusal::WrongType)?;
     let mut members = MemberTable::open(collection, now)?;
-    let reply = match prepare(&mut members.rows, kind, &write)? {
-        Some(refusal) => refusal.into(),
-        None => change(&mut members, write)?,
-    };
-    let has_expired = members.rows.expired > 0;
-    members.finish()?;
-    if has_expired {
+    let prepared = prepare(&mut members.rows, kind, &write);
+    let reply = reply_of(prepared.and_then(|()| change(&mut members, write)))?;
+    if members.finish()? > 0 {
         context.buffer.event_log.record(key, "hexpired");
     }
-    context.count_value_bytes(reply.value_bytes());
     Ok(reply)
 }
 
 /// Does what has to precede a write if fields expire.
-fn prepare(
-    hash: &mut ExpiringHash<'_>,
-    kind: Kind,
-    write: &MembersWrite,
-) -> Result<Option<Refusal>> {
+fn prepare(hash: &mut ExpiringHash<'_>, kind: Kind, write: &MembersWrite) -> WriteResult<()> {
     let sets_expiry = matches!(write, MembersWrite::Expire { .. });
     if !sets_expiry && hash.collection.field_expiries.is_none() {
-        return Ok(None);
+        return Ok(());
     }
     if kind != Kind::Hash || matches!(write, MembersWrite::Pop { .. }) {
-        return Ok(Some(Refusal::WrongType));
+        return Err(Refusal::WrongType.into());
     }
     let fields: Vec<Bytes> = write.members().map(|member| element_of(member)).collect();
     if fields.iter().any(|field| field.starts_with(RESERVED)) {
-        return Ok(Some(Refusal::ReservedField));
+        return Err(Refusal::ReservedField.into());
     }
     // More than the write can add, so that expired fields do not pile up.
     hash.remove_due(2 * fields.len())?;
     let keeps_expiry =
         !matches!(write, MembersWrite::Put { if_absent: false, .. } | MembersWrite::Remove { .. });
-    fields.into_iter().try_for_each(|field| hash.prepare(field, keeps_expiry))?;
-    Ok(None)
+    Ok(fields.into_iter().try_for_each(|field| hash.prepare(field, keeps_expiry))?)
 }
 
-fn change(table: &mut MemberTable<'_>, write: MembersWrite) -> Result<Reply> {
-    match write {
-        MembersWrite::Expire { members, at, condition } => expire(table, &members, at, condition),
+fn change(table: &mut MemberTable<'_>, write: MembersWrite) -> WriteResult {
+    Ok(match write {
+        MembersWrite::Expire { members, at, condition } => expire(table, &members, at, condition)?,
         MembersWrite::Persist { members } => {
             let persist = |member: &Bytes| match &table.packed {
                 Some(packed) => Ok(packed.get(member).map_or(NO_FIELD, |_| NO_EXPIRY)),
                 None => table.rows.persist(member),
             };
-            members.iter().map(persist).collect::<Result<_>>().map(Reply::Array)
+            Reply::Array(members.iter().map(persist).collect::<Result<_>>()?)
         }
         MembersWrite::Put { members, if_absent } => {
             let mut new = 0;
@@ -90,25 +78,24 @@ fn change(table: &mut MemberTable<'_>, write: MembersWrite) -> Result<Reply> {
                     false => table.put(&member, value)?,
                 });
             }
-            Ok(Reply::of_size(new))
+            Reply::of_size(new)
         }
         MembersWrite::Remove { members } => {
             let removed = members.iter().map(|member| table.remove(member).map(usize::from));
-            removed.sum::<Result<_>>().map(Reply::of_size)
+            Reply::of_size(removed.sum::<Result<_>>()?)
         }
         MembersWrite::Increment { member, by } => {
             let old = table.get(&member)?.map_or(Some(0), |value| integer(&value));
-            let Some(old) = old else { return Ok(Refusal::MemberNotAnInteger.into()) };
-            let Some(sum) = old.checked_add(by) else { return Ok(Refusal::Overflow.into()) };
+            let old = old.ok_or(Refusal::MemberNotAnInteger)?;
+            let sum = old.checked_add(by).ok_or(Refusal::Overflow)?;
             table.put(&member, sum.to_string().into())?;
-            Ok(Reply::Int(sum))
+            Reply::Int(sum)
         }
         MembersWrite::IncrementFloat { member, by } => {
             let old = LongDouble::parse(table.get(&member)?.as_deref().unwrap_or(b"0"));
-            match old.ok_or(Refusal::MemberNotAFloat).and_then(|old| old.plus(&by)) {
-                Ok(sum) => table.put(&member, sum.clone()).map(|_| Reply::Bytes(sum)),
-                Err(refusal) => Ok(refusal.into()),
-            }
+            let sum = old.ok_or(Refusal::MemberNotAFloat)?.plus(&by)?;
+            table.put(&member, sum.clone())?;
+            Reply::Bytes(sum)
         }
         MembersWrite::Pop { count, dice } => {
             let draws = Draws { count: count.into(), may_repeat: false, seed: dice };
@@ -118,9 +105,9 @@ fn change(table: &mut MemberTable<'_>, write: MembersWrite) -> Result<Reply> {
             let chosen = draws.among(packed.pairs().map(|(member, _)| member).collect());
             let chosen: Vec<_> = chosen.into_iter().map(Bytes::copy_from_slice).collect();
             let pop = |member: Bytes| table.remove(&member).map(|_| Reply::Bytes(member));
-            chosen.into_iter().map(pop).collect::<Result<_>>().map(Reply::Array)
+            Reply::Array(chosen.into_iter().map(pop).collect::<Result<_>>()?)
         }
-    }
+    })
 }
 
 /// Only fields with rows have expiries, so a hash leaves its record when it gets the first one.
@@ -129,10 +116,9 @@ fn expire(
     fields: &[Bytes],
     at: ExpireTime,
     condition: ExpireCondition,
-) -> Result<Reply> {
-    let Some(expires) = field_expiry(at, table.rows.now) else {
-        return Ok(Refusal::InvalidExpire.into());
-    };
+) -> WriteResult {
+    let expires = resolve(at, table.rows.now).ok().filter(|at| *at <= EXPIRY_MAX);
+    let expires = expires.ok_or(Refusal::InvalidExpire)?;
     if let Some(packed) = &table.packed {
         let unchanged = |field: &Bytes| match packed.get(field) {
             None => Some(NO_FIELD),
@@ -146,12 +132,10 @@ fn expire(
     table.rows.expire(fields, expires, condition)
 }
 
-fn pop_rows(collection: &mut Collection<'_>, draws: Draws) -> Result<Reply> {
+fn pop_rows(collection: &mut Collection<'_>, draws: Draws) -> WriteResult {
     if draws.count >= collection.extent.count {
-        let all = read::all(collection, MemberPart::Member)?;
-        if let Reply::Array(_) = all {
-            collection.clear();
-        }
+        let all = read::all(collection, MemberPart::Member)?.accepted()?;
+        collection.clear();
         return Ok(all);
     }
     let elements = match collection.allows_format_3() {
@@ -165,7 +149,7 @@ fn pop_rows(collection: &mut Collection<'_>, draws: Draws) -> Result<Reply> {
         // Short members do not count, because version 0.1.0 has no limit here.
         long_bytes += member.len().saturating_sub(KEY_BYTES_MAX);
         if long_bytes > REPLY_BYTES_MAX {
-            return Ok(Refusal::ReplyTooLarge.into());
+            return Err(Refusal::ReplyTooLarge.into());
         }
         popped.push(Reply::Bytes(member.into()));
         chosen.push((element, stored.len()));

@@ -92,13 +92,7 @@ impl MembersWrite {
     }
 
     pub(crate) fn grows(&self) -> bool {
-        matches!(
-            self,
-            MembersWrite::Put { .. }
-                | MembersWrite::Expire { .. }
-                | MembersWrite::IncrementFloat { .. }
-                | MembersWrite::Increment { .. }
-        )
+        !matches!(self, Self::Remove { .. } | Self::Persist { .. } | Self::Pop { .. })
     }
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {
@@ -106,16 +100,12 @@ impl MembersWrite {
             MembersWrite::Put { members, .. } => members
                 .iter()
                 .try_for_each(|(member, value)| check_value(member).and(check_value(value))),
-            MembersWrite::Remove { members }
-            | MembersWrite::Expire { members, .. }
-            | MembersWrite::Persist { members } => members.iter().try_for_each(check_value),
-            MembersWrite::Increment { member, .. } => check_value(member),
             MembersWrite::IncrementFloat { member, by } => match LongDouble::parse(by) {
                 Some(by) if by.is_finite() => check_value(member),
                 Some(_) => Err(Refusal::InfiniteIncrement),
                 None => Err(Refusal::NotAFloat),
             },
-            MembersWrite::Pop { .. } => Ok(()),
+            _ => self.members().try_for_each(check_value),
         }
     }
 }

@@ -7,11 +7,10 @@
 //! first member.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::collection::Elements;
+use crate::collection::{Elements, map_range};
 use crate::keys::HASH_BITS;
 use crate::members::layout::{hash_of_element, start_of_hash};
 use flin_storage::engine::Result;
@@ -30,14 +29,10 @@ pub(super) struct Draws {
     pub seed: u64,
 }
 
-/// A deterministic random number generator: SplitMix64, as its authors published it.
-pub(crate) struct Random(u64);
+/// A deterministic random number generator: SplitMix64, as its authors published it. It begins with its seed.
+pub(crate) struct Random(pub u64);
 
 impl Random {
-    pub fn new(seed: u64) -> Self {
-        Random(seed)
-    }
-
     pub fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -49,7 +44,7 @@ impl Random {
 impl Draws {
     /// Random items of `all`.
     pub fn among<T: Clone>(self, mut all: Vec<T>) -> Vec<T> {
-        let (mut random, mut chosen) = (Random::new(self.seed), Vec::new());
+        let (mut random, mut chosen) = (Random(self.seed), Vec::new());
         while (chosen.len() as u64) < self.count && !all.is_empty() {
             let index = random.below(all.len() as u64) as usize;
             chosen.push(if self.may_repeat { all[index].clone() } else { all.swap_remove(index) });
@@ -71,7 +66,7 @@ impl Draws {
     fn sample(self, members: &dyn Elements) -> Result<Option<Vec<Bytes>>> {
         let ranges = members.extent().count / RANGE_MEMBERS;
         let mut first = None;
-        let (mut random, mut slots, mut misses) = (Random::new(!self.seed), RANGE_SLOTS, 0);
+        let (mut random, mut slots, mut misses) = (Random(!self.seed), RANGE_SLOTS, 0);
         let (mut chosen, mut seen) = (Vec::new(), BTreeSet::new());
         while (chosen.len() as u64) < self.count {
             let low = first.unwrap_or(0);
@@ -102,24 +97,13 @@ impl Draws {
 }
 
 fn first_hash(members: &dyn Elements) -> Result<u64> {
-    let mut first = 0;
-    members.visit(&[], &mut |element, _| {
-        first = hash_of_element(element);
-        ControlFlow::Break(())
-    })?;
-    Ok(first)
+    let mut first = map_range(members, (&[], None), 1, |element, _| hash_of_element(element))?;
+    Ok(first.pop().unwrap_or(0))
 }
 
 /// The elements with `from <= hash < to`.
 fn elements(members: &dyn Elements, from: u64, to: u64) -> Result<Vec<Bytes>> {
-    let (mut found, end) = (Vec::new(), start_of_hash(to));
-    members.visit_range(
-        &start_of_hash(from),
-        (to < 1 << HASH_BITS).then_some(&end),
-        &mut |element, _| {
-            found.push(Bytes::copy_from_slice(element));
-            ControlFlow::Continue(())
-        },
-    )?;
-    Ok(found)
+    let (start, end) = (start_of_hash(from), start_of_hash(to));
+    let range = (&start[..], (to < 1 << HASH_BITS).then_some(&end[..]));
+    map_range(members, range, usize::MAX, |element, _| Bytes::copy_from_slice(element))
 }

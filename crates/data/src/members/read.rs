@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::collection::Elements;
 use crate::collection::page::PageBuilder;
+use crate::collection::{Elements, continue_if};
 use crate::glob;
 use crate::keys::{Kind, Layout};
 use crate::limits::{KEY_BYTES_MAX, REPLY_BYTES_MAX, SCAN_COUNT_MAX};
@@ -29,7 +29,7 @@ pub(crate) fn read(
     key: &[u8],
     kind: Kind,
     read: &MembersRead,
-) -> ReadResult<Reply> {
+) -> ReadResult {
     let stored = view.collection(key, kind)?;
     let members = match stored.layout {
         Layout::Blocks => Members::Packed(Packed::decode(stored.metadata)?),
@@ -53,17 +53,14 @@ fn reply_to(members: &Members<'_>, read: &MembersRead) -> Result<Reply> {
         MembersRead::Count => Ok(Reply::of_count(members.count())),
         MembersRead::Get { member } => Ok(Reply::of_value(value(member)?)),
         MembersRead::GetMany { members } => many(members, Reply::of_value),
-        MembersRead::Has { members } => {
-            many(members, |value| Reply::Int(i64::from(value.is_some())))
-        }
+        MembersRead::Has { members } => many(members, |value| Reply::of(value.is_some())),
         MembersRead::Length { member } => {
             Ok(Reply::of_size(value(member)?.map_or(0, |value| value.len())))
         }
-        MembersRead::Ttl { members: wanted, absolute } => wanted
-            .iter()
-            .map(|member| members.ttl(member, *absolute))
-            .collect::<Result<_>>()
-            .map(Reply::Array),
+        MembersRead::Ttl { members: wanted, absolute } => {
+            let ttls = wanted.iter().map(|member| members.ttl(member, *absolute));
+            ttls.collect::<Result<_>>().map(Reply::Array)
+        }
         MembersRead::All { part } => members.all(*part),
         MembersRead::Random { count, dice, part } => members.random(*count, *dice, *part),
         MembersRead::Scan { position, count, pattern, part } => {
@@ -124,24 +121,38 @@ impl Members<'_> {
         pattern: Option<&[u8]>,
         part: MemberPart,
     ) -> Result<KeyPage> {
-        match self {
+        let is_wanted = |member: &[u8]| pattern.is_none_or(|it| glob::matches(it, member));
+        let rows = match self {
             Members::Packed(packed) => {
-                let wanted = packed
-                    .pairs()
-                    .filter(|(member, _)| pattern.is_none_or(|it| glob::matches(it, member)));
+                let wanted = packed.pairs().filter(|(member, _)| is_wanted(member));
                 let keys = wanted.flat_map(|pair| parts(pair, part)).map(Bytes::copy_from_slice);
-                Ok(KeyPage { keys: keys.collect(), next: None })
+                return Ok(KeyPage { keys: keys.collect(), next: None });
             }
-            Members::Rows(rows) => scan(rows, position, count, pattern, part),
-        }
+            Members::Rows(rows) => rows,
+        };
+
+        let Some(mut page) = PageBuilder::new(position, count) else {
+            return Ok(KeyPage::default());
+        };
+        rows.visit(&start_of_hash(position), &mut |element, value| {
+            page.examine(hash_of_element(element))?;
+            let (member, value) = decode(element, value);
+            // Long members fill a page also if they do not match.
+            page.add_bytes(member.len().saturating_sub(KEY_BYTES_MAX));
+            if is_wanted(&member) {
+                for part in parts((&*member, value), part) {
+                    page.add_bytes(part.len());
+                    page.push(part);
+                }
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(page.finish())
     }
 }
 
 /// The wanted parts of a member with its value.
-fn parts<'p>(
-    (member, value): (&'p [u8], &'p [u8]),
-    part: MemberPart,
-) -> impl Iterator<Item = &'p [u8]> {
+fn parts<T>((member, value): (T, T), part: MemberPart) -> impl Iterator<Item = T> {
     let member = (part != MemberPart::Value).then_some(member);
     member.into_iter().chain((part != MemberPart::Member).then_some(value))
 }
@@ -169,7 +180,7 @@ impl Replies {
     /// Adds the wanted part of a member.
     fn push_part(&mut self, element: &[u8], stored: &[u8], part: MemberPart) -> bool {
         let (member, value) = decode(element, stored);
-        parts((&member, value), part)
+        parts((&*member, value), part)
             .all(|bytes| self.push(Reply::Bytes(Bytes::copy_from_slice(bytes))))
     }
 }
@@ -179,7 +190,7 @@ pub(super) fn all(members: &dyn Elements, part: MemberPart) -> Result<Reply> {
     let (mut replies, mut fits) = (Replies::default(), true);
     members.visit(&[], &mut |element, value| {
         fits = replies.push_part(element, value, part);
-        if fits { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        continue_if(fits)
     })?;
     Ok(if fits { Reply::Array(replies.all) } else { Refusal::ReplyTooLarge.into() })
 }
@@ -193,28 +204,4 @@ fn random(members: &dyn Elements, draws: Draws, part: MemberPart) -> Result<Repl
         }
     }
     Ok(Reply::Array(replies.all))
-}
-
-fn scan(
-    members: &dyn Elements,
-    position: u64,
-    count: u32,
-    pattern: Option<&[u8]>,
-    part: MemberPart,
-) -> Result<KeyPage> {
-    let Some(mut page) = PageBuilder::new(position, count) else { return Ok(KeyPage::default()) };
-    members.visit(&start_of_hash(position), &mut |element, value| {
-        page.examine(hash_of_element(element))?;
-        let (member, value) = decode(element, value);
-        // Long members fill a page also if they do not match.
-        page.add_bytes(member.len().saturating_sub(KEY_BYTES_MAX));
-        if pattern.is_none_or(|pattern| glob::matches(pattern, &member)) {
-            for part in parts((&member, value), part) {
-                page.add_bytes(part.len());
-                page.push(part);
-            }
-        }
-        ControlFlow::Continue(())
-    })?;
-    Ok(page.finish())
 }

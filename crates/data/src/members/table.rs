@@ -86,8 +86,8 @@ impl<'o> MemberTable<'o> {
         }
     }
 
-    /// Updates the record.
-    pub fn finish(mut self) -> Result<()> {
+    /// As [`ExpiringHash::finish`].
+    pub fn finish(mut self) -> Result<usize> {
         let collection = &mut self.rows.collection;
         match self.packed {
             _ if !collection.is_changed => {}

@@ -8,9 +8,9 @@ mod timers;
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
-use crate::apply::context::ApplyContext;
+use crate::apply::context::{ApplyContext, WriteError, WriteResult, reply_of};
 use crate::apply::unique_ids::UniqueIds;
-use crate::collection::Elements;
+use crate::collection::{Elements, Stored};
 use crate::keys::Kind;
 use crate::limits::RUN_REPLY_BYTES;
 use crate::queue::inspection::MessageState;
@@ -30,9 +30,6 @@ use flin_storage::engine::{EngineError, Result};
 /// The most timers that fire before one write; the others fire before the next ones.
 const TIMERS_MAX: usize = 1_000;
 
-/// The reply, or why nothing was done; the outer error is that of the engine.
-type WriteResult<T = Reply> = Result<std::result::Result<T, Refusal>>;
-
 struct Queue<'o> {
     elements: Collection<'o>,
     state: QueueState,
@@ -45,16 +42,10 @@ struct Queue<'o> {
     unblocked: usize,
 }
 
-pub(crate) fn apply(
-    context: &mut ApplyContext<'_>,
-    key: &Bytes,
-    write: QueueWrite,
-) -> Result<Reply> {
-    let updated = update(context, key, TIMERS_MAX, |queue, ids| queue.change(key, write, ids))?;
-    let result = updated.map_or(Err(Refusal::WrongType), |(result, _)| result);
-    let reply = result.unwrap_or_else(Reply::Refused);
-    context.count_value_bytes(reply.value_bytes());
-    Ok(reply)
+pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: QueueWrite) -> WriteResult {
+    let updated =
+        update(context, key, TIMERS_MAX, |queue, ids| reply_of(queue.change(key, write, ids)))?;
+    Ok(updated.ok_or(Refusal::WrongType)?.0)
 }
 
 /// Fires at most `limit` timers of the queue at `key`, and returns how many.
@@ -220,19 +211,16 @@ impl Queue<'_> {
     }
 
     fn change(&mut self, key: &Bytes, write: QueueWrite, ids: &mut UniqueIds<'_>) -> WriteResult {
-        if let Some(refusal) = self.refusal(key, &write)? {
-            return Ok(Err(refusal));
-        }
-        Ok(Ok(match write {
+        self.refusal(key, &write)?.map_or(Ok(()), Err)?;
+        Ok(match write {
             QueueWrite::Push { messages, priority, delay_ms, ttl_ms, .. } => {
                 let mut pushed = Vec::with_capacity(messages.len());
                 for message in messages {
-                    match self.push(message, priority, delay_ms, ttl_ms, ids)? {
-                        Ok(id) => pushed.push(Reply::Int(id as i64)),
+                    pushed.push(match self.push(message, priority, delay_ms, ttl_ms, ids) {
                         // Once a message is pushed, the reply has to contain its id.
-                        Err(refusal) if pushed.is_empty() => return Ok(Err(refusal)),
-                        Err(refusal) => pushed.push(refusal.into()),
-                    }
+                        Err(WriteError::Refused(refusal)) if !pushed.is_empty() => refusal.into(),
+                        id => Reply::Int(id? as i64),
+                    });
                 }
                 Reply::Array(pushed)
             }
@@ -280,22 +268,19 @@ impl Queue<'_> {
                 self.state = QueueState::default();
                 Reply::Int(i64::from(existed))
             }
-            QueueWrite::Configure { settings } => return Ok(self.configure(settings)),
-        }))
+            QueueWrite::Configure { settings } => self.configure(settings)?,
+        })
     }
 
-    fn configure(
-        &mut self,
-        settings: Vec<(QueueSetting, u64)>,
-    ) -> std::result::Result<Reply, Refusal> {
+    fn configure(&mut self, settings: Vec<(QueueSetting, u64)>) -> WriteResult {
         let shards = self.state.settings.get(QueueSetting::Shards);
         let expires = self.elements.record().is_some_and(|record| record.expires.is_some());
         for (_, wanted) in settings.iter().filter(|(it, _)| *it == QueueSetting::Shards) {
             if *wanted < shards {
-                return Err(Refusal::FewerShards);
+                return Err(Refusal::FewerShards.into());
             }
             if *wanted > 1 && expires {
-                return Err(Refusal::SpreadQueue);
+                return Err(Refusal::SpreadQueue.into());
             }
         }
         for (setting, value) in settings {
@@ -315,13 +300,13 @@ impl Queue<'_> {
         if let Some(deduplication) = &message.deduplication
             && let Some(id) = self.message_pushed_with(deduplication)?
         {
-            return Ok(Ok(id));
+            return Ok(id);
         }
         let limit = self.state.settings.get(QueueSetting::MaxLength);
         if limit > 0 && self.state.live_count() >= limit && !self.drop_oldest()? {
-            return Ok(Err(Refusal::QueueFull));
+            return Err(Refusal::QueueFull.into());
         }
-        let Some(id) = ids.next() else { return Ok(Err(Refusal::BatchTooLarge)) };
+        let id = ids.next().ok_or(Refusal::BatchTooLarge)?;
         let encoded = encode_body(&message);
         let ttl_ms = ttl_ms.unwrap_or(self.state.settings.get(QueueSetting::RetentionMs));
         let expires = if ttl_ms > 0 { self.now.saturating_add(ttl_ms) } else { 0 };
@@ -344,7 +329,7 @@ impl Queue<'_> {
             self.remember_deduplication(deduplication, id)?;
         }
         self.enqueue(id, None, new)?;
-        Ok(Ok(id))
+        Ok(id)
     }
 
     /// The message that was pushed with this deduplication id, as long as it is remembered.
@@ -375,9 +360,8 @@ impl Queue<'_> {
             if bytes > RUN_REPLY_BYTES {
                 break;
             }
-            let Some(old) = load_status(&self.elements, id)? else {
-                return Err(EngineError::new("lease a message", "its status is missing"));
-            };
+            let missing = || EngineError::new("lease a message", "its status is missing");
+            let old = load_status(&self.elements, id)?.ok_or_else(missing)?;
             self.remove_first_ready(rank, id);
             if old.has_expired(self.now) {
                 self.remove_message(id, old)?;

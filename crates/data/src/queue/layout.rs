@@ -11,12 +11,10 @@
 //! U deduplication id   -> the time until which it is remembered, and the id of the message that was pushed with it
 //! ```
 
-use std::ops::ControlFlow;
-
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 
 use crate::codec::{self, Decoder, Encoder, Malformed, Wire, wire};
-use crate::collection::Elements;
+use crate::collection::{Elements, map_range};
 use crate::queue::inspection::MessageState;
 use crate::queue::operation::{MESSAGES_MAX, Message, PRIORITY_MAX, Receipt};
 use crate::queue::results::QueueMessage;
@@ -73,10 +71,6 @@ pub(super) struct FifoGroup {
 }
 
 impl Status {
-    pub fn encode(self) -> Bytes {
-        codec::encode(&self)
-    }
-
     fn decode(bytes: Bytes) -> Result<Self> {
         Decoder::new(bytes).take().map_err(|e| EngineError::new("read a message's status", e))
     }
@@ -106,37 +100,32 @@ pub(super) enum Timer {
     Forget(Bytes),
 }
 
-fn by_id(space: u8, id: u64) -> Bytes {
-    let mut element = Vec::with_capacity(9);
-    element.put_u8(space);
-    element.put_u64(id);
-    Bytes::from(element)
+fn by_id(space: &[u8], id: u64) -> Bytes {
+    [space, &id.to_be_bytes()].concat().into()
 }
 
 pub(super) fn dead(id: u64) -> Bytes {
-    by_id(b'D', id)
+    by_id(b"D", id)
 }
 
 pub(super) fn body(id: u64) -> Bytes {
-    by_id(b'M', id)
+    by_id(b"M", id)
 }
 
 pub(super) fn status(id: u64) -> Bytes {
-    by_id(b'S', id)
+    by_id(b"S", id)
 }
 
 pub(super) fn fifo_group(group: u64) -> Bytes {
-    by_id(b'G', group)
+    by_id(b"G", group)
 }
 
 pub(super) fn blocked(group: u64, id: u64) -> Bytes {
-    [&by_id(b'B', group)[..], &id.to_be_bytes()].concat().into()
+    by_id(&by_id(b"B", group), id)
 }
 
 pub(super) fn ready(rank: usize, id: u64) -> Bytes {
-    let mut element = vec![b'R', rank as u8];
-    element.put_u64(id);
-    Bytes::from(element)
+    by_id(&[b'R', rank as u8], id)
 }
 
 pub(super) fn deduplication(id: &[u8]) -> Bytes {
@@ -144,23 +133,12 @@ pub(super) fn deduplication(id: &[u8]) -> Bytes {
 }
 
 pub(super) fn timer(time: u64, timer: &Timer) -> Bytes {
-    let mut element = vec![b'T'];
-    element.put_u64(time);
-    match timer {
-        Timer::EndWait(id) => {
-            element.put_u8(0);
-            element.put_u64(*id);
-        }
-        Timer::Expire(id) => {
-            element.put_u8(1);
-            element.put_u64(*id);
-        }
-        Timer::Forget(id) => {
-            element.put_u8(2);
-            element.put_slice(id);
-        }
-    }
-    Bytes::from(element)
+    let (kind, id): (u8, &[u8]) = match timer {
+        Timer::EndWait(id) => (0, &id.to_be_bytes()),
+        Timer::Expire(id) => (1, &id.to_be_bytes()),
+        Timer::Forget(id) => (2, id),
+    };
+    [b"T", &time.to_be_bytes()[..], &[kind], id].concat().into()
 }
 
 /// The inverse of [`timer`]; `None` for every other element.
@@ -230,16 +208,11 @@ pub(super) fn first_behind_head(
     rank: usize,
     count: usize,
 ) -> Result<Vec<u64>> {
-    let mut ids = Vec::with_capacity(count);
     if count == 0 {
-        return Ok(ids);
+        return Ok(Vec::new());
     }
-    let from = ready(rank, state.ready[rank].first);
-    queue.visit_prefix(&[b'R', rank as u8], &from, &mut |element, _| {
-        ids.push(id_of(element));
-        if ids.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    Ok(ids)
+    let (from, to) = (ready(rank, state.ready[rank].first), [b'R', rank as u8 + 1]);
+    map_range(queue, (&from, Some(&to)), count, |element, _| id_of(element))
 }
 
 /// A message in a reply; `note` is its receipt, or the reason why it is dead.

@@ -5,7 +5,6 @@
 //! highest first, and within a priority in the order in which they were pushed. Of a FIFO group, only the first message
 //! that is not dead can be ready or leased (ADR 64).
 
-use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
@@ -40,7 +39,8 @@ pub struct Message {
 
 /// Identifies one delivery of a message, so that only the consumer that has it now can acknowledge, return or extend it.
 #[wire]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{id}-{delivery}")]
 pub struct Receipt {
     /// The message.
     pub id: u64,
@@ -127,12 +127,6 @@ pub enum QueueRead {
     Grouped = 6,
     /// Returns an `Array` of `Int`: those of these ids that messages have.
     Existing { ids: Vec<u64> } = 7,
-}
-
-impl fmt::Display for Receipt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.id, self.delivery)
-    }
 }
 
 impl FromStr for Receipt {

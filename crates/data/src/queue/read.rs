@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::collection::Elements;
+use crate::collection::{Elements, map_range};
 use crate::keys::Kind;
 use crate::limits::RUN_REPLY_BYTES;
 use crate::queue::inspection::MessageState;
@@ -23,7 +23,7 @@ use flin_storage::engine::Result;
 /// The lengths of a queue take at most this many timers into account that are due and have not fired yet.
 const DUE_COUNTED_MAX: u64 = 10_000;
 
-pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> ReadResult<Reply> {
+pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> ReadResult {
     let queue = view.collection(key, Kind::Queue)?;
     let state = QueueState::decode(&queue.metadata)?;
     Ok(match read {
@@ -45,7 +45,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> Re
 }
 
 /// In how many milliseconds a message can be leased; `Nil` if nothing is known to become ready.
-pub(crate) fn wait_ms(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Reply> {
+pub(crate) fn wait_ms(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
     let state = QueueState::decode(&view.collection(key, Kind::Queue)?.metadata)?;
     Ok(match state.next_timer {
         _ if state.ready_count() > 0 => Reply::Int(0),
@@ -56,15 +56,9 @@ pub(crate) fn wait_ms(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Reply>
 
 /// The ids of the oldest dead messages, each with the reason.
 fn dead_messages(queue: &dyn Elements, count: u32) -> Result<Vec<(u64, Option<Bytes>)>> {
-    let (mut found, count) = (Vec::new(), count.min(MESSAGES_MAX));
-    queue.visit_prefix(b"D", b"D", &mut |element, reason| {
-        if found.len() >= count as usize {
-            return ControlFlow::Break(());
-        }
-        found.push((id_of(element), Some(Bytes::copy_from_slice(reason))));
-        ControlFlow::Continue(())
-    })?;
-    Ok(found)
+    map_range(queue, (b"D", Some(b"E")), count.min(MESSAGES_MAX) as usize, |element, reason| {
+        (id_of(element), Some(Bytes::copy_from_slice(reason)))
+    })
 }
 
 /// An array of messages, as many as one reply can hold.

@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use strum::{EnumCount, IntoStaticStr, VariantArray};
+
 use crate::codec::{Decoder, Malformed, put_varint, wire};
 
 /// The longest time that a message can be delayed, leased or kept, in milliseconds: ten years.
@@ -12,7 +14,10 @@ pub const QUEUE_SHARDS_MAX: u32 = 32;
 
 /// A setting of a queue. The numbers are persisted.
 #[wire]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, EnumCount, IntoStaticStr, VariantArray,
+)]
+#[strum(serialize_all = "kebab-case")]
 #[repr(u8)]
 pub enum QueueSetting {
     /// The number of deliveries after which an unacknowledged message is dead; 0: any number.
@@ -42,35 +47,15 @@ const SETTINGS_OF_LEVEL_3: usize = 7;
 
 /// The settings of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueueSettings([u64; QueueSetting::ALL.len()]);
+pub struct QueueSettings([u64; QueueSetting::COUNT]);
 
 impl QueueSetting {
     /// Every setting, by number.
-    pub const ALL: [QueueSetting; 9] = [
-        QueueSetting::MaxDeliveries,
-        QueueSetting::VisibilityMs,
-        QueueSetting::RetentionMs,
-        QueueSetting::MaxLength,
-        QueueSetting::DropOldest,
-        QueueSetting::DeduplicationMs,
-        QueueSetting::Shards,
-        QueueSetting::RetryDelayMs,
-        QueueSetting::RetryDelayMaxMs,
-    ];
+    pub const ALL: [Self; Self::COUNT] = *Self::VARIANTS.first_chunk().expect("it has COUNT items");
 
     /// Its name in commands.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            QueueSetting::MaxDeliveries => "max-deliveries",
-            QueueSetting::VisibilityMs => "visibility-ms",
-            QueueSetting::RetentionMs => "retention-ms",
-            QueueSetting::MaxLength => "max-length",
-            QueueSetting::DropOldest => "drop-oldest",
-            QueueSetting::DeduplicationMs => "deduplication-ms",
-            QueueSetting::Shards => "shards",
-            QueueSetting::RetryDelayMs => "retry-delay-ms",
-            QueueSetting::RetryDelayMaxMs => "retry-delay-max-ms",
-        }
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 
     /// The unit and the allowed values.
@@ -112,7 +97,7 @@ impl QueueSettings {
     }
 
     /// Every setting with its value, by number.
-    pub fn all(&self) -> [(QueueSetting, u64); QueueSetting::ALL.len()] {
+    pub fn all(&self) -> [(QueueSetting, u64); QueueSetting::COUNT] {
         QueueSetting::ALL.map(|setting| (setting, self.get(setting)))
     }
 

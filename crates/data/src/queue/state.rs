@@ -130,11 +130,8 @@ impl QueueState {
         for ready in &mut state.ready {
             ready.first = input.varint()?;
         }
-        state.leased = input.varint()?;
-        state.delayed = input.varint()?;
-        state.dead = input.varint()?;
-        state.timers_done_until = input.varint()?;
-        state.next_timer = input.varint()?;
+        [state.leased, state.delayed, state.dead] = input.take()?;
+        [state.timers_done_until, state.next_timer] = input.take()?;
         state.settings = QueueSettings::take(&mut input)?;
         while !input.is_at_end() {
             if input.skip(FORMAT_4) {

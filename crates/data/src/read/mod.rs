@@ -21,6 +21,7 @@ use crate::operation::{Read, TtlUnit, WaitFor};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
+use crate::stream::read::Stream;
 use crate::{list, members, queue, sorted_set, stream, string, topic, transaction};
 use flin_storage::engine::{EngineError, Reader, Result};
 use flin_storage::ids::{PartitionId, Timestamp};
@@ -100,7 +101,7 @@ fn outcome<T>(result: ReadResult<T>) -> Result<ReadOutcome<T>> {
 }
 
 /// The reply to a read, which may be a refusal.
-fn reply_to(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
+fn reply_to(view: &PartitionView<'_>, read: &Read) -> ReadResult {
     if let Some(refusal) = view.state.role.refusal() {
         return Ok(refusal.into());
     }
@@ -110,7 +111,7 @@ fn reply_to(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
     }
 }
 
-fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
+fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult {
     Ok(match read {
         Read::Get { key } => string::read::get(view, key)?,
         Read::GetWithTtl { key } => string::read::get_with_ttl(view, key)?,
@@ -138,27 +139,18 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
             Reply::Int(match view.record(key)?.as_ref().map(Record::key_expiry) {
                 None => -2,
                 Some(None) => -1,
-                Some(Some(at)) if *absolute => {
-                    in_unit(i64::try_from(at.0).unwrap_or(i64::MAX), *unit)
-                }
+                Some(Some(at)) if *absolute => in_unit(at.0.try_into().unwrap_or(i64::MAX), *unit),
                 Some(Some(at)) => in_unit(view.ttl_ms(at), *unit),
             })
         }
         Read::Type { key } => Reply::Type(view.record(key)?.map(|record| record.kind)),
         Read::Mark { key } => Reply::Int(view.mark(key)?.cast_signed()),
-        Read::Count => Reply::of_count(scan::count(view, Database::DEFAULT)?),
-        Read::Database(read) => scan::read(view, read)?,
-        Read::ScanByHash { position, count, pattern, kind } => Reply::Keys(scan::by_hash(
-            view,
-            Database::DEFAULT,
-            *position,
-            *count,
-            pattern.as_deref(),
-            *kind,
-        )?),
-        Read::ScanRange { from, to, limit } => {
-            Reply::Pairs(scan::range(view, from, to.as_deref(), *limit)?)
+        Read::Count => Reply::of_count(view.key_count(Database::DEFAULT)?),
+        Read::Database(read) => view.read_databases(read)?,
+        Read::ScanByHash { position, count, pattern, kind } => {
+            view.scan_by_hash(Database::DEFAULT, *position, *count, pattern.as_deref(), *kind)?
         }
+        Read::ScanRange { from, to, limit } => view.scan_range(from, to.as_deref(), *limit)?,
         Read::Changes(_) => Changes { applied: view.state.applied, keys: None }.into_reply(),
         Read::Waiter(request) => wait_ms(view, &request.key, &request.what)?,
         Read::Await { key, what, .. } => wait_ms(view, key, what)?,
@@ -166,13 +158,12 @@ fn serve(view: &PartitionView<'_>, read: &Read) -> ReadResult<Reply> {
 }
 
 /// The reply to [`Read::Await`].
-fn wait_ms(view: &PartitionView<'_>, key: &[u8], what: &WaitFor) -> ReadResult<Reply> {
+fn wait_ms(view: &PartitionView<'_>, key: &[u8], what: &WaitFor) -> ReadResult {
     let is_available = match what {
         WaitFor::Message => return queue::read::wait_ms(view, key),
-        WaitFor::Value => list::read::has_values(view, key)?,
-        WaitFor::Member => view.record_of_kind(key, Kind::SortedSet)?.is_some(),
-        WaitFor::Entry { after } => stream::read::has_entry_after(view, key, *after)?,
-        WaitFor::Delivery { group } => stream::read::has_undelivered(view, key, group)?,
+        WaitFor::Value | WaitFor::Member => view.record_of_kind(key, what.kind())?.is_some(),
+        WaitFor::Entry { after } => Stream::open(view, key)?.has_entry_after(*after)?,
+        WaitFor::Delivery { group } => Stream::open(view, key)?.has_undelivered(group)?,
     };
     Ok(if is_available { Reply::Int(0) } else { Reply::Nil })
 }

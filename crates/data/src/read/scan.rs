@@ -7,13 +7,14 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use crate::collection::continue_if;
 use crate::collection::page::PageBuilder;
 use crate::database::Database;
 use crate::database::operation::DatabaseRead;
 use crate::glob;
 use crate::keys::{
     EngineKey, Kind, Record, RecordHeader, Space, expiry_range, hash_range, space_range,
-    timer_range, unreadable_record, user_key_of_data,
+    timer_range, user_key_of_data,
 };
 use crate::limits::{PAGE_BYTES_MAX, SCAN_COUNT_MAX};
 use crate::read::view::{PartitionView, ReadError, ReadResult};
@@ -45,210 +46,189 @@ pub fn has_due(
     Ok(has_any(expiry_range(partition, from, now))? || has_any(timer_range(partition, from, now))?)
 }
 
-pub(super) fn read(view: &PartitionView<'_>, read: &DatabaseRead) -> ReadResult<Reply> {
-    Ok(match read {
-        DatabaseRead::Count(database) => Reply::of_count(count(view, *database)?),
-        DatabaseRead::Scan { database, position, count, pattern, kind } => {
-            Reply::Keys(by_hash(view, *database, *position, *count, pattern.as_deref(), *kind)?)
-        }
-        DatabaseRead::Statistics => {
-            let mut numbers = Vec::new();
-            for database in Database::selected(None) {
-                numbers.extend(statistics(view, database)?.map(Reply::of_count));
+impl PartitionView<'_> {
+    pub(super) fn read_databases(&self, read: &DatabaseRead) -> ReadResult {
+        Ok(match read {
+            DatabaseRead::Count(database) => Reply::of_count(self.key_count(*database)?),
+            DatabaseRead::Scan { database, position, count, pattern, kind } => {
+                self.scan_by_hash(*database, *position, *count, pattern.as_deref(), *kind)?
             }
-            Reply::Array(numbers)
-        }
-        DatabaseRead::Browse(request) => browse::page(view, request)?,
-        DatabaseRead::Catalog { from } => catalog::page(view, from)?,
-        DatabaseRead::Size(key) => view.record(key)?.map_or(Reply::Nil, |record| {
-            Reply::of_count((key.len() + record.header().size_bytes()) as u64 + record.data_bytes())
-        }),
-    })
-}
-
-/// The number of keys that have not expired.
-pub(super) fn count(view: &PartitionView<'_>, database: Database) -> ReadResult<u64> {
-    refuse_newly_due(view)?;
-    let due = due_until(view, view.state.last_time, DUE_COUNTED_MAX)?;
-    let due = due.into_iter().filter(|other| *other == database).count();
-    Ok(view.state.keys_in(database).saturating_sub(due as u64))
-}
-
-/// See [`DatabaseRead::Statistics`]. The first keys in hash order are a random sample.
-fn statistics(view: &PartitionView<'_>, database: Database) -> Result<[u64; 3]> {
-    let keys = view.state.keys_in(database);
-    let (mut sampled, mut expiring, mut ttl_ms) = (0, 0, 0_u64);
-    if keys > 0 {
-        let (from, to) = hash_range(view.partition, database, 0);
-        view.reader.scan(&from, &to, &mut |_, header| {
-            if let Some((RecordHeader { expires: Some(expires), .. }, _)) =
-                RecordHeader::parse(header)
-            {
-                expiring += 1;
-                ttl_ms = ttl_ms.saturating_add(view.ttl_ms(expires).unsigned_abs());
+            DatabaseRead::Statistics => {
+                let mut numbers = Vec::new();
+                for database in Database::selected(None) {
+                    numbers.extend(self.statistics(database)?.map(Reply::of_count));
+                }
+                Reply::Array(numbers)
             }
-            sampled += 1;
-            if sampled < keys.min(SAMPLE_KEYS) {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        })?;
+            DatabaseRead::Browse(request) => browse::page(self, request)?,
+            DatabaseRead::Catalog { from } => catalog::page(self, from)?,
+            DatabaseRead::Size(key) => self.record(key)?.map_or(Reply::Nil, |record| {
+                let head_bytes = key.len() + record.header().size_bytes();
+                Reply::of_count(head_bytes as u64 + record.data_bytes())
+            }),
+        })
     }
-    let scaled = |number: u64| number.saturating_mul(keys) / sampled.max(1);
-    Ok([keys, scaled(expiring), scaled(ttl_ms)])
-}
 
-pub(super) fn by_hash(
-    view: &PartitionView<'_>,
-    database: Database,
-    position: u64,
-    count: u32,
-    pattern: Option<&[u8]>,
-    kind: Option<Kind>,
-) -> ReadResult<KeyPage> {
-    let Some(mut page) = PageBuilder::new(position, count) else { return Ok(KeyPage::default()) };
-    refuse_newly_due(view)?;
-    let (from, to) = hash_range(view.partition, database, position);
-    let prefix_bytes = database.key(&Bytes::new()).len();
-    view.reader.scan(&from, &to, &mut |engine_key, header| {
-        let Some((_, EngineKey::Hash(hash, key))) = EngineKey::parse(engine_key) else {
-            return ControlFlow::Continue(());
-        };
-        page.examine(hash)?;
-        page.add_bytes(key.len());
-        let name = &key[prefix_bytes..];
-        // Earlier builds left the header empty, and knew only strings.
-        let is_kind = |kind| {
-            RecordHeader::parse(header).map_or(Kind::String, |(header, _)| header.kind) == kind
-        };
-        if pattern.is_none_or(|pattern| glob::matches(pattern, name)) && kind.is_none_or(is_kind) {
-            page.push(name);
-        }
-        ControlFlow::Continue(())
-    })?;
-    let mut page = page.finish();
-    if !due_until(view, view.state.last_time, 1)?.is_empty() {
-        page.keys = without_expired(view, database, page.keys)?;
+    /// The number of keys that have not expired.
+    pub(super) fn key_count(&self, database: Database) -> ReadResult<u64> {
+        self.refuse_newly_due()?;
+        let due = self.due(self.state.due_from, self.state.last_time, DUE_COUNTED_MAX)?;
+        let due = due.into_iter().filter(|other| *other == database).count();
+        Ok(self.state.keys_in(database).saturating_sub(due as u64))
     }
-    Ok(page)
-}
 
-pub(super) fn range(
-    view: &PartitionView<'_>,
-    from: &[u8],
-    to: Option<&[u8]>,
-    limit: u32,
-) -> ReadResult<PairPage> {
-    let (mut found, mut next) = (Vec::new(), None);
-    let limit = limit.clamp(1, SCAN_COUNT_MAX) as usize;
-    let (mut examined, mut bytes, mut result) = (0, 0, Ok(()));
-    scan_default_database(view, from, to, &mut |engine_key, record| {
-        let key = user_key_of_data(engine_key);
-        if found.len() >= limit || bytes >= PAGE_BYTES_MAX || examined >= SCAN_COUNT_MAX {
-            next = Some(Bytes::copy_from_slice(key));
-            return ControlFlow::Break(());
-        }
-        examined += 1;
-        match string_record(view, record) {
-            Ok(None) => ControlFlow::Continue(()),
-            Ok(Some((record, length))) => {
-                bytes += key.len() + length;
-                found.push((Bytes::copy_from_slice(key), record));
-                ControlFlow::Continue(())
-            }
-            Err(error) => {
-                result = Err(error);
-                ControlFlow::Break(())
-            }
-        }
-    })?;
-    result?;
-    // An engine need not allow the lookups of chunks during a scan.
-    let pair = |(key, record): (Bytes, Record)| {
-        string::read::whole(view, &key, record).map(|value| (key, value))
-    };
-    Ok(PairPage { pairs: found.into_iter().map(pair).collect::<ReadResult<_>>()?, next })
-}
-
-/// Visits the records with `from <= key < to`, and jumps over those of other databases than 0.
-fn scan_default_database(
-    view: &PartitionView<'_>,
-    from: &[u8],
-    to: Option<&[u8]>,
-    visit: Visit<'_>,
-) -> Result<()> {
-    let data = |key: &[u8]| EngineKey::Data(key).to_bytes(view.partition);
-    let to = to.map_or_else(|| space_range(view.partition, Space::Data).1.into(), data);
-    let gaps = Database::prefixed_ranges().map(|gap| gap.map(|key| data(&key)));
-    let (mut from, mut flow) = (data(from), ControlFlow::Continue(()));
-    for [start, end] in gaps.into_iter().chain([[to.clone(), to.clone()]]) {
-        let until = start.min(to.clone());
-        if from < until && flow.is_continue() {
-            view.reader.scan(&from, &until, &mut |key, record| {
-                flow = visit(key, record);
-                flow
+    /// See [`DatabaseRead::Statistics`]. The first keys in hash order are a random sample.
+    fn statistics(&self, database: Database) -> Result<[u64; 3]> {
+        let keys = self.state.keys_in(database);
+        let (mut sampled, mut expiring, mut ttl_ms) = (0, 0, 0_u64);
+        if keys > 0 {
+            let (from, to) = hash_range(self.partition, database, 0);
+            self.reader.scan(&from, &to, &mut |_, header| {
+                if let Some(expires) = RecordHeader::parse(header).and_then(|(it, _)| it.expires) {
+                    expiring += 1;
+                    ttl_ms = ttl_ms.saturating_add(self.ttl_ms(expires).unsigned_abs());
+                }
+                sampled += 1;
+                continue_if(sampled < keys.min(SAMPLE_KEYS))
             })?;
         }
-        from = from.max(end);
+        let scaled = |number: u64| number.saturating_mul(keys) / sampled.max(1);
+        Ok([keys, scaled(expiring), scaled(ttl_ms)])
     }
-    Ok(())
-}
 
-/// A record with the length of its value; `None` if it is not a string or has expired.
-fn string_record(view: &PartitionView<'_>, row: &[u8]) -> ReadResult<Option<(Record, usize)>> {
-    let record = Record::parse(&Bytes::copy_from_slice(row))
-        .ok_or_else(|| unreadable_record(view.partition))?;
-    if record.kind != Kind::String || view.has_expired(record.expires)? {
-        return Ok(None);
+    pub(super) fn scan_by_hash(
+        &self,
+        database: Database,
+        position: u64,
+        count: u32,
+        pattern: Option<&[u8]>,
+        kind: Option<Kind>,
+    ) -> ReadResult {
+        let Some(mut page) = PageBuilder::new(position, count) else {
+            return Ok(Reply::Keys(KeyPage::default()));
+        };
+        self.refuse_newly_due()?;
+        let (from, to) = hash_range(self.partition, database, position);
+        let prefix_bytes = database.key(&Bytes::new()).len();
+        self.reader.scan(&from, &to, &mut |engine_key, header| {
+            let Some((_, EngineKey::Hash(hash, key))) = EngineKey::parse(engine_key) else {
+                return ControlFlow::Continue(());
+            };
+            page.examine(hash)?;
+            page.add_bytes(key.len());
+            let name = &key[prefix_bytes..];
+            // Earlier builds left the header empty, and knew only strings.
+            let is_kind = |kind| {
+                RecordHeader::parse(header).map_or(Kind::String, |(header, _)| header.kind) == kind
+            };
+            if pattern.is_none_or(|pattern| glob::matches(pattern, name))
+                && kind.is_none_or(is_kind)
+            {
+                page.push(name);
+            }
+            ControlFlow::Continue(())
+        })?;
+        let mut page = page.finish();
+        if !self.due(self.state.due_from, self.state.last_time, 1)?.is_empty() {
+            page.keys = self.without_expired(database, page.keys)?;
+        }
+        Ok(Reply::Keys(page))
     }
-    let length = length_of(&record)?;
-    Ok(Some((record, length)))
-}
 
-fn without_expired(
-    view: &PartitionView<'_>,
-    database: Database,
-    keys: Vec<Bytes>,
-) -> ReadResult<Vec<Bytes>> {
-    let mut existing = Vec::with_capacity(keys.len());
-    for key in keys {
-        if view.record(&database.key(&key))?.is_some() {
-            existing.push(key);
+    pub(super) fn scan_range(&self, from: &[u8], to: Option<&[u8]>, limit: u32) -> ReadResult {
+        let (mut found, mut next) = (Vec::new(), None);
+        let limit = limit.clamp(1, SCAN_COUNT_MAX) as usize;
+        let (mut examined, mut bytes, mut result) = (0, 0, Ok(()));
+        self.scan_default_database(from, to, &mut |engine_key, record| {
+            let key = user_key_of_data(engine_key);
+            if found.len() >= limit || bytes >= PAGE_BYTES_MAX || examined >= SCAN_COUNT_MAX {
+                next = Some(Bytes::copy_from_slice(key));
+                return ControlFlow::Break(());
+            }
+            examined += 1;
+            match self.string_record(record) {
+                Ok(None) => {}
+                Ok(Some((record, length))) => {
+                    bytes += key.len() + length;
+                    found.push((Bytes::copy_from_slice(key), record));
+                }
+                Err(error) => result = Err(error),
+            }
+            continue_if(result.is_ok())
+        })?;
+        result?;
+        // An engine need not allow the lookups of chunks during a scan.
+        let pair = |(key, record): (Bytes, Record)| {
+            string::read::whole(self, &key, record).map(|value| (key, value))
+        };
+        let pairs = found.into_iter().map(pair).collect::<ReadResult<_>>()?;
+        Ok(Reply::Pairs(PairPage { pairs, next }))
+    }
+
+    /// Visits the records with `from <= key < to`, and jumps over those of other databases than 0.
+    fn scan_default_database(
+        &self,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: Visit<'_>,
+    ) -> Result<()> {
+        let data = |key: &[u8]| EngineKey::Data(key).to_bytes(self.partition);
+        let to = to.map_or_else(|| space_range(self.partition, Space::Data).1.into(), data);
+        let gaps = Database::prefixed_ranges().map(|gap| gap.map(|key| data(&key)));
+        let (mut from, mut flow) = (data(from), ControlFlow::Continue(()));
+        for [start, end] in gaps.into_iter().chain([[to.clone(), to.clone()]]) {
+            let until = start.min(to.clone());
+            if from < until && flow.is_continue() {
+                self.reader.scan(&from, &until, &mut |key, record| {
+                    flow = visit(key, record);
+                    flow
+                })?;
+            }
+            from = from.max(end);
+        }
+        Ok(())
+    }
+
+    /// A record with the length of its value; `None` if it is not a string or has expired.
+    fn string_record(&self, row: &[u8]) -> ReadResult<Option<(Record, usize)>> {
+        let record = Record::read(&Bytes::copy_from_slice(row), self.partition)?;
+        if record.kind != Kind::String || self.has_expired(record.expires)? {
+            return Ok(None);
+        }
+        let length = length_of(&record)?;
+        Ok(Some((record, length)))
+    }
+
+    fn without_expired(&self, database: Database, keys: Vec<Bytes>) -> ReadResult<Vec<Bytes>> {
+        let mut existing = Vec::with_capacity(keys.len());
+        for key in keys {
+            if self.record(&database.key(&key))?.is_some() {
+                existing.push(key);
+            }
+        }
+        Ok(existing)
+    }
+
+    /// Stops a read of all keys if one of them has expired by the reader's clock but not by the partition's time.
+    fn refuse_newly_due(&self) -> ReadResult<()> {
+        match self.state.last_time.0.checked_add(1).map(Timestamp) {
+            Some(after) if !self.due(after, self.now, 1)?.is_empty() => Err(ReadError::ExpireFirst),
+            _ => Ok(()),
         }
     }
-    Ok(existing)
-}
 
-/// Stops a read of all keys if one of them has expired by the reader's clock but not by the partition's time.
-fn refuse_newly_due(view: &PartitionView<'_>) -> ReadResult<()> {
-    let newly_due = match view.state.last_time.0.checked_add(1) {
-        Some(after) => due_between(view, Timestamp(after), view.now, 1)?.len(),
-        None => 0,
-    };
-    if newly_due > 0 { Err(ReadError::ExpireFirst) } else { Ok(()) }
-}
-
-/// The database of each key that expires at `last` or before, at most `limit`.
-fn due_until(view: &PartitionView<'_>, last: Timestamp, limit: usize) -> ReadResult<Vec<Database>> {
-    due_between(view, view.state.due_from, last, limit)
-}
-
-fn due_between(
-    view: &PartitionView<'_>,
-    first: Timestamp,
-    last: Timestamp,
-    limit: usize,
-) -> ReadResult<Vec<Database>> {
-    let (from, to) = expiry_range(view.partition, first, last);
-    let mut found = Vec::new();
-    if from < to {
-        view.reader.scan(&from, &to, &mut |engine_key, _| {
-            if let Some((_, EngineKey::Expiry(_, key))) = EngineKey::parse(engine_key) {
-                found.push(Database::of(key));
-            }
-            if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
+    /// The database of each key that expires from `first` to `last`, at most `limit`.
+    fn due(&self, first: Timestamp, last: Timestamp, limit: usize) -> Result<Vec<Database>> {
+        let (from, to) = expiry_range(self.partition, first, last);
+        let mut found = Vec::new();
+        if from < to {
+            self.reader.scan(&from, &to, &mut |engine_key, _| {
+                if let Some((_, EngineKey::Expiry(_, key))) = EngineKey::parse(engine_key) {
+                    found.push(Database::of(key));
+                }
+                continue_if(found.len() < limit)
+            })?;
+        }
+        Ok(found)
     }
-    Ok(found)
 }

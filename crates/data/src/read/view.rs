@@ -4,32 +4,23 @@ use std::collections::BTreeMap;
 
 use crate::apply::write_buffer::PartitionBuffer;
 use crate::keys::removals::absent_mark;
-use crate::keys::{EngineKey, Kind, PartitionState, Record, unreadable_record};
+use crate::keys::{EngineKey, Kind, PartitionState, Record};
 use crate::refusal::Refusal;
+use crate::reply::Reply;
 use flin_storage::engine::{EngineError, Reader};
 use flin_storage::ids::{PartitionId, Timestamp};
 
 /// Why a read has no reply yet.
+#[derive(derive_more::From)]
 pub(crate) enum ReadError {
     /// A key has expired by the reader's clock, but not by the partition's time.
+    #[from(skip)]
     ExpireFirst,
     Refused(Refusal),
     Engine(EngineError),
 }
 
-impl From<EngineError> for ReadError {
-    fn from(error: EngineError) -> Self {
-        ReadError::Engine(error)
-    }
-}
-
-impl From<Refusal> for ReadError {
-    fn from(refusal: Refusal) -> Self {
-        ReadError::Refused(refusal)
-    }
-}
-
-pub(crate) type ReadResult<T> = Result<T, ReadError>;
+pub(crate) type ReadResult<T = Reply> = Result<T, ReadError>;
 
 /// A partition at one moment.
 pub(crate) struct PartitionView<'a> {
@@ -77,8 +68,7 @@ impl<'a> PartitionView<'a> {
             return buffer.record(key);
         }
         let row = self.reader.get(&EngineKey::Data(key).to_bytes(self.partition))?;
-        row.map(|row| Record::parse(&row).ok_or_else(|| unreadable_record(self.partition)))
-            .transpose()
+        row.map(|row| Record::read(&row, self.partition)).transpose()
     }
 
     /// As [`PartitionView::record`], but refuses a key that holds another data type.

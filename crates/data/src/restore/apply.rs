@@ -1,6 +1,6 @@
 //! A partition's side of a restore.
 
-use crate::apply::context::ApplyContext;
+use crate::apply::context::{ApplyContext, WriteResult};
 use crate::database::Database;
 use crate::database::operation::DatabaseWrite;
 use crate::keys::{EngineKey, Layout, Record};
@@ -32,18 +32,16 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, id: u64, write: RestoreWrite
     Ok(status(context, id).into_reply())
 }
 
-/// Why `write` may not be applied. Emptying all databases abandons a restore that is running, but no standby.
-pub(crate) fn refusal(context: &mut ApplyContext<'_>, write: &Write) -> Option<Refusal> {
+/// Refuses a `write` that may not be applied. Emptying all databases abandons a restore that is running, but no standby.
+pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> WriteResult<()> {
     if matches!(write, Write::Restore { .. }) {
-        return None;
+        return Ok(());
     }
-    let of_role = context.state.role.refusal();
-    if of_role.is_none()
-        && matches!(write, Write::Flush | Write::Database(DatabaseWrite::Flush(None)))
-    {
+    context.state.role.refusal().map_or(Ok(()), Err)?;
+    if matches!(write, Write::Flush | Write::Database(DatabaseWrite::Flush(None))) {
         abandon(context);
     }
-    of_role.or(context.state.restore.is_running.then_some(Refusal::Restoring))
+    if context.state.restore.is_running { Err(Refusal::Restoring.into()) } else { Ok(()) }
 }
 
 /// Forgets the last restore, and removes its rows if it is still running.
@@ -81,13 +79,10 @@ pub(crate) fn store(context: &mut ApplyContext<'_>, row: Row) -> Result<()> {
         }
         (Some((_, EngineKey::Data(key))), Some(record)) if record.layout != Layout::Pointer => {
             // A record that has expired is stored too, so that its elements are removed with it.
-            let due_from = &mut context.state.due_from;
-            *due_from = record.expires.map_or(*due_from, |expires| expires.min(*due_from));
+            context.note_timer(record.expires);
             context.note_record(&record);
-            context
-                .buffer
-                .entry_without_value(&row.key.slice_ref(key), Timestamp(0))?
-                .restore(record);
+            let key = row.key.slice_ref(key);
+            context.buffer.entry_without_value(&key, Timestamp(0))?.restore(record);
         }
         _ => {}
     }

@@ -6,9 +6,10 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::codec::{Malformed, decode_to_end, put_bytes, wire};
+use crate::collection::continue_if;
 use crate::keys::{
     EngineKey, PartitionState, Record, RecordHeader, Space, element_of, element_range, space_range,
-    unreadable_record, user_key_of_data,
+    user_key_of_data,
 };
 use crate::limits::PAGE_BYTES_MAX;
 use flin_storage::engine::{self, KeyRange, Reader};
@@ -91,7 +92,7 @@ impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
             let next = Vec::with_capacity(PAGE_BYTES_MAX + PAGE_BYTES_MAX / 16);
             self.taken = (self.take)(mem::replace(&mut self.page, next).into());
         }
-        if self.taken.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        continue_if(self.taken.is_ok())
     }
 
     fn scan(
@@ -100,11 +101,10 @@ impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
         mut visit: impl FnMut(&mut Self, &[u8], &[u8]) -> ControlFlow<()>,
     ) -> engine::Result<()> {
         let reader = self.reader;
-        if self.taken.is_err() {
-            Ok(())
-        } else {
-            reader.scan(&from, &to, &mut |key, value| visit(self, key, value))
+        if self.taken.is_ok() {
+            reader.scan(&from, &to, &mut |key, value| visit(self, key, value))?;
         }
+        Ok(())
     }
 
     fn add_space(&mut self, space: Space) -> engine::Result<()> {
@@ -126,28 +126,23 @@ impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
                     return pages.add(key, value);
                 }
                 bytes += key.len() + value.len();
-                aside.push(Row {
-                    key: Bytes::copy_from_slice(key),
-                    value: Bytes::copy_from_slice(value),
-                });
+                aside.push([key, value].map(Bytes::copy_from_slice));
                 ControlFlow::Continue(())
             })?;
-            aside.iter().try_for_each(|row| self.add_collection(row))?;
+            aside.iter().try_for_each(|[key, record]| self.add_collection(key, record))?;
         }
         Ok(())
     }
 
-    fn add_collection(&mut self, row: &Row) -> engine::Result<()> {
-        let (partition, key) = (self.partition, user_key_of_data(&row.key));
-        let record = Record::parse(&row.value).ok_or_else(|| unreadable_record(partition))?;
+    fn add_collection(&mut self, engine_key: &[u8], record: &Bytes) -> engine::Result<()> {
+        let (partition, key) = (self.partition, user_key_of_data(engine_key));
+        let record = Record::read(record, partition)?;
         let namespace = record.namespace.as_deref().unwrap_or(key);
         self.scan(element_range(partition, namespace), |pages, element, value| {
-            pages.add(
-                &EngineKey::Element(key, element_of(element, namespace)).to_bytes(partition),
-                value,
-            )
+            let element = EngineKey::Element(key, element_of(element, namespace));
+            pages.add(&element.to_bytes(partition), value)
         })?;
-        let _ = self.add(&row.key, &record.without_namespace().encode());
+        let _ = self.add(engine_key, &record.without_namespace().encode());
         Ok(())
     }
 }

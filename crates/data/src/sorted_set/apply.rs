@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::apply::collection::Collection;
-use crate::apply::context::ApplyContext;
+use crate::apply::context::{ApplyContext, WriteResult};
 use crate::keys::Kind;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
@@ -20,10 +20,8 @@ pub(crate) fn apply(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
     write: SortedSetWrite,
-) -> Result<Reply> {
-    let Some(collection) = context.collection(key, Kind::SortedSet)? else {
-        return Ok(Refusal::WrongType.into());
-    };
+) -> WriteResult {
+    let collection = context.collection(key, Kind::SortedSet)?.ok_or(Refusal::WrongType)?;
     let mut set = SortedSet::open(collection.metadata.clone(), collection)?;
     let reply = match write {
         SortedSetWrite::Add { members, condition } => add(&mut set, &members, condition)?,
@@ -39,7 +37,6 @@ pub(crate) fn apply(
         SortedSetWrite::Pop { count, direction } => pop(&mut set, count, direction)?,
     };
     set.tree.finish();
-    context.count_value_bytes(reply.value_bytes());
     Ok(reply)
 }
 
@@ -90,7 +87,7 @@ fn remove(set: &mut Set<'_>, members: &[Bytes]) -> Result<Reply> {
 
 fn pop(set: &mut Set<'_>, count: u32, direction: Direction) -> Result<Reply> {
     let ranks = window(0..set.tree.count(), direction, 0, count.into());
-    let popped = members_at(set, ranks.clone(), direction)?;
+    let popped = members_at(set, [ranks.clone()], direction)?;
     if let Reply::Array(_) = popped {
         set.remove(ranks)?;
     }

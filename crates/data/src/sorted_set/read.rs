@@ -41,7 +41,7 @@ pub(crate) fn read(collection: StoredCollection<'_>, read: &SortedSetRead) -> Re
         }
         SortedSetRead::Rank { member, direction } => rank(&set, &Member::new(member), *direction),
         SortedSetRead::Range { range, direction, offset, limit } => {
-            members_at(&set, window(set.ranks(range)?, *direction, *offset, *limit), *direction)
+            members_at(&set, [window(set.ranks(range)?, *direction, *offset, *limit)], *direction)
         }
         SortedSetRead::Random { count, seed } => random(&set, *count, *seed),
         SortedSetRead::Scan { position, count, pattern } => {
@@ -65,18 +65,10 @@ pub(super) fn window(
     }
 }
 
-/// The scored members at `ranks`, unless the reply is too large.
+/// The scored members at these `ranges` of ranks, unless the reply is too large.
 pub(super) fn members_at(
     set: &SortedSet<impl Elements>,
-    ranks: Range<u64>,
-    direction: Direction,
-) -> Result<Reply> {
-    members_at_each(set, std::iter::once(ranks), direction)
-}
-
-fn members_at_each(
-    set: &SortedSet<impl Elements>,
-    ranges: impl Iterator<Item = Range<u64>>,
+    ranges: impl IntoIterator<Item = Range<u64>>,
     direction: Direction,
 ) -> Result<Reply> {
     let (mut replies, mut bytes) = (Vec::new(), 0);
@@ -109,7 +101,7 @@ fn rank(set: &Set<'_>, member: &Member<'_>, direction: Direction) -> Result<Repl
 fn random(set: &Set<'_>, count: i64, seed: u64) -> Result<Reply> {
     let (size, draws, may_repeat) = (set.tree.count(), count.unsigned_abs(), count < 0);
     if size == 0 || (!may_repeat && draws >= size) {
-        return members_at(set, 0..size, Direction::Descending);
+        return members_at(set, std::iter::once(0..size), Direction::Descending);
     }
     if may_repeat && draws > u64::from(SCAN_COUNT_MAX) {
         return Ok(Refusal::ReplyTooLarge.into());
@@ -125,7 +117,7 @@ fn random(set: &Set<'_>, count: i64, seed: u64) -> Result<Reply> {
         let first = moved.get(&draw).copied().unwrap_or(draw);
         moved.insert(place, first).unwrap_or(place)
     });
-    members_at_each(set, ranks.map(|rank| rank..rank + 1), Direction::Ascending)
+    members_at(set, ranks.map(|rank| rank..rank + 1), Direction::Ascending)
 }
 
 fn scan(set: &Set<'_>, position: u64, count: u32, pattern: Option<&[u8]>) -> Result<Reply> {

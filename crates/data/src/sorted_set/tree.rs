@@ -46,13 +46,8 @@ impl<E: Elements> Tree<E> {
             let mut input = Decoder::new(metadata);
             (input.varint().map_err(|_| corrupt())?, Node::decode(&input.rest())?)
         };
-        Ok(Tree {
-            elements,
-            root: root.into(),
-            last_id,
-            cache: RefCell::default(),
-            is_changed: false,
-        })
+        let (root, cache) = (Rc::new(root), RefCell::default());
+        Ok(Tree { elements, root, last_id, cache, is_changed: false })
     }
 
     pub fn count(&self) -> u64 {
@@ -110,22 +105,16 @@ impl<E: Elements> Tree<E> {
     fn child(&self, parent: &Node, slot: usize) -> Result<Rc<Node>> {
         let child = parent.child(slot);
         if let Some(cached) = self.cache.borrow().get(&child.id) {
-            return cached
-                .node
-                .clone()
-                .filter(|node| node.height < parent.height)
-                .ok_or_else(corrupt);
+            let node = cached.node.clone();
+            return node.filter(|node| node.height < parent.height).ok_or_else(corrupt);
         }
         let bytes = self.elements.get(&node_element(child.id))?.ok_or_else(corrupt)?;
         let node = Rc::new(Node::decode(&bytes)?);
         if node.height != parent.height - 1 || node.count() != child.count {
             return Err(corrupt());
         }
-        let cached = CachedNode {
-            node: Some(node.clone()),
-            stored_bytes: Some(bytes.len()),
-            is_dirty: false,
-        };
+        let stored_bytes = Some(bytes.len());
+        let cached = CachedNode { node: Some(node.clone()), stored_bytes, is_dirty: false };
         self.cache.borrow_mut().insert(child.id, cached);
         Ok(node)
     }

@@ -1,10 +1,8 @@
 //! The pending entries that `XREADGROUP CLAIM` chooses from.
 
-use std::ops::ControlFlow;
-
 use bytes::Bytes;
 
-use crate::collection::{Elements, Stored};
+use crate::collection::{Elements, Stored, map_range};
 use crate::stream::entries::first_ids;
 use crate::stream::layout::{Group, Pending, StreamState, id_of, pending};
 use crate::stream::operation::EntryId;
@@ -25,12 +23,9 @@ pub(super) fn longest_idle(
         return Ok(Vec::new());
     }
     let from = pending(name, state.first.max(group.first_pending));
-    let (to, mut all) = (pending(name, EntryId::MAX), Vec::new());
-    stream.visit_range(&from, Some(&to), &mut |element, value| {
-        all.push(
-            Pending::decode(Bytes::copy_from_slice(value)).map(|entry| (id_of(element), entry)),
-        );
-        if all.len() < EXAMINED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    let to = pending(name, EntryId::MAX);
+    let all = map_range(stream, (&from, Some(&to)), EXAMINED_MAX, |element, value| {
+        Pending::decode(Bytes::copy_from_slice(value)).map(|entry| (id_of(element), entry))
     })?;
     let mut all = all.into_iter().collect::<Result<Vec<_>>>()?;
     all.retain(|(_, entry)| entry.delivered_ms <= until_ms);

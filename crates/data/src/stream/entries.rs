@@ -9,7 +9,7 @@ use bytes::Bytes;
 use flin_batch::{BATCH_ENTRIES_MAX, Batch};
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire};
-use crate::collection::{Elements, Stored, load};
+use crate::collection::{Elements, Stored, continue_if, load};
 use crate::keys::successor;
 use crate::limits::RUN_REPLY_BYTES;
 use crate::reply::Reply;
@@ -108,15 +108,12 @@ impl IdRange {
         let last = id_of(element);
         let header = &value[..value.len().min(BATCH_HEADER_BYTES)];
         let mut header = Decoder::new(Bytes::copy_from_slice(header));
-        let mut read = || {
-            let (number, count) = match header.varint()? {
-                0 => (header.varint()?, header.varint()?.max(1)),
-                number => (number, 1),
-            };
-            Ok((number, first_of(last, count)))
+        let mut next = || header.varint().map_err(|error| EngineError::new("read an entry", error));
+        let (number, count) = match next()? {
+            0 => (next()?, next()?.max(1)),
+            number => (number, 1),
         };
-        let read: std::result::Result<_, Malformed> = read();
-        let (number, start) = read.map_err(|error| EngineError::new("read an entry", error))?;
+        let start = first_of(last, count);
         let first = start.max(from);
         Ok(IdRange { first, last, number: number + (first.sequence - start.sequence) })
     }
@@ -226,14 +223,10 @@ impl ReadLimit {
     }
 }
 
-/// The first entry from `from` on.
-pub(super) fn first_entry(
-    stream: &dyn Elements,
-    from: EntryId,
-) -> Result<Option<(EntryId, Entry)>> {
-    let mut found = EntryCollector::new((from, EntryId::MAX), ReadLimit { entries: 1, bytes: 0 });
-    stream.visit_prefix(b"E", &entry(from), &mut |element, value| found.add(element, value))?;
-    Ok(found.finish()?.0.pop())
+/// The reply with these `entries`.
+pub(super) fn entries_reply(entries: Vec<(EntryId, Entry)>) -> Reply {
+    let entries = entries.into_iter().map(|(id, entry)| entry_reply(id, Some(entry.fields)));
+    Reply::Array(entries.collect())
 }
 
 /// The entries with `from <= id <= to`, and whether they have more bytes than the limit.
@@ -281,7 +274,7 @@ pub(super) fn batches(
             Err(error) => failed = Some(error),
         }
         let enough = count >= limit.entries as u64 || bytes > limit.bytes || failed.is_some();
-        if enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        continue_if(!enough)
     })?;
     failed.map_or(Ok(found), Err)
 }
@@ -313,18 +306,13 @@ impl EntryCollector {
         let last = id_of(element);
         match StoredEntries::decode(Bytes::copy_from_slice(value)) {
             Ok(StoredEntries::Entry(entry)) => self.push(last, entry, value.len()),
-            Ok(batch) => match batch.entries(last) {
+            batch => match batch.and_then(|batch| batch.entries(last)) {
                 Ok(entries) => self.add_batch(entries),
                 Err(error) => self.failed = Some(error),
             },
-            Err(error) => self.failed = Some(error),
         }
         let is_last = !self.descending && last >= self.range.1;
-        if is_last || self.is_full() || self.failed.is_some() {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        continue_if(!is_last && !self.is_full() && self.failed.is_none())
     }
 
     fn add_batch(&mut self, mut entries: Vec<(EntryId, Entry)>) {
@@ -356,9 +344,6 @@ impl EntryCollector {
 
     /// The entries, and whether they have more bytes than the limit.
     pub fn finish(self) -> Result<(Vec<(EntryId, Entry)>, bool)> {
-        match self.failed {
-            Some(error) => Err(error),
-            None => Ok((self.entries, self.bytes > self.limit.bytes)),
-        }
+        self.failed.map_or(Ok((self.entries, self.bytes > self.limit.bytes)), Err)
     }
 }

@@ -14,12 +14,11 @@
 //! A name that is followed by something else is preceded by its length. Trimmed entries leave tombstones behind, so the
 //! metadata have the smallest id that can still be there, and no scan begins before it.
 
-use std::ops::ControlFlow;
-
 use bytes::{BufMut, Bytes};
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
-use crate::collection::Elements;
+use crate::collection::{Elements, map_range};
+use crate::keys::prefix_end;
 use crate::stream::operation::{EntryId, STREAM_LIMITS};
 use flin_storage::engine::Result;
 
@@ -142,20 +141,14 @@ impl Wire for StreamState {
     }
 
     fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
-        Ok(StreamState {
-            last: input.take()?,
-            deleted: input.take()?,
-            first: input.take()?,
-            added: input.take()?,
-            entries: input.take()?,
-            bytes: input.take()?,
-            groups: input.take()?,
-            keys: input.take()?,
-            limits: input.take()?,
-            last_batched: input.take_unless_at_end()?.unwrap_or_default(),
-            added_offset: input.take_unless_at_end()?.unwrap_or_default(),
-            timer_ms: input.take_unless_at_end()?,
-        })
+        let mut state = StreamState::default();
+        [state.last, state.deleted, state.first] = input.take()?;
+        [state.added, state.entries, state.bytes, state.groups, state.keys] = input.take()?;
+        state.limits = input.take()?;
+        state.last_batched = input.take_unless_at_end()?.unwrap_or_default();
+        state.added_offset = input.take_unless_at_end()?.unwrap_or_default();
+        state.timer_ms = input.take_unless_at_end()?;
+        Ok(state)
     }
 }
 
@@ -173,7 +166,9 @@ impl Group {
             None => pending(name, from),
             Some(consumer) => pending_of_consumer(name, consumer, from),
         };
-        ids_from(stream, &element, count.min(self.pending as usize))
+        let to = prefix_end(&element[..element.len() - ID_BYTES]);
+        let count = count.min(self.pending as usize);
+        map_range(stream, (&element, to.as_deref()), count, |element, _| id_of(element))
     }
 }
 
@@ -271,17 +266,4 @@ pub(super) fn id_of(element: &[u8]) -> EntryId {
     let half = |bytes: &[u8]| bytes.last_chunk::<8>().map_or(0, |half| u64::from_be_bytes(*half));
     let (ms, sequence) = element.split_at(element.len().saturating_sub(ID_BYTES / 2));
     EntryId { ms: half(ms), sequence: half(sequence) }
-}
-
-/// The ids of the first `count` elements from `from` on whose keys differ from it only in the id.
-fn ids_from(stream: &dyn Elements, from: &Bytes, count: usize) -> Result<Vec<EntryId>> {
-    let prefix = &from[..from.len() - ID_BYTES];
-    let mut found = Vec::new();
-    if count > 0 {
-        stream.visit_prefix(prefix, from, &mut |element, _| {
-            found.push(id_of(element));
-            if found.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-    }
-    Ok(found)
 }

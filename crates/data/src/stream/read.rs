@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::collection::{Elements, ReversibleElements, Stored, load};
+use crate::collection::{Elements, ReversibleElements, Stored, continue_if, load};
 use crate::keys::{Kind, successor};
 use crate::limits::REPLY_BYTES_MAX;
 use crate::read::collection::StoredCollection;
@@ -13,8 +13,8 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::claimable::longest_idle;
 use crate::stream::entries::{
-    EntryCollector, IdRange, ReadLimit, added_until, batches, end_of_batches, entries, first_entry,
-    first_ids, visit_ids,
+    EntryCollector, IdRange, ReadLimit, added_until, batches, end_of_batches, entries,
+    entries_reply, first_ids, visit_ids,
 };
 use crate::stream::layout::{
     Consumer, Entry, GROUPS, Group, Pending, StreamState, consumers, entry, group, id_of, pending,
@@ -39,16 +39,16 @@ struct Lag {
 }
 
 /// A stream as the engine holds it.
-struct Stream<'a> {
+pub(crate) struct Stream<'a> {
     elements: StoredCollection<'a>,
-    /// `None`: there is no stream.
-    state: Option<StreamState>,
+    exists: bool,
+    /// That of an empty stream if there is none.
+    state: StreamState,
 }
 
-pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> ReadResult<Reply> {
+pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> ReadResult {
     let stream = Stream::open(view, key)?;
-    let state = stream.state.unwrap_or_default();
-    let existing = || stream.state.ok_or(Refusal::NoSuchKey);
+    let state = stream.state;
     Ok(match read {
         StreamRead::Length => Reply::of_count(state.entries),
         StreamRead::Last => Reply::of(state.last),
@@ -56,7 +56,7 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             let count = count.map_or(usize::MAX, |count| count as usize);
             let limit = ReadLimit { entries: count, bytes: REPLY_BYTES_MAX };
             let (found, is_too_large) = if *reversed {
-                stream.entries_descending(&state, (*from, *to), limit)?
+                stream.entries_descending((*from, *to), limit)?
             } else {
                 entries(&stream.elements, &state, (*from, *to), limit)?
             };
@@ -76,18 +76,24 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
             None => Vec::new(),
             Some(from) => batches(&stream.elements, from.max(state.first), ReadLimit::of(*count))?,
         }),
-        StreamRead::Behind { id } => Reply::of_count(stream.lag(&state, *id)?.entries),
+        StreamRead::Behind { id } => Reply::of_count(stream.lag(*id)?.entries),
         StreamRead::Lag { id } => {
-            let Lag { entries, oldest_ms, .. } = stream.lag(&state, *id)?;
-            Reply::Array([entries, oldest_ms].map(Reply::of_count).to_vec())
+            let Lag { entries, oldest_ms, .. } = stream.lag(*id)?;
+            Reply::of(vec![entries, oldest_ms])
         }
-        StreamRead::Summary => Reply::of(stream.state.map(summary)),
-        StreamRead::Info => stream.info(existing()?)?,
-        StreamRead::Groups => stream.groups(existing()?)?,
+        StreamRead::Summary => Reply::of(stream.exists.then(|| summary(state))),
+        StreamRead::Info | StreamRead::Groups | StreamRead::Consumers { .. } if !stream.exists => {
+            return Err(Refusal::NoSuchKey.into());
+        }
+        StreamRead::Info => stream.info()?,
+        StreamRead::Groups => stream.groups()?,
         StreamRead::Consumers { group } => {
-            existing()?;
             stream.group(group)?;
-            stream.consumers(group, view.now.0)?
+            let row = |(name, Consumer { pending, seen_ms })| {
+                let idle_ms = view.now.0.saturating_sub(seen_ms);
+                Reply::Array(vec![Reply::Bytes(name), Reply::of(pending), Reply::of(idle_ms)])
+            };
+            Reply::Array(stream.named(&consumers(group))?.into_iter().map(row).collect())
         }
         StreamRead::LongestIdle { group: name } => {
             let group = load(&stream.elements, &group(name))?.unwrap_or_default();
@@ -117,48 +123,25 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &StreamRead) -> R
     })
 }
 
-/// The numbers of entries, bytes and groups of the stream at `key`.
-pub(crate) fn counts(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<[u64; 3]> {
-    let state = Stream::open(view, key)?.state.unwrap_or_default();
-    Ok([state.entries, state.bytes, state.groups])
-}
-
-/// Whether the stream at `key` has an entry after `id`.
-pub(crate) fn has_entry_after(
-    view: &PartitionView<'_>,
-    key: &[u8],
-    id: EntryId,
-) -> ReadResult<bool> {
-    Ok(Stream::open(view, key)?.has_entry_after(id)?)
-}
-
-/// Whether the stream at `key` has an entry that was not yet delivered to `group`.
-pub(crate) fn has_undelivered(
-    view: &PartitionView<'_>,
-    key: &[u8],
-    group: &[u8],
-) -> ReadResult<bool> {
-    let stream = Stream::open(view, key)?;
-    let group = stream.group(group)?;
-    Ok(stream.has_entry_after(group.last)?)
-}
-
 impl<'a> Stream<'a> {
-    fn open(view: &'a PartitionView<'_>, key: &'a [u8]) -> ReadResult<Stream<'a>> {
+    pub fn open(view: &'a PartitionView<'_>, key: &'a [u8]) -> ReadResult<Stream<'a>> {
         let elements = view.collection(key, Kind::Stream)?;
-        let metadata = Some(elements.metadata.clone()).filter(|metadata| !metadata.is_empty());
-        let state = metadata.map(StreamState::decode).transpose()?;
-        Ok(Stream { elements, state })
+        let state = StreamState::of_metadata(&elements.metadata)?;
+        Ok(Stream { elements, exists: state.is_some(), state: state.unwrap_or_default() })
     }
-}
 
-impl Stream<'_> {
-    fn has_entry_after(&self, id: EntryId) -> Result<bool> {
-        let state = self.state.unwrap_or_default();
-        match id.next().filter(|next| *next <= state.last) {
-            None => Ok(false),
-            Some(from) => Ok(first_ids(&self.elements, from.max(state.first))?.is_some()),
-        }
+    /// The numbers of its entries, bytes and groups.
+    pub fn counts(&self) -> Reply {
+        Reply::of(vec![self.state.entries, self.state.bytes, self.state.groups])
+    }
+
+    pub fn has_entry_after(&self, id: EntryId) -> Result<bool> {
+        Ok(id < self.state.last && self.ids_after(id)?.is_some())
+    }
+
+    /// Whether it has an entry that was not yet delivered to `group`.
+    pub fn has_undelivered(&self, group: &[u8]) -> ReadResult<bool> {
+        Ok(self.has_entry_after(self.group(group)?.last)?)
     }
 
     fn group(&self, name: &[u8]) -> ReadResult<Group> {
@@ -168,14 +151,13 @@ impl Stream<'_> {
     /// The entries with `from <= id <= to` in descending order, and whether they have more bytes than the limit.
     fn entries_descending(
         &self,
-        state: &StreamState,
         (from, to): (EntryId, EntryId),
         limit: ReadLimit,
     ) -> Result<(Vec<(EntryId, Entry)>, bool)> {
-        let from = from.max(state.first);
+        let from = from.max(self.state.first);
         let mut found = EntryCollector::descending((from, to), limit);
         if from <= to && limit.entries > 0 {
-            if let Some(next) = to.next().filter(|next| *next <= state.last_batched) {
+            if let Some(next) = to.next().filter(|next| *next <= self.state.last_batched) {
                 // A batch that ends behind `to` may begin before.
                 let end = end_of_batches(to);
                 self.elements.visit_range(&entry(next), Some(&end), &mut |element, value| {
@@ -193,10 +175,11 @@ impl Stream<'_> {
         found.finish()
     }
 
-    fn info(&self, state: StreamState) -> Result<Reply> {
-        let oldest = first_entry(&self.elements, state.first)?;
-        let one = ReadLimit { entries: 1, bytes: 0 };
-        let newest = self.entries_descending(&state, (state.first, EntryId::MAX), one)?.0.pop();
+    fn info(&self) -> Result<Reply> {
+        let state = self.state;
+        let (all, one) = ((state.first, EntryId::MAX), ReadLimit { entries: 1, bytes: 0 });
+        let oldest = entries(&self.elements, &state, all, one)?.0.pop();
+        let newest = self.entries_descending(all, one)?.0.pop();
         let first_id = oldest.as_ref().map_or(EntryId::default(), |(id, _)| *id);
         let optional_reply = |found: Option<(EntryId, Entry)>| {
             found.map_or(Reply::Nil, |(id, entry)| entry_reply(id, Some(entry.fields)))
@@ -216,8 +199,9 @@ impl Stream<'_> {
         ]))
     }
 
-    fn lag(&self, state: &StreamState, id: EntryId) -> Result<Lag> {
-        let Some(next) = self.ids_after(state, id)? else {
+    fn lag(&self, id: EntryId) -> Result<Lag> {
+        let state = &self.state;
+        let Some(next) = self.ids_after(id)? else {
             return Ok(Lag { entries: 0, is_exact: true, oldest_ms: 0 });
         };
         let entries = state.entries.min(state.added - (next.number - 1));
@@ -232,58 +216,36 @@ impl Stream<'_> {
             let is_past_gaps = ids.first > state.deleted;
             entries += if is_past_gaps { state.added - (ids.number - 1) } else { ids.count() };
             elements += 1;
-            if is_past_gaps || elements > COUNTED_MAX {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
+            continue_if(!is_past_gaps && elements <= COUNTED_MAX)
         })?;
-        Ok(if elements > COUNTED_MAX {
-            Lag { is_exact: false, ..lag }
-        } else {
-            Lag { entries, ..lag }
-        })
+        let is_exact = elements <= COUNTED_MAX;
+        Ok(Lag { entries: if is_exact { entries } else { lag.entries }, is_exact, ..lag })
     }
 
     /// The first ids after `id`.
-    fn ids_after(&self, state: &StreamState, id: EntryId) -> Result<Option<IdRange>> {
-        id.next().map_or(Ok(None), |from| first_ids(&self.elements, from.max(state.first)))
+    fn ids_after(&self, id: EntryId) -> Result<Option<IdRange>> {
+        id.next().map_or(Ok(None), |from| first_ids(&self.elements, from.max(self.state.first)))
     }
 
-    fn groups(&self, state: StreamState) -> Result<Reply> {
-        let mut groups = Vec::new();
-        for (name, value) in self.named_elements(GROUPS)? {
-            groups.push((name, Group::decode(value)?));
-        }
+    fn groups(&self) -> Result<Reply> {
         let mut replies = Vec::new();
-        for (name, group) in groups {
-            let read = added_until(&self.elements, &state, group.last)?;
+        for (name, group) in self.named::<Group>(GROUPS)? {
+            let read = added_until(&self.elements, &self.state, group.last)?;
             let read = read.saturating_add_signed(group.read_offset);
-            let lag = self.lag(&state, group.last)?;
+            let lag = self.lag(group.last)?;
             replies.push(Reply::of(StreamGroup {
                 name,
                 consumers: group.consumers,
                 pending: group.pending,
                 last_id: group.last,
-                entries_read: read.min(state.shown_added()),
+                entries_read: read.min(self.state.shown_added()),
                 lag: lag.is_exact.then_some(lag.entries),
             }));
         }
         Ok(Reply::Array(replies))
     }
 
-    fn consumers(&self, group: &[u8], now_ms: u64) -> Result<Reply> {
-        let mut replies = Vec::new();
-        for (name, value) in self.named_elements(&consumers(group))? {
-            let consumer = Consumer::decode(value)?;
-            let idle_ms = now_ms.saturating_sub(consumer.seen_ms);
-            let numbers = [consumer.pending, idle_ms].map(Reply::of_count);
-            replies.push(Reply::Array([Reply::Bytes(name)].into_iter().chain(numbers).collect()));
-        }
-        Ok(Reply::Array(replies))
-    }
-
-    fn pending(&self, group: &[u8]) -> ReadResult<Reply> {
+    fn pending(&self, group: &[u8]) -> ReadResult {
         let stored @ Group { pending: count, first_pending, .. } = self.group(group)?;
         if count == 0 {
             return Ok(Reply::Array(vec![Reply::Int(0), Reply::Nil, Reply::Nil, Reply::Nil]));
@@ -294,24 +256,16 @@ impl Stream<'_> {
             last = id_of(element);
             ControlFlow::Break(())
         })?;
-        let first = stored
-            .pending_ids(&self.elements, (group, None), first_pending, 1)?
-            .pop()
-            .unwrap_or_default();
+        let first = stored.pending_ids(&self.elements, (group, None), first_pending, 1)?.pop();
         let mut by_consumer = Vec::new();
-        for (name, value) in self.named_elements(&consumers(group))? {
-            let pending = Consumer::decode(value)?.pending;
+        for (name, Consumer { pending, .. }) in self.named(&consumers(group))? {
             if pending > 0 {
                 let count = Reply::Bytes(pending.to_string().into());
                 by_consumer.push(Reply::Array(vec![Reply::Bytes(name), count]));
             }
         }
-        Ok(Reply::Array(vec![
-            Reply::of_count(count),
-            Reply::of(first),
-            Reply::of(last),
-            Reply::Array(by_consumer),
-        ]))
+        let [first, last] = [first.unwrap_or_default(), last].map(Reply::of);
+        Ok(Reply::Array(vec![Reply::of_count(count), first, last, Reply::Array(by_consumer)]))
     }
 
     /// The first `count` pending entries with `from <= id <= to` for which `matches` returns true.
@@ -343,14 +297,9 @@ impl Stream<'_> {
     }
 
     /// The elements that begin with `prefix`: the name behind it, and the value.
-    fn named_elements(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
-        let mut found = Vec::new();
-        self.elements.visit_prefix(prefix, prefix, &mut |element, value| {
-            let name = &element[prefix.len()..];
-            found.push((Bytes::copy_from_slice(name), Bytes::copy_from_slice(value)));
-            ControlFlow::Continue(())
-        })?;
-        Ok(found)
+    fn named<S: Stored>(&self, prefix: &[u8]) -> Result<Vec<(Bytes, S)>> {
+        let decode = |(key, value): (Bytes, _)| Ok((key.slice(prefix.len()..), S::decode(value)?));
+        self.elements.with_prefix(prefix)?.into_iter().map(decode).collect()
     }
 }
 
@@ -358,9 +307,4 @@ fn summary(state: StreamState) -> StreamSummary {
     let StreamState { entries, bytes, last: last_id, .. } = state;
     let [max_length, retention_ms, max_bytes, compact] = state.limits;
     StreamSummary { entries, bytes, last_id, max_length, retention_ms, max_bytes, compact }
-}
-
-fn entries_reply(entries: Vec<(EntryId, Entry)>) -> Reply {
-    let entries = entries.into_iter().map(|(id, entry)| entry_reply(id, Some(entry.fields)));
-    Reply::Array(entries.collect())
 }

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use flin_mutant::{Bug, is_active};
 
-use crate::apply::context::ApplyContext;
+use crate::apply::context::{ApplyContext, WriteResult};
 use crate::apply::expiry::resolve_expiry;
 use crate::keys::{Kind, Layout, Record};
 use crate::limits::{REPLY_BYTES_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX};
@@ -13,7 +13,6 @@ use crate::reply::Reply;
 use crate::string::chunks::{change_in_place, length_of, whole_value};
 use crate::string::content::StringWrite;
 use crate::string::operation::{Condition, Expiry};
-use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
 pub(crate) fn set(
@@ -23,15 +22,12 @@ pub(crate) fn set(
     expiry: Expiry,
     condition: Condition,
     return_old: bool,
-) -> Result<Reply> {
+) -> WriteResult {
     let now = context.now();
     let old = if return_old { whole_value(context, key)? } else { None };
-    let mut entry = context.buffer.entry_without_value(key, now)?;
+    let mut entry = context.entry_without_value(key)?;
     let old_expires = entry.expires();
-    let expires = match resolve_expiry(expiry, old_expires.flatten(), now) {
-        Ok(expires) => expires,
-        Err(refusal) => return Ok(refusal.into()),
-    };
+    let expires = resolve_expiry(expiry, old_expires.flatten(), now)?;
     let holds = match condition {
         Condition::Always => true,
         Condition::IfAbsent => old_expires.is_none(),
@@ -39,42 +35,34 @@ pub(crate) fn set(
     };
     // Only a queue needs a read of its value.
     if holds && entry.kind() == Some(Kind::Queue) {
-        if context.is_sharded_queue(key)? {
-            return Ok(Refusal::SpreadQueue.into());
-        }
-        entry = context.buffer.entry_without_value(key, now)?;
+        context.check_removable(key)?;
+        entry = context.entry_without_value(key)?;
     }
     if holds {
         entry.set_unless_due(Record::string(expires, value), now);
     }
     if return_old {
-        context.count_value_bytes(old.as_ref().map_or(0, Bytes::len));
         return Ok(Reply::of_value(old));
     }
     Ok(if holds { Reply::Ok } else { Reply::Nil })
 }
 
-pub(crate) fn set_many(
-    context: &mut ApplyContext<'_>,
-    pairs: Vec<(Bytes, Bytes)>,
-) -> Result<Reply> {
-    let now = context.now();
-    for (key, _) in &pairs {
-        if context.is_sharded_queue(key)? {
-            return Ok(Refusal::SpreadQueue.into());
-        }
-    }
-    let kept =
-        if is_active(Bug::SplitBatches) && pairs.len() > 1 { pairs.len() - 1 } else { pairs.len() };
+pub(crate) fn set_many(context: &mut ApplyContext<'_>, pairs: Vec<(Bytes, Bytes)>) -> WriteResult {
+    pairs.iter().try_for_each(|(key, _)| context.check_removable(key))?;
+    let kept = pairs.len() - usize::from(is_active(Bug::SplitBatches) && pairs.len() > 1);
     for (key, value) in pairs.into_iter().take(kept) {
-        context.buffer.entry_without_value(&key, now)?.set(Record::string(None, value));
+        context.entry_without_value(&key)?.set(Record::string(None, value));
     }
     Ok(Reply::Ok)
 }
 
-/// Why a write that depends on the value of a string cannot be made at a key with this `record`.
-pub(crate) fn refusal(write: &Write, record: &Record, now: Timestamp) -> Result<Option<Refusal>> {
-    Ok(match write {
+/// Refuses a `write` that depends on the value of a string, if it cannot be made at its key.
+pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> WriteResult<()> {
+    let Some(key) = write.string_key() else { return Ok(()) };
+    let now = context.now();
+    let entry = context.entry(key)?;
+    let Some(record) = entry.record() else { return Ok(()) };
+    let refusal = match write {
         _ if record.kind != Kind::String => Some(refusal_of_other_type(write, now)),
         _ if record.layout == Layout::Plain => None,
         Write::Increment { .. } => Some(Refusal::NotAnInteger),
@@ -83,7 +71,8 @@ pub(crate) fn refusal(write: &Write, record: &Record, now: Timestamp) -> Result<
         | Write::String { write: StringWrite::BitFields(_), .. } => None,
         // All others read the whole value.
         _ => (length_of(record)? > REPLY_BYTES_MAX).then_some(Refusal::ReplyTooLarge),
-    })
+    };
+    refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
 /// As in Redis, `SET` checks its expiry first.
@@ -97,46 +86,33 @@ fn refusal_of_other_type(write: &Write, now: Timestamp) -> Refusal {
     }
 }
 
-pub(crate) fn get_del(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<Reply> {
-    let now = context.now();
+pub(crate) fn get_del(context: &mut ApplyContext<'_>, key: &Bytes) -> WriteResult {
     let old = whole_value(context, key)?;
-    context.buffer.entry(key, now)?.remove();
-    context.count_value_bytes(old.as_ref().map_or(0, Bytes::len));
+    context.entry(key)?.remove();
     Ok(Reply::of_value(old))
 }
 
-pub(crate) fn get_ex(context: &mut ApplyContext<'_>, key: &Bytes, expiry: Expiry) -> Result<Reply> {
+pub(crate) fn get_ex(context: &mut ApplyContext<'_>, key: &Bytes, expiry: Expiry) -> WriteResult {
     let (now, value) = (context.now(), whole_value(context, key)?.unwrap_or_default());
-    let mut entry = context.buffer.entry(key, now)?;
+    let mut entry = context.entry(key)?;
     let Some(record) = entry.record().cloned() else { return Ok(Reply::Nil) };
-    let expires = match resolve_expiry(expiry, record.expires, now) {
-        Ok(expires) => expires,
-        Err(refusal) => return Ok(refusal.into()),
-    };
+    let expires = resolve_expiry(expiry, record.expires, now)?;
     if expires != record.expires {
         entry.set_unless_due(Record { expires, ..record }, now);
     }
-    context.count_value_bytes(value.len());
     Ok(Reply::Bytes(value))
 }
 
-pub(crate) fn increment(context: &mut ApplyContext<'_>, key: &Bytes, by: i64) -> Result<Reply> {
-    let now = context.now();
-    let mut entry = context.buffer.entry(key, now)?;
-    let (expires, old) = match entry.record() {
-        None => (None, Some(0)),
-        Some(record) => (record.expires, integer(&record.value)),
-    };
-    let Some(old) = old else { return Ok(Refusal::NotAnInteger.into()) };
-    let Some(sum) = old.checked_add(by) else { return Ok(Refusal::Overflow.into()) };
-    let digits = Bytes::copy_from_slice(itoa::Buffer::new().format(sum).as_bytes());
-    entry.set(Record::string(expires, digits));
+pub(crate) fn increment(context: &mut ApplyContext<'_>, key: &Bytes, by: i64) -> WriteResult {
+    let mut entry = context.entry(key)?;
+    let old = entry.record().map_or(Some(0), |record| integer(&record.value));
+    let sum = old.ok_or(Refusal::NotAnInteger)?.checked_add(by).ok_or(Refusal::Overflow)?;
+    entry.set_string(Bytes::copy_from_slice(itoa::Buffer::new().format(sum).as_bytes()));
     Ok(Reply::Int(sum))
 }
 
-pub(crate) fn append(context: &mut ApplyContext<'_>, key: &Bytes, tail: &Bytes) -> Result<Reply> {
-    let now = context.now();
-    let mut entry = context.buffer.entry(key, now)?;
+pub(crate) fn append(context: &mut ApplyContext<'_>, key: &Bytes, tail: &Bytes) -> WriteResult {
+    let mut entry = context.entry(key)?;
     let Some(record) = entry.record() else {
         entry.set(Record::string(None, tail.clone()));
         return Ok(Reply::of_size(tail.len()));
@@ -150,12 +126,9 @@ pub(crate) fn set_range(
     key: &Bytes,
     offset: i64,
     part: &Bytes,
-) -> Result<Reply> {
-    let Ok(offset) = usize::try_from(offset) else {
-        return Ok(Refusal::OffsetOutOfRange.into());
-    };
-    let now = context.now();
-    let length = context.buffer.entry(key, now)?.record().map_or(Ok(0), length_of)?;
+) -> WriteResult {
+    let offset = usize::try_from(offset).map_err(|_| Refusal::OffsetOutOfRange)?;
+    let length = context.entry(key)?.record().map_or(Ok(0), length_of)?;
     if part.is_empty() {
         return Ok(Reply::of_size(length));
     }
@@ -169,27 +142,26 @@ fn overwrite(
     old_length: usize,
     offset: usize,
     part: &[u8],
-) -> Result<Reply> {
+) -> WriteResult {
     let end = offset.saturating_add(part.len());
     let (bytes_max, refusal) = match context.allows_format_4() {
         true => (STRING_BYTES_MAX, Refusal::StringTooLong),
         false => (VALUE_BYTES_MAX, Refusal::ValueTooLong),
     };
     if end > bytes_max.max(old_length) {
-        return Ok(refusal.into());
+        return Err(refusal.into());
     }
     let length = old_length.max(end);
     if change_in_place(context, key, length, |string| string.write(offset, part))?.is_some() {
         return Ok(Reply::of_size(length));
     }
 
-    let mut entry = context.buffer.entry(key, context.state.last_time)?;
+    let mut entry = context.entry(key)?;
     let old = entry.record().map_or(&[][..], |record| &record.value);
     let mut value = BytesMut::zeroed(length);
     value[..old.len()].copy_from_slice(old);
     value[offset..end].copy_from_slice(part);
-    let expires = entry.record().and_then(|record| record.expires);
-    entry.set(Record::string(expires, value));
+    entry.set_string(value.into());
     context.count_value_bytes(length);
     Ok(Reply::of_size(length))
 }
@@ -199,14 +171,12 @@ pub(crate) fn compare_and_set(
     key: &Bytes,
     expected: Option<&Bytes>,
     value: Option<Bytes>,
-) -> Result<Reply> {
-    let now = context.now();
+) -> WriteResult {
     let current = whole_value(context, key)?;
     if current.as_ref() != expected && !is_active(Bug::IgnoreExpected) {
-        context.count_value_bytes(current.as_ref().map_or(0, Bytes::len));
         return Ok(Reply::of_value(current));
     }
-    let mut entry = context.buffer.entry(key, now)?;
+    let mut entry = context.entry(key)?;
     match value {
         Some(value) => entry.set(Record::string(None, value)),
         None => entry.remove(),

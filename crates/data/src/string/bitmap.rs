@@ -3,6 +3,7 @@
 use std::ops::{ControlFlow, Range};
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
+use crate::collection::continue_if;
 use crate::string::chunks::StringValue;
 use flin_storage::engine;
 
@@ -177,7 +178,7 @@ impl BitRange {
                 .flat_map(|(byte, _)| byte * 8..byte * 8 + 8)
                 .find(|at| positions.contains(at) && is_set(part, at - offset * 8) == bit);
             next = positions.end.min((offset + part.len()) * 8);
-            if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            continue_if(found.is_none())
         })?;
         Ok(found.or((!bit && (next < positions.end || self.end.is_none())).then_some(next)))
     }

@@ -33,11 +33,10 @@ pub(crate) fn length_of(record: &Record) -> Result<usize> {
     match record.layout {
         Layout::Plain => Ok(record.value.len()),
         Layout::Pointer => Err(EngineError::new("read a string", "its record has only a pointer")),
-        Layout::Blocks => record
-            .value
-            .last_chunk()
-            .map(|length| u64::from_be_bytes(*length) as usize)
-            .ok_or_else(|| EngineError::new("read a string", "its record is cut")),
+        Layout::Blocks => match record.value.last_chunk() {
+            Some(length) => Ok(u64::from_be_bytes(*length) as usize),
+            None => Err(EngineError::new("read a string", "its record is cut")),
+        },
     }
 }
 
@@ -78,21 +77,16 @@ impl StringValue<'_> {
             _ if range.is_empty() => {}
             StringValue::Whole(value) => _ = visit(0, value),
             StringValue::Chunked { chunks, .. } if numbers.len() == 1 => {
-                _ = visit(
-                    numbers.start * CHUNK_BYTES,
-                    &chunks.get(&element(numbers.start))?.unwrap_or_default(),
-                );
+                let chunk = chunks.get(&element(numbers.start))?.unwrap_or_default();
+                _ = visit(numbers.start * CHUNK_BYTES, &chunk);
             }
             StringValue::Chunked { chunks, .. } => {
-                chunks.visit_range(
-                    &element(numbers.start),
-                    Some(&element(numbers.end)),
-                    &mut |element, chunk| {
-                        let number =
-                            element.iter().fold(0, |high, byte| high << 8 | usize::from(*byte));
-                        visit(number * CHUNK_BYTES, chunk)
-                    },
-                )?;
+                let (from, to) = (element(numbers.start), element(numbers.end));
+                chunks.visit_range(&from, Some(&to), &mut |element, chunk| {
+                    let number =
+                        element.iter().fold(0, |high, byte| high << 8 | usize::from(*byte));
+                    visit(number * CHUNK_BYTES, chunk)
+                })?;
             }
         }
         Ok(())
@@ -139,18 +133,15 @@ pub(super) fn change_in_place<T>(
     length: usize,
     change: impl FnOnce(&mut ChunkedString<'_>) -> Result<T>,
 ) -> Result<Option<T>> {
-    let mut entry = context.buffer.entry(key, context.state.last_time)?;
+    let mut entry = context.entry(key)?;
     let old = entry.record().cloned().unwrap_or_else(|| Record::string(None, Bytes::new()));
     let length = length.max(length_of(&old)?);
     if old.layout == Layout::Plain {
         if length <= WHOLE_BYTES_MAX || entry.next_version().is_none() {
             return Ok(None);
         }
-        entry.set(Record {
-            layout: Layout::Blocks,
-            value: Extent::default().encode(&[]),
-            ..old.without_value()
-        });
+        let value = Extent::default().encode(&[]);
+        entry.set(Record { layout: Layout::Blocks, value, ..old.without_value() });
     }
 
     let chunks = context.collection(key, Kind::String)?.expect("the caller has checked the type");
@@ -170,14 +161,12 @@ pub(super) fn change_in_place<T>(
 
 /// The whole string at `key`, which holds no other type.
 pub(super) fn whole_value(context: &mut ApplyContext<'_>, key: &Bytes) -> Result<Option<Bytes>> {
-    let length = match context.buffer.entry(key, context.state.last_time)?.record() {
+    let length = match context.entry(key)?.record() {
         Some(record) if record.layout == Layout::Blocks => length_of(record)?,
         record => return Ok(record.map(|record| record.value.clone())),
     };
-    let chunks = context.collection(key, Kind::String)?;
-    chunks
-        .map(|chunks| StringValue::Chunked { chunks: &chunks, length }.slice(0..length))
-        .transpose()
+    let Some(chunks) = context.collection(key, Kind::String)? else { return Ok(None) };
+    StringValue::Chunked { chunks: &chunks, length }.slice(0..length).map(Some)
 }
 
 fn element(number: usize) -> Bytes {

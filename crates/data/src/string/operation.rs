@@ -28,7 +28,7 @@ pub enum ExpireTime {
 }
 
 /// The condition of a `Set`. The numbers are persisted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum_macros::FromRepr)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::FromRepr)]
 #[repr(u8)]
 pub enum Condition {
     /// None.

@@ -12,17 +12,17 @@ use crate::reply::Reply;
 use crate::string::chunks::{StringValue, length_of};
 use crate::string::content::BitmapRead;
 
-pub(crate) fn get(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Reply> {
+pub(crate) fn get(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
     Ok(Reply::of_value(string(view, key)?.map(|record| whole(view, key, record)).transpose()?))
 }
 
-pub(crate) fn get_with_ttl(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Reply> {
+pub(crate) fn get_with_ttl(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
     let Some(record) = string(view, key)? else { return Ok(Reply::Nil) };
     let ttl = record.expires.map_or(Reply::Nil, |at| Reply::Int(view.ttl_ms(at)));
     Ok(Reply::Array(vec![Reply::Bytes(whole(view, key, record)?), ttl]))
 }
 
-pub(crate) fn get_many(view: &PartitionView<'_>, keys: &[Bytes]) -> ReadResult<Reply> {
+pub(crate) fn get_many(view: &PartitionView<'_>, keys: &[Bytes]) -> ReadResult {
     let mut bytes = 0;
     let mut replies = Vec::with_capacity(keys.len());
     for key in keys {
@@ -37,23 +37,16 @@ pub(crate) fn get_many(view: &PartitionView<'_>, keys: &[Bytes]) -> ReadResult<R
     Ok(Reply::Array(replies))
 }
 
-pub(crate) fn length(view: &PartitionView<'_>, key: &[u8]) -> ReadResult<Reply> {
+pub(crate) fn length(view: &PartitionView<'_>, key: &[u8]) -> ReadResult {
     Ok(Reply::of_size(string(view, key)?.as_ref().map_or(Ok(0), length_of)?))
 }
 
-pub(crate) fn get_range(
-    view: &PartitionView<'_>,
-    key: &[u8],
-    start: i64,
-    end: i64,
-) -> ReadResult<Reply> {
-    with_value(view, key, string(view, key)?, |value| {
-        slice(value, substring(value.length(), start, end))
-    })
-    .map(Reply::Bytes)
+pub(crate) fn get_range(view: &PartitionView<'_>, key: &[u8], start: i64, end: i64) -> ReadResult {
+    let part = |value: &StringValue<'_>| slice(value, substring(value.length(), start, end));
+    with_value(view, key, string(view, key)?, part).map(Reply::Bytes)
 }
 
-pub(crate) fn bitmap(view: &PartitionView<'_>, key: &[u8], read: &BitmapRead) -> ReadResult<Reply> {
+pub(crate) fn bitmap(view: &PartitionView<'_>, key: &[u8], read: &BitmapRead) -> ReadResult {
     let record = string(view, key)?;
     let is_absent = record.is_none();
     with_value(view, key, record, |bitmap| {
@@ -85,10 +78,9 @@ pub(crate) fn whole(view: &PartitionView<'_>, key: &[u8], record: Record) -> Rea
 
 fn slice(value: &StringValue<'_>, range: Range<usize>) -> ReadResult<Bytes> {
     if range.len() > REPLY_BYTES_MAX {
-        Err(Refusal::ReplyTooLarge.into())
-    } else {
-        Ok(value.slice(range)?)
+        return Err(Refusal::ReplyTooLarge.into());
     }
+    Ok(value.slice(range)?)
 }
 
 /// Calls `read` with the string that has `record`, which is empty without one.

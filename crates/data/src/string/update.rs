@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::apply::buffered_key::KeyEntry;
-use crate::apply::context::ApplyContext;
+use crate::apply::context::{ApplyContext, WriteResult};
 use crate::apply::expiry::resolve_expiry;
 use crate::keys::{Kind, Layout, Record};
 use crate::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
@@ -21,11 +21,13 @@ use crate::string::operation::Expiry;
 use flin_storage::engine;
 use flin_storage::ids::Timestamp;
 
+type Actions<'a> = &'a [(BitField, BitFieldAction)];
+
 pub(crate) fn apply(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
     write: StringWrite,
-) -> engine::Result<Reply> {
+) -> WriteResult {
     let old = match &write {
         StringWrite::BitFields(actions) => match change_fields_in_place(context, key, actions)? {
             Some(reply) => return Ok(reply),
@@ -34,7 +36,7 @@ pub(crate) fn apply(
         _ => whole_value(context, key)?,
     };
     let now = context.now();
-    let mut entry = context.buffer.entry(key, now)?;
+    let mut entry = context.entry(key)?;
     let result = match write {
         StringWrite::SetIfEqual { expected, value, expiry } => {
             set_if_equal(&mut entry, old, &expected, value, expiry, now)
@@ -43,11 +45,9 @@ pub(crate) fn apply(
         StringWrite::BitFields(actions) => change_fields(&mut entry, &actions),
         StringWrite::AddToHyperLogLog { hashes } => add_hashes(&mut entry, old, &hashes),
     };
-    let (reply, bytes) =
-        (result.unwrap_or_else(Reply::Refused), value(&entry).map_or(0, <[u8]>::len));
+    let bytes = entry.record().map_or(0, |record| record.value.len());
     context.count_replaced_value(key, bytes);
-    context.count_value_bytes(reply.value_bytes());
-    Ok(reply)
+    result
 }
 
 fn set_if_equal(
@@ -57,7 +57,7 @@ fn set_if_equal(
     new: Bytes,
     expiry: Expiry,
     now: Timestamp,
-) -> Result<Reply, Refusal> {
+) -> WriteResult {
     let expires = resolve_expiry(expiry, entry.record().and_then(|record| record.expires), now)?;
     if old.as_ref() != Some(expected) {
         return Ok(Reply::Array(vec![Reply::Nil, Reply::of_value(old)]));
@@ -66,23 +66,17 @@ fn set_if_equal(
     Ok(Reply::Array(vec![Reply::Ok, Reply::of_value(old)]))
 }
 
-fn increment_float(
-    entry: &mut KeyEntry<'_>,
-    old: Option<Bytes>,
-    by: &[u8],
-) -> Result<Reply, Refusal> {
+fn increment_float(entry: &mut KeyEntry<'_>, old: Option<Bytes>, by: &[u8]) -> WriteResult {
     let old = LongDouble::parse(old.as_deref().unwrap_or(b"0")).ok_or(Refusal::NotAFloat)?;
     let sum = old.plus(by)?;
-    replace(entry, sum.clone());
+    entry.set_string(sum.clone());
     Ok(Reply::Bytes(sum))
 }
 
 /// The bytes of each field that is written.
-fn written(actions: &[(BitField, BitFieldAction)]) -> impl Iterator<Item = Range<usize>> {
-    actions
-        .iter()
-        .filter(|(_, action)| *action != BitFieldAction::Get)
-        .map(|(field, _)| field.bytes())
+fn written(actions: Actions<'_>) -> impl Iterator<Item = Range<usize>> {
+    let writes = actions.iter().filter(|(_, action)| *action != BitFieldAction::Get);
+    writes.map(|(field, _)| field.bytes())
 }
 
 /// The reply to `actions` if they neither change a bit of the string with this `record` nor make it
@@ -91,7 +85,7 @@ pub(crate) fn reply_if_unchanged(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
     record: Record,
-    actions: &[(BitField, BitFieldAction)],
+    actions: Actions<'_>,
 ) -> engine::Result<Option<Reply>> {
     let length = length_of(&record)?;
     if written(actions).any(|bytes| bytes.end > length) {
@@ -123,7 +117,7 @@ pub(crate) fn reply_if_unchanged(
 fn change_fields_in_place(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
-    actions: &[(BitField, BitFieldAction)],
+    actions: Actions<'_>,
 ) -> engine::Result<Option<Reply>> {
     let chunks: BTreeSet<_> = written(actions).map(|bytes| bytes.start / CHUNK_BYTES).collect();
     if chunks.len() * CHUNK_BYTES > COMMAND_BYTES_MAX / 2 && context.buffer.ledger.is_kept() {
@@ -144,43 +138,26 @@ fn change_fields_in_place(
     })
 }
 
-fn change_fields(
-    entry: &mut KeyEntry<'_>,
-    actions: &[(BitField, BitFieldAction)],
-) -> Result<Reply, Refusal> {
+fn change_fields(entry: &mut KeyEntry<'_>, actions: Actions<'_>) -> WriteResult {
     let length = written(actions).map(|bytes| bytes.end).max().unwrap_or(0);
     if length > VALUE_BYTES_MAX {
-        return Err(Refusal::ValueTooLong);
+        return Err(Refusal::ValueTooLong.into());
     }
     // Taken out of its record, the value is only copied by the first write of a run.
-    let mut bitmap = Vec::from(replace(entry, Bytes::new()));
+    let mut bitmap = Vec::from(entry.set_string(Bytes::new()));
     bitmap.resize(length.max(bitmap.len()), 0);
     let results = actions.iter().map(|(field, action)| field.apply(*action, &mut bitmap));
     let replies = results.map(|result| result.map_or(Reply::Nil, Reply::Int)).collect();
-    replace(entry, bitmap.into());
+    entry.set_string(bitmap.into());
     Ok(Reply::Array(replies))
 }
 
-fn add_hashes(
-    entry: &mut KeyEntry<'_>,
-    old: Option<Bytes>,
-    hashes: &[u64],
-) -> Result<Reply, Refusal> {
+fn add_hashes(entry: &mut KeyEntry<'_>, old: Option<Bytes>, hashes: &[u64]) -> WriteResult {
     let old = old.as_deref().map(HyperLogLog::decode).transpose()?;
     let (mut is_changed, mut sketch) = (old.is_none(), old.unwrap_or_default());
     hashes.iter().for_each(|hash| is_changed |= sketch.add(*hash));
     if is_changed {
-        replace(entry, sketch.encode());
+        entry.set_string(sketch.encode());
     }
     Ok(Reply::Int(is_changed.into()))
-}
-
-fn value<'e>(entry: &'e KeyEntry<'_>) -> Option<&'e [u8]> {
-    entry.record().map(|record| &record.value[..])
-}
-
-/// Sets the value, keeps the expiry, and returns the old value.
-fn replace(entry: &mut KeyEntry<'_>, new: Bytes) -> Bytes {
-    let expires = entry.record().and_then(|record| record.expires);
-    entry.set(Record::string(expires, new)).map(|old| old.value).unwrap_or_default()
 }

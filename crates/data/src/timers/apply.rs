@@ -14,9 +14,7 @@ pub(crate) fn fire_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Resu
     let now = context.now();
     let (mut has_fired, mut next) = (false, now.plus_ms(1));
     // One more than can be done, to learn where to go on.
-    for (first, key) in
-        context.buffer.keys_with_due_timers(context.state.due_from, now, limit + 1)?
-    {
+    for (first, key) in context.buffer.due_timers(context.state, limit + 1)? {
         let mut remaining = Some(first);
         if limit > 0 && !context.state.transactions.is_locked(&key) {
             let kind = context.buffer.kind(&key)?;
@@ -27,7 +25,7 @@ pub(crate) fn fire_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Resu
             };
             limit -= done.clamp(1, limit);
             has_fired |= matches!(kind, Some(Kind::Queue | Kind::Stream));
-            remaining = context.buffer.entry(&key, now)?.record().and_then(Record::first_timer);
+            remaining = context.entry(&key)?.record().and_then(Record::first_timer);
         }
         next = remaining.map_or(next, |remaining| next.min(remaining));
     }

@@ -1,10 +1,9 @@
 //! What a record says about its timers.
 
-use bytes::Bytes;
 use flin_storage::ids::Timestamp;
 
 use crate::collection::Stored;
-use crate::keys::{Extent, Kind, Record};
+use crate::keys::{Kind, Record};
 use crate::queue::state::QueueState;
 use crate::stream::layout::StreamState;
 
@@ -30,7 +29,7 @@ impl Record {
                 indexed_time(queue.next_timer).filter(|_| queue.is_format_4)
             }
             Kind::Stream => indexed_time(StreamState::decode(self.metadata()?).ok()?.timer_ms?),
-            _ => self.first_field_expiry(),
+            _ => self.field_expiries().map(|expiries| expiries.earliest),
         }
     }
 
@@ -45,9 +44,5 @@ impl Record {
             _ => None,
         };
         is_unindexed() == Some(true)
-    }
-
-    fn metadata(&self) -> Option<Bytes> {
-        Extent::decode(self.value.clone()).ok().map(|(_, metadata)| metadata)
     }
 }

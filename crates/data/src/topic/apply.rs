@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::apply::context::ApplyContext;
+use crate::apply::context::{ApplyContext, WriteResult};
 use crate::apply::unique_ids::UniqueIds;
 use crate::collection::{Elements, Stored, load};
 use crate::keys::Kind;
@@ -11,26 +11,20 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::topic::group::{Group, TopicState};
 use crate::topic::operation::{TopicGroupWrite, TopicWrite};
-use flin_storage::engine::Result;
 
-pub(crate) fn apply(
-    context: &mut ApplyContext<'_>,
-    key: &Bytes,
-    write: TopicWrite,
-) -> Result<Reply> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWrite) -> WriteResult {
     let (now_ms, log_index) = (context.now().0, context.buffer.log_index());
     let refuses_going_back = context.allows_format_4();
-    let Some((mut topic, mut ids)) = context.collection_with_ids(key, Kind::Topic)? else {
-        return Ok(Refusal::WrongType.into());
-    };
+    let (mut topic, mut ids) =
+        context.collection_with_ids(key, Kind::Topic)?.ok_or(Refusal::WrongType)?;
     let state = TopicState::of_metadata(&topic.metadata)?;
     let (shards, reply) = match (write, state) {
         (TopicWrite::Create { shards }, None) => (shards, Reply::Int(1)),
         (TopicWrite::Create { shards }, Some(state)) if state.shards == shards => {
             return Ok(Reply::Int(0));
         }
-        (TopicWrite::Create { .. }, Some(_)) => return Ok(Refusal::ShardsAreFixed.into()),
-        (TopicWrite::Group { .. }, None) => return Ok(Refusal::NoTopic.into()),
+        (TopicWrite::Create { .. }, Some(_)) => return Err(Refusal::ShardsAreFixed.into()),
+        (TopicWrite::Group { .. }, None) => return Err(Refusal::NoTopic.into()),
         (TopicWrite::Group { name, write }, Some(TopicState { shards, .. })) => {
             let stored: Option<Group> = load(&topic, &name)?;
             let exists = stored.is_some();
@@ -44,14 +38,11 @@ pub(crate) fn apply(
                 && refuses_going_back
                 && positions.iter().any(|position| group.is_beyond(position))
             {
-                return Ok(Refusal::PositionBehindGroup.into());
+                return Err(Refusal::PositionBehindGroup.into());
             }
-            let reply = match change(&mut group, key, write, exists, now_ms, &mut ids) {
-                Err(refusal) => return Ok(refusal.into()),
-                Ok(reply) => reply,
-            };
+            let reply = change(&mut group, key, write, exists, now_ms, &mut ids)?;
             if remains && !exists && topic.extent().count >= GROUPS_MAX {
-                return Ok(Refusal::TooManyGroups.into());
+                return Err(Refusal::TooManyGroups.into());
             }
             if remains {
                 topic.put(name, group.encode())?;
@@ -63,7 +54,6 @@ pub(crate) fn apply(
     };
     topic.metadata = TopicState { shards, last_change: log_index.0 }.encode();
     topic.finish();
-    context.count_value_bytes(reply.value_bytes());
     Ok(reply)
 }
 
@@ -74,7 +64,7 @@ fn change(
     exists: bool,
     now_ms: u64,
     ids: &mut UniqueIds<'_>,
-) -> std::result::Result<Reply, Refusal> {
+) -> WriteResult {
     let reply = match write {
         TopicGroupWrite::Join { member, session_ms, start } => {
             if !exists {
@@ -88,30 +78,23 @@ fn change(
             return Ok(group.assignment_reply(topic, index));
         }
         TopicGroupWrite::Commit { positions } => {
-            let results = positions.iter().map(|position| {
-                let is_owner =
-                    group.commit(position.shard, position.generation, position.id, now_ms);
-                if is_owner && position.release {
-                    group.release(position.shard);
-                }
-                Reply::Int(i64::from(is_owner))
-            });
-            Reply::Array(results.collect())
+            let results = positions.iter().map(|position| group.commit(position, now_ms));
+            Reply::Array(results.map(Reply::of).collect())
         }
         TopicGroupWrite::Leave { member } => {
             let index = group.member(&member);
             index.into_iter().for_each(|index| group.remove(index));
-            Reply::Int(i64::from(index.is_some()))
+            Reply::of(index.is_some())
         }
         TopicGroupWrite::Seek { start } => {
             group.remove_expired(now_ms);
             if group.has_members() {
-                return Err(Refusal::GroupInUse);
+                return Err(Refusal::GroupInUse.into());
             }
             group.seek(&start);
             Reply::Ok
         }
-        TopicGroupWrite::Delete => return Ok(Reply::Int(i64::from(exists))),
+        TopicGroupWrite::Delete => return Ok(Reply::of(exists)),
     };
     group.remove_expired(now_ms);
     group.assign_shards(|| ids.next());

@@ -5,18 +5,15 @@
 //! begins where the old one has committed last.
 
 use std::cmp::Reverse;
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
 use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
-use crate::collection::{Elements, Stored};
 use crate::limits::SHARDS_MAX;
 use crate::reply::Reply;
 use crate::stream::operation::EntryId;
 use crate::topic::operation::{Position, Start, shard_key};
 use crate::topic::results::{AssignedShard, GroupDescription, MemberDescription, ShardDescription};
-use flin_storage::engine::Result;
 
 /// What a topic keeps in its record, behind the extent.
 #[wire]
@@ -113,15 +110,19 @@ impl Group {
         }
     }
 
-    /// Stores how far the owner of a shard has read, and renews its session. Returns false if the shard has another owner by now.
-    pub fn commit(&mut self, shard: u32, generation: u64, id: EntryId, now_ms: u64) -> bool {
-        let shard = self.shards.get_mut(shard as usize).filter(|s| s.generation == generation);
-        let Some((shard, owner)) = shard.and_then(|shard| shard.owner.map(|owner| (shard, owner)))
-        else {
+    /// Stores how far the owner of a shard has read, renews its session, and takes the shard from it if it asks for that.
+    /// Returns false if the shard has another owner by now.
+    pub fn commit(&mut self, position: &Position, now_ms: u64) -> bool {
+        let Position { shard, generation, id, release } = *position;
+        let Some(shard) = self.shards.get_mut(shard as usize) else { return false };
+        let Some(owner) = shard.owner.filter(|_| shard.generation == generation) else {
             return false;
         };
         shard.committed = shard.committed.max(id);
         self.members[owner].seen_ms = now_ms;
+        if release {
+            shard.owner = None;
+        }
         true
     }
 
@@ -131,13 +132,6 @@ impl Group {
             let is_owner = shard.owner.is_some() && shard.generation == position.generation;
             is_owner && position.id != EntryId::default() && position.id < shard.committed
         })
-    }
-
-    /// Takes a shard from its owner.
-    pub fn release(&mut self, shard: u32) {
-        if let Some(shard) = self.shards.get_mut(shard as usize) {
-            shard.owner = None;
-        }
     }
 
     /// Sets the position of every shard.
@@ -207,31 +201,13 @@ impl Group {
     }
 }
 
-impl TopicState {
-    /// The state in the metadata of a topic; `None`: there is no topic.
-    pub fn of_metadata(metadata: &Bytes) -> Result<Option<Self>> {
-        let metadata = Some(metadata.clone()).filter(|metadata| !metadata.is_empty());
-        metadata.map(TopicState::decode).transpose()
-    }
-}
-
-/// The groups of a topic by name.
-pub(super) fn groups(topic: &dyn Elements) -> Result<Vec<(Bytes, Group)>> {
-    let mut found = Vec::new();
-    topic.visit(b"", &mut |element, value| {
-        found.push((Bytes::copy_from_slice(element), Bytes::copy_from_slice(value)));
-        ControlFlow::Continue(())
-    })?;
-    found.into_iter().map(|(name, value)| Ok((name, Group::decode(value)?))).collect()
-}
-
 impl Wire for Group {
     fn put(&self, out: &mut impl Encoder) {
         self.members.put(out);
         self.shards.put(out);
     }
 
-    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
         let members: Vec<Member> = input.take()?;
         let shards = input.take_as("owner of a shard", |shards: Vec<ShardAssignment>| {
             let mut owners = shards.iter().filter_map(|shard| shard.owner);
@@ -247,7 +223,7 @@ impl Wire for ShardAssignment {
         (owner, self.generation, self.committed).put(out);
     }
 
-    fn take(input: &mut Decoder) -> std::result::Result<Self, Malformed> {
+    fn take(input: &mut Decoder) -> Result<Self, Malformed> {
         let (owner, generation, committed): (u32, _, _) = input.take()?;
         Ok(ShardAssignment { owner: (owner as usize).checked_sub(1), generation, committed })
     }

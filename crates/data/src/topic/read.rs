@@ -1,14 +1,14 @@
 //! Reads of topics.
 
-use crate::collection::load;
+use crate::collection::{Elements, Stored, load};
 use crate::keys::Kind;
 use crate::read::view::{PartitionView, ReadResult};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::topic::group::{Group, TopicState, groups};
+use crate::topic::group::{Group, TopicState};
 use crate::topic::operation::TopicRead;
 
-pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &TopicRead) -> ReadResult<Reply> {
+pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &TopicRead) -> ReadResult {
     if *read == TopicRead::Shards
         && view.record(key)?.is_none_or(|record| record.kind != Kind::Topic)
     {
@@ -23,8 +23,9 @@ pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &TopicRead) -> Re
     Ok(match read {
         TopicRead::Shards => Reply::Int(i64::from(state.shards)),
         TopicRead::Groups => {
-            let groups = groups(&topic)?.into_iter().map(|(name, group)| group_reply(name, group));
-            Reply::Array(groups.collect())
+            let groups = topic.with_prefix(b"")?.into_iter();
+            let replies = groups.map(|(name, value)| Ok(group_reply(name, Group::decode(value)?)));
+            Reply::Array(replies.collect::<ReadResult<_>>()?)
         }
         TopicRead::Group { name } => {
             let group = load(&topic, name)?.ok_or(Refusal::NoGroup)?;

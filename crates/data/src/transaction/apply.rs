@@ -125,9 +125,9 @@ fn prepare(context: &mut ApplyContext<'_>, id: TransactionId, share: Prepare) ->
 }
 
 fn is_unchanged(context: &mut ApplyContext<'_>, marks: &[(Bytes, u64)]) -> Result<bool> {
-    let (now, all_have_versions) = (context.now(), context.state.transactions.is_used());
+    let all_have_versions = context.state.transactions.is_used();
     for (key, mark) in marks {
-        let entry = context.buffer.entry(key, now)?;
+        let entry = context.entry(key)?;
         let has_version = all_have_versions
             || entry.record().is_none_or(|record| record.kind.is_always_versioned());
         let is_same = match *mark {
@@ -155,9 +155,7 @@ fn finish(context: &mut ApplyContext<'_>, id: TransactionId, commit: bool) -> Re
     let table = &mut context.state.transactions;
     table.commits += u64::from(!changes.is_empty());
     if !is_active(Bug::ForgetOutcomeEarly) {
-        table
-            .entries
-            .insert(id, Participation::new(Phase::Committed, entry.participants, entry.since));
+        table.entries.insert(id, entry.committed());
     }
     install(context, id, changes)?;
     Ok(Status::Committed)

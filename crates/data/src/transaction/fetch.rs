@@ -51,10 +51,8 @@ impl Rows {
     /// The rows in a reply; `None` if it has another form.
     pub fn from_reply(reply: Reply) -> Option<Rows> {
         let Reply::Array(mut parts) = reply else { return None };
-        let absent_mark = match parts.pop_if(|last| matches!(last, Reply::Int(_))) {
-            Some(Reply::Int(mark)) => Some(mark.cast_unsigned()),
-            _ => None,
-        };
+        let mark = parts.pop_if(|last| matches!(last, Reply::Int(_)));
+        let absent_mark = mark.and_then(|mark| mark.to_integer().ok()).map(i64::cast_unsigned);
         let [Reply::Int(applied), Reply::Int(offset), Reply::Int(time), record, Reply::Pairs(page)] =
             Reply::Array(parts).into_parts().ok()?
         else {

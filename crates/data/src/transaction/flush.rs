@@ -73,13 +73,13 @@ pub(super) fn step(
     if !is_active(Bug::FlushWithoutFence) {
         table.fence = context.buffer.log_index();
     }
-    table.entries.insert(id, Participation::new(Phase::Committed, entry.participants, entry.since));
+    table.entries.insert(id, entry.committed());
     Ok(Status::Committed)
 }
 
 /// Removes the next keys, and returns whether they were the last.
 fn remove_keys(context: &mut ApplyContext<'_>, flush: &mut Flush) -> Result<bool> {
-    let (now, mut room) = (context.now(), STEP_KEYS);
+    let mut room = STEP_KEYS;
     for database in context.buffer.flush_unless_shared(&Database::selected(flush.database)) {
         let position = match database.cmp(&flush.next.0) {
             Ordering::Less => continue,
@@ -87,7 +87,7 @@ fn remove_keys(context: &mut ApplyContext<'_>, flush: &mut Flush) -> Result<bool
             Ordering::Greater => 0,
         };
         for (hash, key) in context.buffer.keys_by_hash(database, position, room)? {
-            context.buffer.entry_without_value(&key, now)?.remove();
+            context.entry_without_value(&key)?.remove();
             flush.next = (database, hash);
             room -= 1;
         }

@@ -4,7 +4,7 @@ use std::mem;
 
 use bytes::Bytes;
 use flin_storage::engine::{self, EngineError};
-use flin_storage::ids::{PartitionId, Timestamp};
+use flin_storage::ids::PartitionId;
 
 use crate::apply::meter::STEP_BYTES;
 use crate::apply::{OpenEntry, RUN_BYTES_MAX};
@@ -41,7 +41,6 @@ struct InEntry<'e, 'a> {
     entry: &'e mut OpenEntry<'a>,
     admission: &'e mut dyn Admission,
     partitions: u16,
-    now: Timestamp,
     slice: Option<Slice>,
     read_bytes: usize,
     used: KeyMap<PartitionId>,
@@ -65,9 +64,8 @@ impl OpenEntry<'_> {
         admission: &mut dyn Admission,
         body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
     ) -> engine::Result<Result<(), Abort>> {
-        let savepoint = self.savepoint();
+        let (savepoint, now) = (self.savepoint(), self.now(partition));
         let mut scope = InEntry {
-            now: self.now(partition),
             entry: self,
             admission,
             partitions,
@@ -77,7 +75,7 @@ impl OpenEntry<'_> {
             used_bytes: 0,
             failure: None,
         };
-        let result = body(&mut Transaction::new(&mut scope, source));
+        let result = body(&mut Transaction::new(&mut scope, source, partitions, now));
 
         let failure = scope.failure;
         self.reader.limit(usize::MAX);
@@ -156,14 +154,6 @@ impl InEntry<'_, '_> {
 }
 
 impl Scope for InEntry<'_, '_> {
-    fn partitions(&self) -> u16 {
-        self.partitions
-    }
-
-    fn now(&self) -> Timestamp {
-        self.now
-    }
-
     fn write(&mut self, keys: &[Bytes], mut write: Write, call: Call<'_>) -> Result<Reply, Abort> {
         let partition = self.admit(keys, Some(&write))?;
         self.admission.admit_keys(keys, Some(&write))?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::codec::{self, Decoder, Wire};
+use crate::codec::{self, Decoder};
 use crate::keys::{EngineKey, unreadable_record};
 use crate::transaction::change::KeyChange;
 use crate::transaction::table::TransactionId;
@@ -68,8 +68,6 @@ impl Intents {
     }
 
     fn key(&self, id: TransactionId, row: u32) -> Bytes {
-        let mut name = Vec::new();
-        (id, row).append_to(&mut name);
-        EngineKey::Intent(&name).to_bytes(self.partition)
+        EngineKey::Intent(&codec::encode(&(id, row))).to_bytes(self.partition)
     }
 }

@@ -23,7 +23,6 @@ struct OnSnapshot<'a, 'r> {
     reader: MeteredReader<'a>,
     read: &'a mut ReadRows<'r>,
     partitions: u16,
-    now: Timestamp,
     read_bytes: usize,
     failure: Option<EngineError>,
 }
@@ -41,20 +40,12 @@ pub fn run_on_snapshot(
     body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
 ) -> engine::Result<Result<(), Abort>> {
     let reader = MeteredReader::new(snapshot);
-    let mut scope = OnSnapshot { reader, read, partitions, now, read_bytes: 0, failure: None };
-    let result = body(&mut Transaction::new(&mut scope, &NoSource));
+    let mut scope = OnSnapshot { reader, read, partitions, read_bytes: 0, failure: None };
+    let result = body(&mut Transaction::new(&mut scope, &NoSource, partitions, now));
     scope.failure.map_or(Ok(result), Err)
 }
 
 impl Scope for OnSnapshot<'_, '_> {
-    fn partitions(&self) -> u16 {
-        self.partitions
-    }
-
-    fn now(&self) -> Timestamp {
-        self.now
-    }
-
     fn write(&mut self, _: &[Bytes], _: Write, _: Call<'_>) -> Result<Reply, Abort> {
         Err(Abort::Declined)
     }
@@ -76,18 +67,11 @@ impl Scope for OnSnapshot<'_, '_> {
         let result = (self.read)(&self.reader, partition, &read);
         self.spend(OPERATION_STEPS)?;
 
-        match result {
-            Ok(Some(reply)) => {
-                let bytes = reply.value_bytes();
-                self.read_bytes += bytes;
-                self.spend(bytes / STEP_BYTES).map(|()| reply)
-            }
-            Ok(None) => Err(Abort::Unavailable),
-            Err(error) => {
-                self.failure = Some(error);
-                Err(Abort::Unavailable)
-            }
-        }
+        let result = result.map_err(|error| self.failure = Some(error));
+        let Ok(Some(reply)) = result else { return Err(Abort::Unavailable) };
+        let bytes = reply.value_bytes();
+        self.read_bytes += bytes;
+        self.spend(bytes / STEP_BYTES).map(|()| reply)
     }
 
     fn begin_slice(&mut self, _: Slice) {

@@ -90,7 +90,8 @@ pub struct Vote {
 }
 
 /// The state of a transaction in a partition. The numbers are sent between nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr)]
+#[repr(u8)]
 pub enum Status {
     /// It holds the locks that it asked for.
     Locked = 0,
@@ -158,11 +159,8 @@ impl Vote {
 
     /// The vote in a reply; `None` if it has another form.
     pub fn from_reply(reply: Reply) -> Option<Vote> {
-        use Status::{Aborted, Busy, Closed, Committed, Forgotten, Locked, Prepared, Restoring};
         let [Reply::Int(number), Reply::Int(index)] = reply.into_parts().ok()? else { return None };
-        let mut all =
-            [Locked, Busy, Prepared, Committed, Aborted, Forgotten, Restoring, Closed].into_iter();
-        let status = all.find(|status| *status as i64 == number)?;
+        let status = Status::from_repr(number.try_into().ok()?)?;
         Some(Vote { status, index: LogIndex(index.unsigned_abs()) })
     }
 }

@@ -54,22 +54,20 @@ impl Prepare {
     }
 }
 
-pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResult<Reply> {
+pub(crate) fn read(view: &PartitionView<'_>, read: &TransactionRead) -> ReadResult {
     Ok(match read {
         TransactionRead::Rows { key, fetch } => {
             let record = view.record(key)?;
             let page = elements(view, key, record.as_ref(), fetch)?;
-            let absent_mark = view
-                .state
-                .is_separate()
-                .then(|| if record.is_none() { view.mark(key) } else { Ok(0) });
+            let absent_mark = || if record.is_none() { view.mark(key) } else { Ok(0) };
+            let absent_mark = view.state.is_separate().then(absent_mark).transpose()?;
             Rows {
                 applied: view.state.applied,
                 index_offset: view.state.restore.index_offset,
                 time: view.state.last_time,
                 record: record.map(Record::without_namespace),
                 page,
-                absent_mark: absent_mark.transpose()?,
+                absent_mark,
             }
             .into_reply()
         }

@@ -2,10 +2,10 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use crate::collection::continue_if;
 use crate::key_map::KeyMap;
 use crate::keys::{EngineKey, Layout, Record, element_of, element_range, prefix_end, successor};
 use crate::operation::Read;
@@ -67,6 +67,7 @@ pub trait Source {
 }
 
 /// What a transaction has read of a partition.
+#[derive(Default)]
 pub(super) struct ReadSet {
     pub records: KeyMap<Option<Record>>,
     /// The marks of the absent keys, from feature level 3 on.
@@ -88,25 +89,17 @@ pub(super) struct ReadSet {
 impl ReadSet {
     /// Nothing yet, of the partition that has returned `first`.
     pub fn new(first: &Rows, now: Timestamp) -> Self {
-        let (records, pages) = Default::default();
         ReadSet {
-            records,
-            absent_marks: KeyMap::default(),
             level: FeatureLevel::FIRST,
             indexes: (first.applied, first.applied),
             time: first.time.max(now),
             partition_time: first.time,
-            index_offset: 0,
-            bytes: 0,
-            pages,
+            ..ReadSet::default()
         }
     }
 
-    pub fn insert(
-        &mut self,
-        key: Bytes,
-        Rows { applied, index_offset, time, record, absent_mark, .. }: Rows,
-    ) {
+    pub fn insert(&mut self, key: Bytes, rows: Rows) {
+        let Rows { applied, index_offset, time, record, absent_mark, .. } = rows;
         if let Some(mark) = absent_mark {
             self.level = FeatureLevel::THIRD;
             if record.is_none() && !self.records.contains_key(&key) {
@@ -147,12 +140,8 @@ struct ReadAhead {
 
 impl<'a> RemoteReader<'a> {
     pub fn new(source: &'a dyn Source, read_set: &'a mut ReadSet) -> Self {
-        RemoteReader {
-            source,
-            read_set: read_set.into(),
-            ahead: RefCell::default(),
-            abort: Abort::Unavailable.into(),
-        }
+        let abort = Cell::new(Abort::Unavailable);
+        RemoteReader { source, read_set: read_set.into(), ahead: RefCell::default(), abort }
     }
 
     fn fail(&self, abort: Abort) -> EngineError {
@@ -163,9 +152,8 @@ impl<'a> RemoteReader<'a> {
     fn record(&self, key: &[u8]) -> engine::Result<(Bytes, Option<Record>)> {
         let read_set = self.read_set.borrow();
         let found = read_set.records.get_key_value(key);
-        found
-            .map(|(key, record)| (key.clone(), record.clone()))
-            .ok_or_else(|| self.fail(Abort::Unavailable))
+        let (key, record) = found.ok_or_else(|| self.fail(Abort::Unavailable))?;
+        Ok((key.clone(), record.clone()))
     }
 
     fn page(&self, key: &[u8], fetch: Fetch) -> engine::Result<PairPage> {
@@ -183,11 +171,9 @@ impl<'a> RemoteReader<'a> {
         }
         read_set.indexes.0 = read_set.indexes.0.min(rows.applied);
         if read_set.bytes < CACHE_BYTES {
-            let sizes = rows
-                .page
-                .pairs
-                .iter()
-                .map(|(element, value)| ROW_OVERHEAD_BYTES + element.len() + value.len());
+            let pairs = rows.page.pairs.iter();
+            let sizes =
+                pairs.map(|(element, value)| ROW_OVERHEAD_BYTES + element.len() + value.len());
             read_set.bytes += ROW_OVERHEAD_BYTES + sizes.sum::<usize>();
             read_set.pages.insert(request, rows.page.clone());
         }
@@ -209,11 +195,7 @@ impl<'a> RemoteReader<'a> {
             self.scan(prefix, &end, &mut |key, value| {
                 ahead.rows.insert(key.to_vec(), Bytes::copy_from_slice(value));
                 bytes += value.len();
-                if bytes < READ_AHEAD_BYTES {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
+                continue_if(bytes < READ_AHEAD_BYTES)
             })?;
         }
         Ok(ahead.rows.remove(engine_key))

@@ -40,14 +40,14 @@ impl Slice {
 pub struct Transaction<'a> {
     scope: &'a mut dyn Scope,
     source: &'a dyn Source,
+    partitions: u16,
+    now: Timestamp,
     /// The keyspace events of its writes.
     pub event_log: EventLog,
 }
 
 /// Where a transaction runs. The methods are those of [`Transaction`]; their operations are valid, and name keys of one partition.
 pub(super) trait Scope {
-    fn partitions(&self) -> u16;
-    fn now(&self) -> Timestamp;
     fn write(&mut self, keys: &[Bytes], write: Write, call: Call<'_>) -> Result<Reply, Abort>;
     fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort>;
     fn read_committed(
@@ -97,18 +97,23 @@ impl Call<'_> {
 }
 
 impl<'a> Transaction<'a> {
-    pub(super) fn new(scope: &'a mut dyn Scope, source: &'a dyn Source) -> Self {
-        Transaction { scope, source, event_log: EventLog::default() }
+    pub(super) fn new(
+        scope: &'a mut dyn Scope,
+        source: &'a dyn Source,
+        partitions: u16,
+        now: Timestamp,
+    ) -> Self {
+        Transaction { scope, source, partitions, now, event_log: EventLog::default() }
     }
 
     /// The number of partitions of the cluster.
     pub fn partitions(&self) -> u16 {
-        self.scope.partitions()
+        self.partitions
     }
 
     /// When this attempt began. Time stands still in a transaction.
     pub fn now(&self) -> Timestamp {
-        self.scope.now()
+        self.now
     }
 
     /// Executes a write, which is refused unless it names keys of one partition.
@@ -210,14 +215,10 @@ impl<'a> Transaction<'a> {
     }
 
     fn check_keys(&self, keys: &[Bytes]) -> Result<(), Refusal> {
-        let partition = |key: &Bytes| partition_of_key(key, self.partitions());
-        match keys {
-            [_] => Ok(()),
-            [first, others @ ..] if others.iter().all(|key| partition(key) == partition(first)) => {
-                Ok(())
-            }
-            _ => Err(Refusal::NotInBatch),
-        }
+        let partition = |key: &Bytes| partition_of_key(key, self.partitions);
+        let (first, others) = keys.split_first().ok_or(Refusal::NotInBatch)?;
+        let is_together = others.iter().all(|key| partition(key) == partition(first));
+        if is_together { Ok(()) } else { Err(Refusal::NotInBatch) }
     }
 
     fn call(&mut self) -> (&mut dyn Scope, Call<'_>) {

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::apply::context::ApplyContext;
-use crate::codec::Wire;
+use crate::codec;
 use crate::database::Database;
 use crate::keys::{Kind, unreadable_record};
 use crate::transaction::change::KeyChange;
@@ -55,22 +55,18 @@ pub(super) fn is_complete(
 
 /// Gives the staged elements to the record that was just installed at `key`, unless that has expired meanwhile.
 pub(super) fn adopt(context: &mut ApplyContext<'_>, id: TransactionId, key: &Bytes) -> Result<()> {
-    let now = context.now();
-    if context.buffer.entry(key, now)?.record().is_none() {
+    if context.entry(key)?.record().is_none() {
         return Ok(());
     }
-    context.buffer.move_elements(&key_of(id), key, now)
+    context.buffer.move_elements(&key_of(id), key, context.now())
 }
 
 /// Removes what is still staged.
 pub(super) fn discard(context: &mut ApplyContext<'_>, id: TransactionId) -> Result<()> {
-    let now = context.now();
-    context.buffer.entry(&key_of(id), now)?.remove();
+    context.entry(&key_of(id))?.remove();
     Ok(())
 }
 
 fn key_of(id: TransactionId) -> Bytes {
-    let mut name = Vec::new();
-    id.append_to(&mut name);
-    Database::staging_key(&name)
+    Database::staging_key(&codec::encode(&id))
 }

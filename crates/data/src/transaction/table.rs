@@ -130,6 +130,11 @@ impl Participation {
         Participation { phase, participants, since, locked, changed, intent_rows, flush, last_page }
     }
 
+    /// What remains of it after its commit.
+    pub(crate) fn committed(self) -> Self {
+        Participation::new(Phase::Committed, self.participants, self.since)
+    }
+
     /// Whether it is a prepared flush.
     pub fn is_flush(&self) -> bool {
         self.flush.is_some()

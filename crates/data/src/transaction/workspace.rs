@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::slice;
 
 use bytes::Bytes;
 
@@ -63,6 +64,7 @@ pub struct Commit {
 }
 
 /// The part of a workspace that is about one partition.
+#[derive(Default)]
 struct Share {
     /// It may have records that were fetched ahead and never used.
     read_set: ReadSet,
@@ -114,14 +116,8 @@ impl Workspace {
     /// # Errors
     /// [`Abort::TooLarge`] if the workspace is full.
     pub fn insert(&mut self, key: Bytes, rows: Rows) -> Result<(), Abort> {
-        let share =
-            self.shares.entry(partition_of_key(&key, self.partitions)).or_insert_with(|| Share {
-                read_set: ReadSet::new(&rows, self.now),
-                buffered: WriteBuffer::default(),
-                watched: KeyMap::default(),
-                ids_given: 0,
-                grows: false,
-            });
+        let new = || Share { read_set: ReadSet::new(&rows, self.now), ..Share::default() };
+        let share = self.shares.entry(partition_of_key(&key, self.partitions)).or_insert_with(new);
         self.bytes -= share.bytes();
         share.read_set.insert(key, rows);
         self.bytes += share.bytes();
@@ -135,7 +131,8 @@ impl Workspace {
 
     /// The transaction that runs here.
     pub fn transaction<'a>(&'a mut self, source: &'a dyn Source) -> Transaction<'a> {
-        Transaction::new(self, source)
+        let (partitions, now) = (self.partitions, self.now);
+        Transaction::new(self, source, partitions, now)
     }
 
     /// The keys that the transaction has used.
@@ -177,11 +174,8 @@ impl Workspace {
             if let Some(page_elements) = self.page_elements.filter(|_| may_stage) {
                 results.extend(PagedResult::take(&mut prepare.changes, page_elements));
             }
-            if prepare.size_bytes() > PREPARE_BYTES_MAX {
-                Err(Abort::TooLarge)
-            } else {
-                Ok((partition, prepare))
-            }
+            let fits = prepare.size_bytes() <= PREPARE_BYTES_MAX;
+            if fits { Ok((partition, prepare)) } else { Err(Abort::TooLarge) }
         };
         let prepares = self.shares.into_iter().map(prepare).collect::<Result<_, _>>()?;
         Ok(Commit { prepares, copy, results, with_messages })
@@ -195,14 +189,6 @@ impl Share {
 }
 
 impl Scope for Workspace {
-    fn partitions(&self) -> u16 {
-        self.partitions
-    }
-
-    fn now(&self) -> Timestamp {
-        self.now
-    }
-
     fn write(&mut self, keys: &[Bytes], mut write: Write, call: Call<'_>) -> Result<Reply, Abort> {
         self.run(keys, write.grows(), call, |context| {
             match context.skip_if_unchanged(&mut write)? {
@@ -251,17 +237,11 @@ impl Scope for Workspace {
     }
 
     fn has_expiring_fields(&mut self, key: &Bytes, call: Call<'_>) -> Result<bool, Abort> {
-        self.run(std::slice::from_ref(key), false, call, |context| {
-            let entry = context.buffer.entry(key, context.state.last_time)?;
-            Ok(entry.record().is_some_and(|record| record.first_field_expiry().is_some()))
-        })
+        Ok(self.record(key, call)?.is_some_and(|record| record.field_expiries().is_some()))
     }
 
     fn copy(&mut self, from: &Bytes, to: &Bytes, mut call: Call<'_>) -> Result<bool, Abort> {
-        let record = self.run(std::slice::from_ref(from), false, call.again(), |context| {
-            Ok(context.buffer.entry(from, context.state.last_time)?.record().cloned())
-        })?;
-        let Some(record) = record else { return Ok(false) };
+        let Some(record) = self.record(from, call.again())? else { return Ok(false) };
         if let Some(copy) = self.plan_paged_copy(from, to, &record) {
             self.install(to, record, Vec::new(), call)?;
             self.paged_copy = Some(copy);
@@ -313,7 +293,7 @@ impl Workspace {
             return Err(Abort::TooLarge);
         }
         if record.header().has_elements() {
-            self.run(std::slice::from_ref(key), false, call, |context| {
+            self.run(slice::from_ref(key), false, call, |context| {
                 scan(context, &mut |element, value| {
                     let value = Bytes::copy_from_slice(value);
                     elements.push((Bytes::copy_from_slice(element), Some(value)));
@@ -333,19 +313,20 @@ impl Workspace {
         call: Call<'_>,
     ) -> Result<(), Abort> {
         let change = KeyChange { key: key.clone(), record: Some(record), clears: true, elements };
-        self.run(std::slice::from_ref(key), true, call, |context| {
+        self.run(slice::from_ref(key), true, call, |context| {
             context.buffer.install(change, context.state.last_time)
         })
     }
 
+    /// The record of `key` as the transaction sees it.
+    fn record(&mut self, key: &Bytes, call: Call<'_>) -> Result<Option<Record>, Abort> {
+        self.run(slice::from_ref(key), false, call, |it| Ok(it.entry(key)?.record().cloned()))
+    }
+
     fn mark(&mut self, key: Bytes, call: Call<'_>) -> Result<u64, Abort> {
-        let existing = self.run(std::slice::from_ref(&key), false, call, |context| {
-            Ok(context.buffer.entry(&key, context.state.last_time)?.record().map(Record::mark))
-        })?;
-        let share = self
-            .shares
-            .get_mut(&partition_of_key(&key, self.partitions))
-            .expect("the key was fetched");
+        let existing = self.record(&key, call)?.as_ref().map(Record::mark);
+        let partition = partition_of_key(&key, self.partitions);
+        let share = self.shares.get_mut(&partition).expect("the key was fetched");
         let absent = share.read_set.absent_marks.get(&key).copied();
         share.watched.extend(absent.map(|mark| (key, mark)));
         Ok(existing.or(absent).unwrap_or(0))
@@ -432,9 +413,8 @@ impl Workspace {
         if run.command.ids_given > share.ids_given {
             // A queue that came and went meanwhile may have given the same ids.
             let marks = &share.read_set.absent_marks;
-            share
-                .watched
-                .extend(keys.iter().filter_map(|key| Some((key.clone(), *marks.get(key)?))));
+            let absent = keys.iter().filter_map(|key| Some((key.clone(), *marks.get(key)?)));
+            share.watched.extend(absent);
         }
         event_log.events.append(&mut events.events);
         share.ids_given = run.command.ids_given;

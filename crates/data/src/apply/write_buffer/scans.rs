@@ -7,9 +7,11 @@ use bytes::Bytes;
 
 use super::PartitionBuffer;
 use crate::apply::buffered_key::BufferedKey;
+use crate::collection::continue_if;
 use crate::database::Database;
-use crate::keys::{DataSize, EngineKey, Record, expiry_range, hash_of, hash_range, timer_range};
-use crate::transaction::table::TransactionTable;
+use crate::keys::{
+    DataSize, EngineKey, PartitionState, Record, expiry_range, hash_of, hash_range, timer_range,
+};
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
@@ -21,10 +23,8 @@ impl PartitionBuffer<'_> {
     /// The databases that have records, with their numbers.
     pub fn key_counts(&self) -> impl Iterator<Item = (Database, u64)> {
         let others = self.own.database_keys.iter().map(|(database, keys)| (*database, *keys));
-        [(Database::DEFAULT, self.own.default_keys)]
-            .into_iter()
-            .chain(others)
-            .filter(|(_, keys)| *keys > 0)
+        let all = [(Database::DEFAULT, self.own.default_keys)].into_iter().chain(others);
+        all.filter(|(_, keys)| *keys > 0)
     }
 
     /// Removes all records at once if they are all in `selected`. Otherwise returns those of
@@ -97,7 +97,7 @@ impl PartitionBuffer<'_> {
                 {
                     found.push((hash, Bytes::copy_from_slice(key)));
                 }
-                if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                continue_if(found.len() < limit)
             })?;
         }
         let buffered = self
@@ -110,16 +110,15 @@ impl PartitionBuffer<'_> {
         Ok(found)
     }
 
-    /// Removes at most `limit` of the records that have expired at `now`, the earliest first. No
-    /// record expires before `from`. Locked keys stay. Returns how many were removed, and the new
-    /// value of `from`.
+    /// Removes at most `limit` of the records that have expired in the partition with this `state`,
+    /// the earliest first. Locked keys stay. Returns how many were removed, and the new
+    /// [`PartitionState::due_from`].
     pub fn remove_due(
         &mut self,
-        from: Timestamp,
-        now: Timestamp,
+        state: &PartitionState,
         limit: usize,
-        transactions: &TransactionTable,
     ) -> Result<(usize, Timestamp)> {
+        let (from, now) = (state.due_from, state.last_time);
         let mut due: Vec<(Timestamp, Bytes, Record)> = Vec::new();
         for (key, buffered) in self.keys_at(&self.own.positions) {
             let Some(record) = &buffered.current else { continue };
@@ -137,7 +136,7 @@ impl PartitionBuffer<'_> {
             // Whatever is written from now on expires later than now.
             _ => Timestamp(now.0.saturating_add(1)),
         };
-        let locked = due.extract_if(.., |(_, key, _)| transactions.is_locked(key));
+        let locked = due.extract_if(.., |(_, key, _)| state.transactions.is_locked(key));
         let next = locked.fold(next, |next, (expires, ..)| next.min(expires));
         for (_, key, header) in &due {
             // The expiry index spares a read, but says nothing of the size of a key or of its
@@ -178,14 +177,13 @@ impl PartitionBuffer<'_> {
         })
     }
 
-    /// The first `limit` keys with a timer that is due at `now`, each with its first timer, which is
-    /// not before `from`.
-    pub fn keys_with_due_timers(
+    /// The first `limit` keys with a timer that is due in the partition with this `state`, each with its first timer.
+    pub fn due_timers(
         &self,
-        from: Timestamp,
-        now: Timestamp,
+        state: &PartitionState,
         limit: usize,
     ) -> Result<Vec<(Timestamp, Bytes)>> {
+        let (from, now) = (state.due_from, state.last_time);
         let mut due = Vec::new();
         if !self.own.flushed && from <= now {
             let (from, to) = timer_range(self.own.partition, from, now);
@@ -195,7 +193,7 @@ impl PartitionBuffer<'_> {
                 {
                     due.push((first, Bytes::copy_from_slice(key)));
                 }
-                if due.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                continue_if(due.len() < limit)
             })?;
         }
         due.extend(self.keys_at(&self.own.positions).filter_map(|(key, buffered)| {

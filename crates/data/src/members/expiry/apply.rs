@@ -4,17 +4,17 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::layout::{EXPIRY_MAX, RESERVED, by_field, by_time, expiring, expiry_of, split_by_time};
+use super::layout::{RESERVED, by_field, by_time, expiring, expiry_of, split_by_time};
 use crate::apply::collection::Collection;
-use crate::apply::context::ApplyContext;
-use crate::apply::expiry::{holds, resolve};
-use crate::collection::{Elements, ReversibleElements};
+use crate::apply::context::{ApplyContext, WriteResult};
+use crate::apply::expiry::holds;
+use crate::collection::{Elements, ReversibleElements, map_range};
 use crate::keys::{FieldExpiries, Kind};
 use crate::members::layout::element_of;
 use crate::members::operation::{NO_EXPIRY, NO_FIELD};
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::string::operation::{ExpireCondition, ExpireTime};
+use crate::string::operation::ExpireCondition;
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
@@ -28,24 +28,18 @@ pub(crate) fn remove_due(
     let Some(collection) = context.collection(key, Kind::Hash)? else { return Ok(0) };
     let mut hash = ExpiringHash::new(collection, now);
     hash.remove_due(limit)?;
-    let expired = hash.expired;
-    hash.finish()?;
+    let expired = hash.finish()?;
     if expired > 0 {
         context.buffer.event_log.record(key, "hexpired");
     }
     Ok(expired)
 }
 
-/// The expiry of a field, if it is a valid one.
-pub(crate) fn field_expiry(at: ExpireTime, now: Timestamp) -> Option<Timestamp> {
-    resolve(at, now).ok().filter(|at| *at <= EXPIRY_MAX)
-}
-
 /// A hash that is being changed, with the expiries of its fields.
 pub(crate) struct ExpiringHash<'o> {
     pub collection: Collection<'o>,
     /// How many fields were removed because they had expired.
-    pub expired: usize,
+    expired: usize,
     pub now: Timestamp,
     /// Whether the earliest or the latest expiry was removed.
     has_loose_bounds: bool,
@@ -79,13 +73,13 @@ impl<'o> ExpiringHash<'o> {
         members: &[Bytes],
         expires: Timestamp,
         condition: ExpireCondition,
-    ) -> Result<Reply> {
+    ) -> WriteResult {
         if self.collection.field_expiries.is_none() && self.has_reserved_element()? {
-            return Ok(Refusal::ReservedField.into());
+            return Err(Refusal::ReservedField.into());
         }
         let replies =
             members.iter().map(|member| self.expire_field(element_of(member), expires, condition));
-        replies.collect::<Result<_>>().map(Reply::Array)
+        Ok(Reply::Array(replies.collect::<Result<_>>()?))
     }
 
     fn expire_field(
@@ -120,21 +114,18 @@ impl<'o> ExpiringHash<'o> {
         Ok(Reply::Int(1))
     }
 
-    /// Updates the record.
-    pub fn finish(mut self) -> Result<()> {
+    /// Updates the record. Returns how many fields were removed because they had expired.
+    pub fn finish(mut self) -> Result<usize> {
         if self.has_loose_bounds {
             self.tighten_bounds()?;
         }
         let mut hash = self.collection;
-        if hash
-            .field_expiries
-            .and_then(|it| it.of_record(hash.extent))
-            .is_some_and(|at| at <= self.now)
-        {
+        let expires = hash.field_expiries.and_then(|it| it.of_record(hash.extent));
+        if expires.is_some_and(|at| at <= self.now) {
             hash.clear();
         }
         hash.finish();
-        Ok(())
+        Ok(self.expired)
     }
 
     fn expiry(&self, field: &[u8]) -> Result<Option<Timestamp>> {
@@ -183,11 +174,6 @@ impl<'o> ExpiringHash<'o> {
     }
 
     fn has_reserved_element(&self) -> Result<bool> {
-        let mut is_found = false;
-        self.collection.visit(RESERVED, &mut |_, _| {
-            is_found = true;
-            ControlFlow::Break(())
-        })?;
-        Ok(is_found)
+        Ok(!map_range(&self.collection, (RESERVED, None), 1, |_, _| ())?.is_empty())
     }
 }

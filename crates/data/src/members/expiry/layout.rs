@@ -5,11 +5,11 @@
 //! 16 times 0xFF | T | expiry | element of the field  ->  nothing
 //! ```
 
-use std::ops::{ControlFlow, RangeInclusive};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use crate::collection::Elements;
+use crate::collection::{Elements, continue_if};
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
@@ -17,7 +17,7 @@ use flin_storage::ids::Timestamp;
 pub(crate) const RESERVED: &[u8] = &[0xFF; 16];
 
 /// The latest expiry of a field, in milliseconds since the Unix epoch.
-pub(super) const EXPIRY_MAX: Timestamp = Timestamp((1 << 48) - 1);
+pub(crate) const EXPIRY_MAX: Timestamp = Timestamp((1 << 48) - 1);
 
 /// When a field expires, and its element.
 pub(super) type ExpiringField = (Timestamp, Bytes);
@@ -53,7 +53,7 @@ pub(super) fn expiring(
         let (from, to) = (by_time(*times.start(), &[]), by_time(*times.end(), RESERVED));
         hash.visit_range(&from, Some(&to), &mut |element, _| {
             found.extend(split_by_time(element));
-            if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            continue_if(found.len() < limit)
         })?;
     }
     Ok(found)

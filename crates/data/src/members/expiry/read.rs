@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
 use super::layout::{RESERVED, by_time, expiry_of, split_by_time};
-use crate::collection::Elements;
+use crate::collection::{Elements, continue_if};
 use crate::keys::{Extent, FieldExpiries, successor};
 use crate::limits::PAGE_BYTES_MAX;
 use crate::members::layout::element_of;
@@ -71,8 +71,7 @@ impl<'a> LiveMembers<'a> {
         self.stored.visit_range(from, to, &mut |field, value| {
             page.push((field.to_vec(), value.to_vec()));
             bytes += value.len();
-            let has_room = page.len() < PAGE_FIELDS_MAX && bytes < PAGE_BYTES_MAX;
-            if has_room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            continue_if(page.len() < PAGE_FIELDS_MAX && bytes < PAGE_BYTES_MAX)
         })?;
         Ok(page)
     }

@@ -4,13 +4,12 @@
 //! That is its active message. All others are blocked or dead.
 
 use std::mem;
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
 use super::Queue;
-use crate::collection::{Elements, Stored, load};
+use crate::collection::{Elements, Stored, continue_if, load};
 use crate::queue::inspection::MessageState;
 use crate::queue::layout::{FifoGroup, Status, blocked, fifo_group, id_of, load_status};
 use flin_storage::engine::{EngineError, Result};
@@ -19,19 +18,17 @@ impl Queue<'_> {
     /// Gives a message that is new or was dead its place: behind the active one of its group, or else among the delayed or ready.
     pub(super) fn enqueue(&mut self, id: u64, old: Option<Status>, new: Status) -> Result<()> {
         if new.group != 0 {
-            let Some(mut group) = self.fifo_group(new.group)? else {
-                self.elements.insert_new(fifo_group(new.group), FifoGroup::default().encode());
-                self.activate(id, old, new);
+            if let Some(mut group) = self.fifo_group(new.group)? {
+                group.first = if group.blocked == 0 { id } else { group.first.min(id) };
+                (group.blocked, self.state.blocked) = (group.blocked + 1, self.state.blocked + 1);
+                self.elements.put(fifo_group(new.group), group.encode())?;
+                self.elements.insert_new(blocked(new.group, id), Bytes::new());
+                self.set_status(id, old, Status { state: MessageState::Blocked, ..new });
                 return Ok(());
-            };
-            group.first = if group.blocked == 0 { id } else { group.first.min(id) };
-            (group.blocked, self.state.blocked) = (group.blocked + 1, self.state.blocked + 1);
-            self.elements.put(fifo_group(new.group), group.encode())?;
-            self.elements.insert_new(blocked(new.group, id), Bytes::new());
-            self.set_status(id, old, Status { state: MessageState::Blocked, ..new });
-        } else {
-            self.activate(id, old, new);
+            }
+            self.elements.insert_new(fifo_group(new.group), FifoGroup::default().encode());
         }
+        self.activate(id, old, new);
         Ok(())
     }
 
@@ -53,11 +50,7 @@ impl Queue<'_> {
             let mut skips = is_active(Bug::ActivateOutOfOrder);
             self.elements.visit_prefix(&from[..=size_of::<u64>()], &from, &mut |element, _| {
                 id = id_of(element);
-                if mem::take(&mut skips) {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
+                continue_if(mem::take(&mut skips))
             })?;
             let status = load_status(&self.elements, id)?;
             let status =

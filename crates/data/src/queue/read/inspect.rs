@@ -34,20 +34,20 @@ pub(super) fn read(
 ) -> Result<Reply> {
     match inspection {
         Inspection::List { state: wanted, from, count, reason } => {
-            let mut page = Page::new(*count, now);
+            let mut page = Page::new(queue, state, *count, now);
             match wanted {
                 MessageState::Ready => {
-                    page.add_ready(queue, state, *from)?;
-                    page.add_waiting(queue, state, MessageState::Ready, *from)?;
+                    page.add_ready(*from)?;
+                    page.add_waiting(MessageState::Ready, *from)?;
                 }
-                MessageState::Dead => page.add_dead(queue, *from, reason)?,
-                MessageState::Leased => page.add_waiting(queue, state, *wanted, *from)?,
+                MessageState::Dead => page.add_dead(*from, reason)?,
+                MessageState::Leased => page.add_waiting(*wanted, *from)?,
                 MessageState::Delayed | MessageState::Blocked => {
-                    page.add_waiting(queue, state, MessageState::Delayed, *from)?;
-                    page.add_blocked(queue, *from)?;
+                    page.add_waiting(MessageState::Delayed, *from)?;
+                    page.add_blocked(*from)?;
                 }
             }
-            page.into_reply(queue)
+            page.into_reply()
         }
         Inspection::Message { id } => match load_status(queue, *id)? {
             None => Ok(Reply::Nil),
@@ -78,7 +78,9 @@ impl Budget {
 }
 
 /// The messages of a page, with the reasons of dead ones.
-struct Page {
+struct Page<'a> {
+    queue: &'a dyn Elements,
+    state: &'a QueueState,
     count: usize,
     now: u64,
     budget: Budget,
@@ -86,10 +88,10 @@ struct Page {
     next: Option<MessagePosition>,
 }
 
-impl Page {
-    fn new(count: u32, now: u64) -> Self {
+impl<'a> Page<'a> {
+    fn new(queue: &'a dyn Elements, state: &'a QueueState, count: u32, now: u64) -> Self {
         let count = count.clamp(1, PAGE_MESSAGES_MAX) as usize;
-        Page { count, now, budget: Budget::default(), found: Vec::new(), next: None }
+        Page { queue, state, count, now, budget: Budget::default(), found: Vec::new(), next: None }
     }
 
     /// Ends the page before `position` if it is full, or has examined enough.
@@ -101,12 +103,8 @@ impl Page {
         ControlFlow::Break(())
     }
 
-    fn add_ready(
-        &mut self,
-        queue: &dyn Elements,
-        state: &QueueState,
-        from: MessagePosition,
-    ) -> Result<()> {
+    fn add_ready(&mut self, from: MessagePosition) -> Result<()> {
+        let Page { queue, state, .. } = *self;
         for (rank, messages) in state.ready.iter().enumerate() {
             let at = |id| MessagePosition { order: rank as u64, id };
             let mut add = |id| {
@@ -127,14 +125,8 @@ impl Page {
     }
 
     /// Adds the messages that have a timer. Those that are ready follow all ranks, because times are greater than ranks.
-    fn add_waiting(
-        &mut self,
-        queue: &dyn Elements,
-        state: &QueueState,
-        wanted: MessageState,
-        from: MessagePosition,
-    ) -> Result<()> {
-        let is_ready = wanted == MessageState::Ready;
+    fn add_waiting(&mut self, wanted: MessageState, from: MessagePosition) -> Result<()> {
+        let (state, is_ready) = (self.state, wanted == MessageState::Ready);
         let (count, start) = match wanted {
             MessageState::Leased => (state.leased, self.now + 1),
             MessageState::Delayed => (state.delayed, self.now + 1),
@@ -147,7 +139,7 @@ impl Page {
         if count == 0 || first >= end {
             return Ok(());
         }
-        queue.visit_range(&first, Some(&end), &mut |element, message_state| {
+        self.queue.visit_range(&first, Some(&end), &mut |element, message_state| {
             let Some((order, timer)) = parse_timer(element) else { return ControlFlow::Break(()) };
             let Timer::EndWait(id) = timer else {
                 // The other timers of a millisecond follow those that end waits.
@@ -162,8 +154,8 @@ impl Page {
         })
     }
 
-    fn add_blocked(&mut self, queue: &dyn Elements, from: MessagePosition) -> Result<()> {
-        queue.visit_prefix(b"B", &blocked(from.order, from.id), &mut |element, _| {
+    fn add_blocked(&mut self, from: MessagePosition) -> Result<()> {
+        self.queue.visit_prefix(b"B", &blocked(from.order, from.id), &mut |element, _| {
             let (order, id) = (id_of(&element[..element.len() - size_of::<u64>()]), id_of(element));
             self.examine(MessagePosition { order, id }, 0)?;
             self.found.push((id, None));
@@ -171,8 +163,8 @@ impl Page {
         })
     }
 
-    fn add_dead(&mut self, queue: &dyn Elements, from: MessagePosition, part: &[u8]) -> Result<()> {
-        queue.visit_prefix(b"D", &dead(from.id), &mut |element, reason| {
+    fn add_dead(&mut self, from: MessagePosition, part: &[u8]) -> Result<()> {
+        self.queue.visit_prefix(b"D", &dead(from.id), &mut |element, reason| {
             let id = id_of(element);
             self.examine(MessagePosition { order: 0, id }, reason.len())?;
             if reason_contains(reason, part) {
@@ -182,11 +174,11 @@ impl Page {
         })
     }
 
-    fn into_reply(self, queue: &dyn Elements) -> Result<Reply> {
+    fn into_reply(self) -> Result<Reply> {
         let mut messages = Vec::with_capacity(self.found.len());
         for (id, reason) in self.found {
-            let Some(status) = load_status(queue, id)? else { continue };
-            let body = (status.bytes <= PREVIEWED_BYTES_MAX).then(|| load_body(queue, id));
+            let Some(status) = load_status(self.queue, id)? else { continue };
+            let body = (status.bytes <= PREVIEWED_BYTES_MAX).then(|| load_body(self.queue, id));
             let payload = body.transpose()?.map(|(_, payload)| preview(&payload));
             messages.push(describe(id, status, self.now, reason, payload, Vec::new()));
         }

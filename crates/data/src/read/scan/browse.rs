@@ -4,7 +4,6 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::scan_default_database;
 use crate::database::Database;
 use crate::database::operation::Browse;
 use crate::database::results::BrowseRow;
@@ -22,7 +21,7 @@ const EXAMINED_MAX: u32 = 500;
 
 /// See [`DatabaseRead::Browse`](crate::operation::DatabaseRead::Browse). Records come with their values, so large ones end a
 /// page early.
-pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult<Reply> {
+pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
     let (mut left, mut bytes) = (request.count.clamp(1, EXAMINED_MAX), 0);
     let (mut found, mut is_unreadable) = (Vec::new(), false);
     let mut next = Some(request.from.clone().max(request.prefix.clone()));
@@ -77,7 +76,7 @@ fn scan(view: &PartitionView<'_>, request: &Browse, from: &Bytes, visit: Visit<'
                 [&from[..], &to].map(|key| EngineKey::Data(key).to_bytes(view.partition));
             view.reader.scan(&from, &to, visit)
         }
-        to => scan_default_database(view, &from, to.as_deref(), visit),
+        to => view.scan_default_database(&from, to.as_deref(), visit),
     }
 }
 
@@ -93,7 +92,7 @@ fn row(
     request: &Browse,
     name: Bytes,
     record: Option<Record>,
-) -> ReadResult<Reply> {
+) -> ReadResult {
     let kind = record.as_ref().map(|record| record.kind);
     let expires_ms = record.as_ref().and_then(|record| record.expires).map_or(0, |at| at.0);
     let bytes = record.as_ref().map_or(0, Record::data_bytes);

@@ -17,7 +17,7 @@ const EXAMINED_MAX: u64 = 1_000;
 const FOUND_MAX: usize = 50;
 
 /// See [`DatabaseRead::Catalog`](crate::operation::DatabaseRead::Catalog). A position is an engine key without its partition.
-pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult<Reply> {
+pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult {
     // The indexes of database 0 and of all others are adjacent.
     let (start, _) = space_range(view.partition, Space::Hash);
     let (_, end) = space_range(view.partition, Space::DatabaseHash);
@@ -43,9 +43,7 @@ pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult<Reply> {
     let rows = found.into_iter().map(|(key, kind)| {
         let counts = match kind {
             Kind::Queue => queue::read::read(view, &key, &QueueRead::Lengths)?,
-            Kind::Stream => {
-                Reply::Array(stream::read::counts(view, &key)?.map(Reply::of_count).to_vec())
-            }
+            Kind::Stream => stream::read::Stream::open(view, &key)?.counts(),
             _ => Reply::Array(Vec::new()),
         };
         Ok(Reply::Array(vec![Reply::Bytes(key), Reply::Type(Some(kind)), counts]))

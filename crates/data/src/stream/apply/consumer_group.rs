@@ -1,7 +1,7 @@
 //! A consumer group that is being changed: its pending entries and its consumers.
 
 use std::collections::BTreeMap;
-use std::ops::{ControlFlow, RangeInclusive};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use super::Stream;
 use crate::collection::{Elements, Stored, load};
 use crate::stream::entries::entries_around;
 use crate::stream::layout::{
-    Consumer, Entry, Group, Pending, consumer, consumers, group, pending, pending_of_consumer,
+    Consumer, Entry, Group, Pending, consumer, group, pending, pending_of_consumer,
 };
 use crate::stream::operation::EntryId;
 use flin_storage::engine::Result;
@@ -93,9 +93,7 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
                 self.group.pending += 1;
                 self.stream.elements.insert_new(element, new.encode());
             }
-            Some(old) => {
-                self.stream.elements.replace(element, old.encode().len(), new.encode());
-            }
+            Some(old) => self.stream.elements.replace(element, old.encode().len(), new.encode()),
         }
         let owner = old.map(|old| &old.consumer);
         if owner != Some(&new.consumer) {
@@ -109,12 +107,13 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
         Ok(())
     }
 
-    /// Removes a pending entry.
-    pub fn remove_pending(&mut self, id: EntryId, old: &Pending) -> Result<()> {
+    /// Removes an entry from the pending ones, and returns whether it was one.
+    pub fn remove_pending(&mut self, id: EntryId) -> Result<bool> {
+        let Some(old) = self.pending(id)? else { return Ok(false) };
         self.stream.elements.remove_existing(pending(&self.name, id), old.encode().len());
         self.group.pending = self.group.pending.saturating_sub(1);
         self.group.tombstones += u64::from(self.stream.elements.allows_format_3());
-        self.unassign(&old.consumer, id)
+        self.unassign(&old.consumer, id).map(|()| true)
     }
 
     fn unassign(&mut self, owner: &Bytes, id: EntryId) -> Result<()> {
@@ -122,17 +121,6 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
         consumer.pending = consumer.pending.saturating_sub(1);
         self.stream.elements.remove_existing(pending_of_consumer(&self.name, owner, id), 0);
         Ok(())
-    }
-
-    /// The elements of all consumers, each with the length of its value.
-    pub fn consumer_elements(&self) -> Result<Vec<(Bytes, usize)>> {
-        let prefix = consumers(&self.name);
-        let mut found = Vec::new();
-        self.stream.elements.visit_prefix(&prefix, &prefix, &mut |element, value| {
-            found.push((Bytes::copy_from_slice(element), value.len()));
-            ControlFlow::Continue(())
-        })?;
-        Ok(found)
     }
 
     /// Removes a consumer that has no pending entries.

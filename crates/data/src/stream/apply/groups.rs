@@ -9,8 +9,8 @@ use crate::limits::RUN_REPLY_BYTES;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::stream::claimable::longest_idle;
-use crate::stream::entries::{ReadLimit, added_until, entries};
-use crate::stream::layout::{Group, Pending, group, pending, pending_of_consumer};
+use crate::stream::entries::{ReadLimit, added_until, entries, entries_reply};
+use crate::stream::layout::{Group, Pending, consumers, group, pending, pending_of_consumer};
 use crate::stream::operation::{Claim, ConsumerGroupWrite, ENTRIES_MAX, EntryId, StartPosition};
 use crate::stream::results::entry_reply;
 use flin_storage::engine::Result;
@@ -91,10 +91,10 @@ impl ConsumerGroup<'_, '_> {
                 elements.remove_existing(pending_of_consumer(&self.name, &old.consumer, id), 0);
             }
         }
-        for (element, bytes) in self.consumer_elements()? {
-            self.stream.elements.remove_existing(element, bytes);
+        for (element, value) in elements.with_prefix(&consumers(&self.name))? {
+            elements.remove_existing(element, value.len());
         }
-        self.stream.elements.remove_existing(group(&self.name), self.group.encode().len());
+        elements.remove_existing(group(&self.name), self.group.encode().len());
         if let Some(state) = &mut self.stream.state {
             state.groups = state.groups.saturating_sub(1);
         }
@@ -128,9 +128,7 @@ impl ConsumerGroup<'_, '_> {
             ConsumerGroupWrite::DeleteConsumer { consumer } => {
                 let ids = self.pending_ids(Some(&consumer), EntryId::default(), usize::MAX)?;
                 for id in &ids {
-                    if let Some(old) = self.pending(*id)? {
-                        self.remove_pending(*id, &old)?;
-                    }
+                    self.remove_pending(*id)?;
                 }
                 self.remove_consumer(&consumer)?;
                 Reply::of_size(ids.len())
@@ -145,14 +143,8 @@ impl ConsumerGroup<'_, '_> {
                 self.redeliver(&consumer, after, ReadLimit::of(count))?
             }
             ConsumerGroupWrite::Acknowledge { ids } => {
-                let mut acknowledged = 0;
-                for id in ids {
-                    if let Some(old) = self.pending(id)? {
-                        self.remove_pending(id, &old)?;
-                        acknowledged += 1;
-                    }
-                }
-                Reply::Int(acknowledged)
+                let removed = ids.into_iter().map(|id| self.remove_pending(id).map(i64::from));
+                Reply::Int(removed.sum::<Result<_>>()?)
             }
             ConsumerGroupWrite::Claim { consumer, ids, claim, last } => {
                 self.group.last = self.group.last.max(last);
@@ -187,8 +179,7 @@ impl ConsumerGroup<'_, '_> {
                 self.assign(*id, old.as_ref(), new)?;
             }
         }
-        let replies = found.into_iter().map(|(id, entry)| entry_reply(id, Some(entry.fields)));
-        Ok(Reply::Array(replies.collect()))
+        Ok(entries_reply(found))
     }
 
     fn claim_and_deliver(
@@ -206,13 +197,8 @@ impl ConsumerGroup<'_, '_> {
         let (claim, until_ms) =
             (Claim { idle_ms, ..Claim::default() }, now_ms.saturating_sub(idle_ms));
         let mut replies = Vec::new();
-        for (id, old) in longest_idle(
-            &self.stream.elements,
-            &state,
-            (&self.name, &self.group),
-            until_ms,
-            limit.entries,
-        )? {
+        let (elements, group) = (&self.stream.elements, (&self.name[..], &self.group));
+        for (id, old) in longest_idle(elements, &state, group, until_ms, limit.entries)? {
             if limit.bytes > 0
                 && let Claimed::Yes(entry) = self.claim(consumer, id, &claim)?
             {
@@ -255,13 +241,10 @@ impl ConsumerGroup<'_, '_> {
 
     fn claim(&mut self, consumer: &Bytes, id: EntryId, claim: &Claim) -> Result<Claimed> {
         let now_ms = self.stream.now_ms;
-        let old = self.pending(id)?;
         let Some(entry) = self.entry(id)? else {
-            if let Some(old) = old {
-                self.remove_pending(id, &old)?;
-            }
-            return Ok(Claimed::Deleted);
+            return self.remove_pending(id).map(|_| Claimed::Deleted);
         };
+        let old = self.pending(id)?;
         let is_idle = |old: &Pending| now_ms.saturating_sub(old.delivered_ms) >= claim.idle_ms;
         if !old.as_ref().map_or(claim.force, is_idle) {
             return Ok(Claimed::No);

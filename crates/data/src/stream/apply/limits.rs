@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use super::Stream;
-use crate::collection::ReversibleElements;
+use crate::collection::{ReversibleElements, continue_if};
 use crate::keys::successor;
 use crate::stream::entries::visit_ids;
 use crate::stream::layout::{StreamState, entry, id_of};
@@ -111,8 +111,7 @@ impl Stream<'_> {
                 // The batch stays as it is, but reads begin behind the removed entries.
                 first.sequence += removable;
             }
-            let continues = is_whole && removed < count && freed < excess.bytes;
-            if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            continue_if(is_whole && removed < count && freed < excess.bytes)
         })?;
         state.first = first;
         state.entries = state.entries.saturating_sub(removed);

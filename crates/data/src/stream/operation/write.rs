@@ -61,33 +61,19 @@ pub enum StreamWrite {
 }
 
 impl StreamWrite {
+    fn adds_entries(&self) -> bool {
+        matches!(self, Self::Add { .. } | Self::Append { .. } | Self::AppendBatch { .. })
+    }
+
     pub(crate) fn grows(&self) -> bool {
-        match self {
-            StreamWrite::Add { .. }
-            | StreamWrite::Append { .. }
-            | StreamWrite::AppendBatch { .. } => true,
-            StreamWrite::Group { write, .. } => matches!(write, ConsumerGroupWrite::Create { .. }),
-            StreamWrite::Limit(_)
-            | StreamWrite::Trim(_)
-            | StreamWrite::Delete { .. }
-            | StreamWrite::SetLastId { .. } => false,
-        }
+        self.adds_entries()
+            || matches!(self, Self::Group { write: ConsumerGroupWrite::Create { .. }, .. })
     }
 
     /// Whether waiting clients may find something now.
     pub(crate) fn fills(&self) -> bool {
-        match self {
-            StreamWrite::Add { .. }
-            | StreamWrite::Append { .. }
-            | StreamWrite::AppendBatch { .. } => true,
-            StreamWrite::Group { write, .. } => {
-                matches!(write, ConsumerGroupWrite::Set { .. } | ConsumerGroupWrite::Delete)
-            }
-            StreamWrite::Limit(_)
-            | StreamWrite::Trim(_)
-            | StreamWrite::Delete { .. }
-            | StreamWrite::SetLastId { .. } => false,
-        }
+        let Self::Group { write, .. } = self else { return self.adds_entries() };
+        matches!(write, ConsumerGroupWrite::Set { .. } | ConsumerGroupWrite::Delete)
     }
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {
