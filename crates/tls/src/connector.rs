@@ -82,16 +82,19 @@ impl Connector {
     }
 
     /// Expects `name` in the certificates of servers, instead of the host of their address.
+    #[must_use]
     pub fn with_server_name(self, name: &str) -> Connector {
         Connector { server_name: Some(name.to_owned()), ..self }
     }
 
     /// Presents `identity` to servers that ask for a certificate. A node always presents its own.
+    #[must_use]
     pub fn with_identity(self, identity: Identity) -> Connector {
         Connector { identity: Some(identity), ..self }
     }
 
     /// Connects again without TLS if a handshake fails. Only for the time in which a cluster changes its mode.
+    #[must_use]
     pub fn or_plain(self) -> Connector {
         Connector { falls_back: true, ..self }
     }
