@@ -1,7 +1,5 @@
 //! Data, whatever its encoding. All times are Unix milliseconds.
 
-use std::fmt;
-
 use bytes::Bytes;
 
 /// A step through a data set.
@@ -83,7 +81,8 @@ impl Element {
 }
 
 /// The id of an entry of a stream: its time in the upper 64 bits, its sequence number in the lower.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}-{}", self.ms(), self.sequence())]
 pub struct EntryId(pub u128);
 
 impl EntryId {
@@ -102,12 +101,6 @@ impl EntryId {
 
     pub(crate) fn sequence(self) -> u64 {
         self.0 as u64
-    }
-}
-
-impl fmt::Display for EntryId {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}-{}", self.ms(), self.sequence())
     }
 }
 

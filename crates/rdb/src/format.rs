@@ -104,6 +104,6 @@ impl BackLength {
 }
 
 /// Parses a number that is stored as text.
-pub(crate) fn parse<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
+pub fn parse_number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
     str::from_utf8(text).ok()?.parse().ok()
 }

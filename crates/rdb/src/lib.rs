@@ -24,4 +24,5 @@ pub use decode::{read_file, read_payload, read_string_payload};
 pub use element::{Consumer, Element, EntryId, Event, Group, Key, PendingEntry, StreamState};
 pub use encode::{FileWriter, Flavor, Loss, ValueEncoder};
 pub use error::Error;
+pub use format::parse_number;
 pub use sparse::SparseString;

@@ -1,7 +1,5 @@
 //! A string of up to 512 MiB without its zeros in memory. Long strings are nearly always bitmaps.
 
-use std::iter;
-
 use bytes::{BufMut, Bytes};
 
 use crate::encode::output::{put_length, put_trailer};
@@ -67,8 +65,7 @@ impl SparseString {
     /// The payload for `RESTORE`. Its zeros are compressed with LZF, to 12 KiB for each MiB.
     pub fn into_payload(self) -> Bytes {
         let (mut compressed, mut end) = (Vec::new(), 0);
-        for (offset, part) in self.parts.into_iter().chain(iter::once((self.length, Bytes::new())))
-        {
+        for (offset, part) in self.parts.into_iter().chain([(self.length, Bytes::new())]) {
             put_zeros(offset - end, &mut compressed);
             put_literals(&part, &mut compressed);
             end = offset + part.len();

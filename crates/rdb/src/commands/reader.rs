@@ -8,7 +8,7 @@ use flin_resp::Value;
 use super::reply::{field, items, list, scan_page, string, tuple, unsigned};
 use super::request::Request;
 use crate::element::{Consumer, Element, EntryId, Group, PendingEntry, StreamState};
-use crate::format::parse;
+use crate::format::parse_number;
 use crate::request;
 
 /// The first page has as many elements as fit into a reply at their largest.
@@ -86,9 +86,8 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
                 return Err(S::unreadable("ERR the list changed while it was read".to_owned()));
             }
             (start, last) = (start + page.len() - overlap, page.last().cloned());
-            page.into_iter()
-                .skip(overlap)
-                .try_for_each(|item| self.source.emit(Element::Item(item)))?;
+            let mut items = page.into_iter().skip(overlap);
+            items.try_for_each(|item| self.source.emit(Element::Item(item)))?;
             if start < end {
                 return Ok(());
             }
@@ -97,7 +96,7 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
 
     fn scored_members(&mut self, page: Vec<Bytes>) -> Result<(), S::Error> {
         page.as_chunks().0.iter().try_for_each(|[member, score]| {
-            let score = parse(score).ok_or_else(Self::unexpected)?;
+            let score = parse_number(score).ok_or_else(Self::unexpected)?;
             self.source.emit(Element::Scored(member.clone(), score))
         })
     }
@@ -173,9 +172,8 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         while let Some(from) = next.take() {
             let range = request!["XPENDING", self.key, group, from, "+", PAGE_ELEMENTS_MAX];
             let now_ms = self.source.now_ms();
-            for (name, entry) in
-                self.query(range, |all| list(all, |row| pending_entry(row, now_ms)))?
-            {
+            let rows = self.query(range, |all| list(all, |row| pending_entry(row, now_ms)))?;
+            for (name, entry) in rows {
                 next = entry.id.0.checked_add(1).map(EntryId);
                 pending.entry(name).or_default().push(entry);
             }

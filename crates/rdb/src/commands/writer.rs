@@ -69,16 +69,9 @@ impl ValueWriter {
             requests.push(request!["XGROUP", "CREATE", key, "temporary", "0", "MKSTREAM"]);
             requests.push(request!["XGROUP", "DESTROY", key, "temporary"]);
         }
-        let StreamState { last_id, max_deleted_id: deleted, entries_added: added } = state;
-        requests.push(request![
-            "XSETID",
-            key,
-            last_id,
-            "ENTRIESADDED",
-            added,
-            "MAXDELETEDID",
-            deleted
-        ]);
+        let StreamState { last_id, max_deleted_id, entries_added } = state;
+        let counters = request!["ENTRIESADDED", entries_added, "MAXDELETEDID", max_deleted_id];
+        requests.push([request!["XSETID", key, last_id], counters].concat());
     }
 
     fn group(&mut self, group: &Group) {

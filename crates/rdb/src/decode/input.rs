@@ -5,6 +5,7 @@ use std::io::Read;
 use bytes::{Buf, Bytes};
 use crc_fast::Digest;
 
+use crate::element::Element;
 use crate::error::Error;
 use crate::format::{CHECKSUM, COMPRESSED_STRING, LENGTH_32, LENGTH_64};
 
@@ -16,6 +17,7 @@ const ALLOCATION_BYTES_MAX: usize = 1 << 20;
 /// How far back a reference of LZF reaches.
 const LZF_WINDOW_BYTES: usize = 8 << 10;
 
+pub(super) type Emit<'a, E> = &'a mut dyn FnMut(Element) -> Result<(), E>;
 pub(super) type EmitPart<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), Error>;
 
 pub(super) struct Input<'a> {

@@ -14,7 +14,7 @@ use crate::element::{Element, Event, Key};
 use crate::error::Error;
 use crate::format::{
     CHECKSUM, COMPRESSED_STRING, SIGNATURE, VALKEY_SIGNATURE, VERSION_REDIS_8_6, VERSION_REDIS_8_8,
-    VERSION_VALKEY_9, opcode, parse, tag,
+    VERSION_VALKEY_9, opcode, parse_number, tag,
 };
 use crate::sparse::SparseString;
 use input::Input;
@@ -76,7 +76,7 @@ pub fn read_file<E: From<Error>>(
 fn version(input: &mut Input<'_>) -> Result<u16, Error> {
     let header: [u8; 9] = input.array()?;
     let digits = |signature: &str| header.strip_prefix(signature.as_bytes());
-    let version = digits(SIGNATURE).or(digits(VALKEY_SIGNATURE)).and_then(parse);
+    let version = digits(SIGNATURE).or(digits(VALKEY_SIGNATURE)).and_then(parse_number);
     known(version.filter(|version| *version > 0).ok_or(Error::NotRdb)?)
 }
 

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use bytes::{Buf, Bytes};
 
 use crate::error::Error;
-use crate::format::{BackLength, LISTPACK_HEADER_BYTES, PACK_END, UNKNOWN_COUNT, parse};
+use crate::format::{BackLength, LISTPACK_HEADER_BYTES, PACK_END, UNKNOWN_COUNT, parse_number};
 
 const ZIPLIST_HEADER_BYTES: usize = 10;
 const MALFORMED: Error = Error::Malformed("a listpack, ziplist or intset");
@@ -81,7 +81,7 @@ impl Packed {
     }
 
     pub(super) fn number<T: FromStr>(&mut self) -> Result<T, Error> {
-        parse(&self.string()?).ok_or(Error::Malformed("a number"))
+        parse_number(&self.string()?).ok_or(Error::Malformed("a number"))
     }
 
     fn agrees_with_count(&self) -> bool {

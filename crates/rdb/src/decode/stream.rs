@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::input::Input;
+use super::input::{Emit, Input};
 use super::packed::Packed;
 use crate::element::{Consumer, Element, EntryId, Group, PendingEntry, StreamState};
 use crate::error::Error;
@@ -15,11 +15,7 @@ use crate::format::{ENTRY_DELETED, ENTRY_SAME_FIELDS};
 const FIELDS_MAX: usize = 1 << 19;
 const MALFORMED_STREAM: Error = Error::Malformed("a stream");
 
-pub(super) fn read<E: From<Error>>(
-    tag: u8,
-    input: &mut Input<'_>,
-    emit: &mut dyn FnMut(Element) -> Result<(), E>,
-) -> Result<(), E> {
+pub(super) fn read<E: From<Error>>(tag: u8, input: &mut Input<'_>, emit: Emit<E>) -> Result<(), E> {
     let (mut length, mut last_id) = (0, None);
     for _ in 0..input.length()? {
         let mut node = Node::read(input)?;
@@ -148,10 +144,8 @@ fn group(tag: u8, input: &mut Input<'_>) -> Result<Group, Error> {
     if !released.is_empty() {
         consumers.push(Consumer { name: Bytes::new(), seen_ms: 0, pending: released });
     }
-    unassigned
-        .is_empty()
-        .then_some(Group { name, last_id, entries_read, consumers })
-        .ok_or(MALFORMED)
+    let group = Group { name, last_id, entries_read, consumers };
+    if unassigned.is_empty() { Ok(group) } else { Err(MALFORMED) }
 }
 
 fn id(input: &mut Input<'_>) -> Result<EntryId, Error> {

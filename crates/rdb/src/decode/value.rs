@@ -2,23 +2,19 @@
 
 use bytes::Bytes;
 
-use super::input::Input;
+use super::input::{Emit, Input};
 use super::packed::Packed;
 use super::stream;
 use crate::element::Element;
 use crate::error::Error;
-use crate::format::parse;
+use crate::format::parse_number;
 use crate::format::tag::*;
 
 /// The kinds of nodes of a list: one large item, or a listpack.
 const PLAIN_NODE: u64 = 1;
 const PACKED_NODE: u64 = 2;
 
-pub(super) fn read<E: From<Error>>(
-    tag: u8,
-    input: &mut Input<'_>,
-    emit: &mut dyn FnMut(Element) -> Result<(), E>,
-) -> Result<(), E> {
+pub(super) fn read<E: From<Error>>(tag: u8, input: &mut Input<'_>, emit: Emit<E>) -> Result<(), E> {
     match tag {
         STRING => emit(Element::String(input.string()?)),
         LIST | SET | HASH | SORTED_SET | SORTED_SET_TEXT => {
@@ -77,11 +73,7 @@ fn valkey_field(input: &mut Input<'_>) -> Result<Element, Error> {
     Ok(Element::Field { name, value, expiry_ms: (ms != u64::MAX).then_some(ms) })
 }
 
-fn unpack<E: From<Error>>(
-    tag: u8,
-    mut packed: Packed,
-    emit: &mut dyn FnMut(Element) -> Result<(), E>,
-) -> Result<(), E> {
+fn unpack<E: From<Error>>(tag: u8, mut packed: Packed, emit: Emit<E>) -> Result<(), E> {
     while !packed.is_empty() {
         let name = packed.string()?;
         emit(match tag {
@@ -105,7 +97,7 @@ fn text_score(input: &mut Input<'_>) -> Result<f64, Error> {
         253 => f64::NAN,
         254 => f64::INFINITY,
         255 => f64::NEG_INFINITY,
-        length => parse(&input.bytes(length.into())?).unwrap_or(f64::NAN),
+        length => parse_number(&input.bytes(length.into())?).unwrap_or(f64::NAN),
     })
 }
 
