@@ -10,7 +10,7 @@ use flin_resp::Value;
 
 use crate::connection::Connection;
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// How long a server may be unavailable.
 const RETRY_TIME: Duration = Duration::from_secs(120);
@@ -31,7 +31,7 @@ pub(crate) struct Client {
 
 impl Client {
     /// Connects, and fails at once if address or password are wrong, or if it is a Sentinel.
-    pub(crate) fn connect(endpoint: &Endpoint) -> Result<Self, Error> {
+    pub(crate) fn connect(endpoint: &Endpoint) -> Result<Self> {
         let mut client = Self::lazy(endpoint);
         if let Value::Error(reason) = client.attempt(0, [&request!["PING"]])?.remove(0) {
             return Err(endpoint.refused(reason));
@@ -48,7 +48,7 @@ impl Client {
     }
 
     /// The primaries of a Sentinel as the end of a sentence, if it tells them.
-    fn monitored_primaries(&mut self) -> Result<String, Error> {
+    fn monitored_primaries(&mut self) -> Result<String> {
         let describe = |primary| {
             let map = reply::items(primary)?;
             let text =
@@ -56,8 +56,8 @@ impl Client {
             Some(format!("{} is at {}:{}", text("name")?, text("ip")?, text("port")?))
         };
         let primaries = reply::list(self.call(0, request!["SENTINEL", "MASTERS"])?, describe);
-        let primaries = primaries.filter(|primaries| !primaries.is_empty());
-        Ok(primaries.map(|primaries| format!(": {}", primaries.join(", "))).unwrap_or_default())
+        let primaries = primaries.unwrap_or_default().join(", ");
+        Ok(if primaries.is_empty() { primaries } else { format!(": {primaries}") })
     }
 
     /// Connects at the first request.
@@ -70,7 +70,7 @@ impl Client {
         &mut self,
         database: u64,
         requests: impl IntoIterator<Item = &'a Request>,
-    ) -> Result<Vec<Value>, Error> {
+    ) -> Result<Vec<Value>> {
         if std::mem::take(&mut self.has_lost_requests) {
             sleep(self.endpoint.reconnect_delay);
         }
@@ -94,11 +94,7 @@ impl Client {
     }
 
     /// Sends idempotent requests until no reply is a transient error.
-    pub(crate) fn pipeline(
-        &mut self,
-        database: u64,
-        requests: &[Request],
-    ) -> Result<Vec<Value>, Error> {
+    pub(crate) fn pipeline(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Value>> {
         retry(|| {
             let replies = self.attempt(database, requests)?;
             match replies.iter().find_map(transient_error) {
@@ -109,11 +105,7 @@ impl Client {
     }
 
     /// As [`Client::pipeline`], for requests that must all succeed.
-    pub(crate) fn execute(
-        &mut self,
-        database: u64,
-        requests: &[Request],
-    ) -> Result<Vec<Value>, Error> {
+    pub(crate) fn execute(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Value>> {
         let replies = self.pipeline(database, requests)?;
         match replies.iter().find(|reply| reply.is_error()) {
             Some(Value::Error(reason)) => Err(self.endpoint.refused(reason)),
@@ -122,7 +114,7 @@ impl Client {
     }
 
     /// Sends one idempotent request.
-    pub(crate) fn call(&mut self, database: u64, request: Request) -> Result<Value, Error> {
+    pub(crate) fn call(&mut self, database: u64, request: Request) -> Result<Value> {
         Ok(self.pipeline(database, &[request])?.remove(0))
     }
 
@@ -132,38 +124,39 @@ impl Client {
         database: u64,
         request: Request,
         parse: impl FnOnce(Value) -> Option<T>,
-    ) -> Result<T, Error> {
+    ) -> Result<T> {
         let reply = self.execute(database, &[request])?.remove(0);
         parse(reply).ok_or_else(|| self.endpoint.refused("a reply has an unexpected form"))
     }
 
-    pub(crate) fn text(&mut self, request: Request) -> Result<String, Error> {
+    pub(crate) fn text(&mut self, request: Request) -> Result<String> {
         Ok(String::from_utf8_lossy(&self.query(0, request, reply::string)?).into_owned())
     }
 
     /// A field of `INFO`.
-    pub(crate) fn info(
-        &mut self,
-        section: &'static str,
-        name: &str,
-    ) -> Result<Option<String>, Error> {
+    pub(crate) fn info(&mut self, section: &'static str, name: &str) -> Result<Option<String>> {
         Ok(info_field(&self.text(request!["INFO", section])?, name).map(str::to_owned))
     }
 
-    pub(crate) fn is_flin(&mut self) -> Result<bool, Error> {
+    pub(crate) fn is_flin(&mut self) -> Result<bool> {
         Ok(self.info("server", "flin_version")?.is_some())
     }
 
-    pub(crate) fn is_cluster(&mut self) -> Result<bool, Error> {
+    pub(crate) fn is_cluster(&mut self) -> Result<bool> {
         Ok(self.info("cluster", "cluster_enabled")?.as_deref() == Some("1"))
     }
 
+    /// Fails if the server redirects its clients.
+    pub(crate) fn require_single(mut self) -> Result<Self> {
+        let address = self.endpoint.address.clone();
+        if self.is_cluster()? { Err(Error::ClusterTarget(address)) } else { Ok(self) }
+    }
+
     /// The databases that have keys.
-    pub(crate) fn databases(&mut self) -> Result<Vec<u64>, Error> {
+    pub(crate) fn databases(&mut self) -> Result<Vec<u64>> {
         if !self.is_flin()? {
             let keyspace = self.text(request!["INFO", "keyspace"])?;
-            let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
-            let databases: Vec<_> = keyspace.lines().filter_map(number).collect();
+            let databases: Vec<_> = info_databases(&keyspace).collect();
             if !databases.is_empty() || keyspace.contains("# Keyspace") {
                 return Ok(databases);
             }
@@ -185,12 +178,9 @@ impl Client {
     /// Visits the keys of all databases, a page at a time.
     pub(crate) fn scan(
         &mut self,
-        mut visit: impl FnMut(&mut Self, u64, &[Bytes]) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        let request = |cursor: Bytes| request!["SCAN", cursor, "COUNT", SCAN_KEYS];
-        self.walk(request, reply::scan_page, |client, database, names| {
-            visit(client, database, &names)
-        })
+        visit: impl FnMut(&mut Self, u64, Vec<Bytes>) -> Result,
+    ) -> Result {
+        self.walk(|cursor| request!["SCAN", cursor, "COUNT", SCAN_KEYS], reply::scan_page, visit)
     }
 
     /// Visits the pages of a command with a cursor, in all databases. `parse` returns the next cursor and the page.
@@ -198,8 +188,8 @@ impl Client {
         &mut self,
         request: impl Fn(Bytes) -> Request,
         parse: impl Fn(Value) -> Option<(Bytes, T)>,
-        mut visit: impl FnMut(&mut Self, u64, T) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+        mut visit: impl FnMut(&mut Self, u64, T) -> Result,
+    ) -> Result {
         for database in self.databases()? {
             let mut next = Some(Bytes::from("0"));
             while let Some(cursor) = next {
@@ -213,7 +203,7 @@ impl Client {
 }
 
 /// Repeats `attempt` with growing pauses while its server is unavailable.
-pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
+pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let (start, mut pause) = (Instant::now(), PAUSE_MIN);
     loop {
         match attempt() {
@@ -234,6 +224,16 @@ pub(crate) fn transient_error(reply: &Value) -> Option<&str> {
 /// The value of a field in the text of `INFO` or `CLUSTER INFO`.
 pub(crate) fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+/// The databases that the text of `INFO` lists.
+pub(crate) fn info_databases(info: &str) -> impl Iterator<Item = u64> {
+    info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':')?.0.parse().ok())
+}
+
+/// A request of `command` for each of the keys.
+pub(crate) fn for_each_key(command: &'static str, names: &[Bytes]) -> Vec<Request> {
+    names.iter().map(|name| request![command, name]).collect()
 }
 
 /// Whether an error says that this user may not run the command.

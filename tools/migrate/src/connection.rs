@@ -10,7 +10,7 @@ use flin_resp_client::{self as client, Options};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::Result;
 
 /// How long a server may be silent, as `repl-timeout` of Redis.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,7 +34,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Connects and logs in.
-    pub(crate) fn open(endpoint: &Endpoint) -> Result<Self, Error> {
+    pub(crate) fn open(endpoint: &Endpoint) -> Result<Self> {
         let unavailable = |error| endpoint.broken(error);
         let runtime = Builder::new_current_thread().enable_all().build().map_err(unavailable)?;
         let opening = client::Connection::open(&endpoint.connector, &endpoint.address, OPTIONS);

@@ -6,6 +6,8 @@ use std::io;
 pub(crate) const ACL_RULES: &str = "~* +@read +ping +info +time +select +psync +replconf \
                                     +function|list +command|getkeys +cluster|nodes +cluster|info";
 
+pub(crate) type Result<T = (), E = Error> = std::result::Result<T, E>;
+
 /// Why a migration ends early. A second line of the message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

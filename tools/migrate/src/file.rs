@@ -9,7 +9,7 @@ use flin_rdb::{Event, FileWriter, Flavor, Loss, read_file};
 use crate::client::Client;
 use crate::compare::{self, Ledger};
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::load::{Target, load};
 use crate::monitor::{Monitor, Stage};
 use crate::source::read_all;
@@ -24,7 +24,7 @@ const END_MARK_BYTES: usize = 40;
 ///
 /// # Errors
 /// [`Error`]; keys that were written before it stay.
-pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result<(), Error> {
+pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result {
     require_regular_file(path)?;
     let mut file = BufReader::with_capacity(BUFFER_BYTES, File::open(path).map_err(Error::File)?);
     target.check()?;
@@ -41,7 +41,7 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result<()
 }
 
 /// Fails if anything but the mark of a transfer follows the RDB data.
-fn require_end(file: impl Read) -> Result<(), Error> {
+fn require_end(file: impl Read) -> Result {
     let mut rest = Vec::new();
     file.take(END_MARK_BYTES as u64 + 1).read_to_end(&mut rest).map_err(Error::File)?;
     let is_mark = rest.len() == END_MARK_BYTES && rest.iter().all(u8::is_ascii_hexdigit);
@@ -65,7 +65,7 @@ pub struct FileTarget {
 ///
 /// # Errors
 /// [`Error`]; [`Error::NotEmpty`] if the file exists, unless it is to be replaced.
-pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) -> Result<(), Error> {
+pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) -> Result {
     let path = &target.path;
     if path.exists() {
         require_regular_file(path)?;
@@ -73,10 +73,7 @@ pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) ->
             return Err(Error::NotEmpty(path.display().to_string()));
         }
     }
-    let mut client = Client::connect(source)?;
-    if client.is_cluster()? {
-        return Err(Error::ClusterTarget(source.address.clone()));
-    }
+    let mut client = Client::connect(source)?.require_single()?;
     let path = std::path::absolute(path).map_err(Error::File)?;
     let folder = path.parent().unwrap_or(&path);
     let partial =
@@ -98,7 +95,7 @@ fn write(
     file: &File,
     target: &FileTarget,
     monitor: &Monitor,
-) -> Result<Ledger, Error> {
+) -> Result<Ledger> {
     let output = Uncached { file, bytes: 0 };
     let mut writer = FileWriter::new(output, target.flavor).map_err(Error::File)?;
     let (mut ledger, mut current) = (Ledger::new(), None);
@@ -171,7 +168,7 @@ impl Seek for Uncached<'_> {
 }
 
 /// Pipes do not work: an import reads its file twice, and an export goes back in it.
-fn require_regular_file(path: &Path) -> Result<(), Error> {
+fn require_regular_file(path: &Path) -> Result {
     match path.metadata().map_err(Error::File)?.is_file() {
         true => Ok(()),
         false => Err(Error::File(io::Error::other("it is a folder, pipe or device"))),

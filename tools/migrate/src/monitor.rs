@@ -7,16 +7,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use flin_rdb::Key;
 
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// So many omissions are remembered, in order to name each only once.
 const REMEMBERED_MAX: usize = 1 << 20;
 /// Longer names of keys are shortened in notices.
 const NAME_BYTES_MAX: usize = 256;
 
-/// Shows the progress of a migration, and ends one that follows its source.
+/// Shows the progress of a migration, and ends one that follows its source. The default one drops its notices.
+#[derive(Default)]
 pub struct Monitor {
-    notify: Box<dyn Fn(Notice) + Send + Sync>,
+    notify: Option<Box<dyn Fn(Notice) + Send + Sync>>,
     keys: AtomicU64,
     bytes: AtomicU64,
     state: Mutex<State>,
@@ -39,12 +40,6 @@ pub(crate) struct SourceProgress {
     pub(crate) stage: Stage,
     pub(crate) lag_bytes: u64,
     pub(crate) stale_keys: u64,
-}
-
-impl From<Stage> for SourceProgress {
-    fn from(stage: Stage) -> Self {
-        Self { stage, ..Self::default() }
-    }
 }
 
 /// Something that the user must know.
@@ -117,14 +112,7 @@ pub struct Progress {
 impl Monitor {
     /// A monitor that passes each notice to `notify` at once.
     pub fn new(notify: impl Fn(Notice) + Send + Sync + 'static) -> Self {
-        Self {
-            notify: Box::new(notify),
-            keys: AtomicU64::default(),
-            bytes: AtomicU64::default(),
-            state: Mutex::default(),
-            is_cutting_over: AtomicBool::default(),
-            is_aborted: AtomicBool::default(),
-        }
+        Self { notify: Some(Box::new(notify)), ..Self::default() }
     }
 
     /// The counters now.
@@ -155,7 +143,7 @@ impl Monitor {
         self.is_aborted.store(true, Relaxed);
     }
 
-    pub(crate) fn check_aborted(&self) -> Result<(), Error> {
+    pub(crate) fn check_aborted(&self) -> Result {
         if self.is_aborted.load(Relaxed) { Err(Error::Aborted) } else { Ok(()) }
     }
 
@@ -168,12 +156,18 @@ impl Monitor {
         change(&mut self.state().progress);
     }
 
-    pub(crate) fn set_source(&self, address: &str, progress: impl Into<SourceProgress>) {
-        self.state().sources.insert(address.to_owned(), progress.into());
+    pub(crate) fn set_source_stage(&self, address: &str, stage: Stage) {
+        self.set_source(address, SourceProgress { stage, ..SourceProgress::default() });
+    }
+
+    pub(crate) fn set_source(&self, address: &str, progress: SourceProgress) {
+        self.state().sources.insert(address.to_owned(), progress);
     }
 
     pub(crate) fn notify(&self, notice: Notice) {
-        (self.notify)(notice);
+        if let Some(notify) = &self.notify {
+            notify(notice);
+        }
     }
 
     pub(crate) fn omit_key(&self, key: &Key, reason: &str) {

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::compare::{self, Ledger};
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::follow::Followers;
 use crate::load::{Target, load};
 use crate::monitor::{Monitor, Notice, Stage};
@@ -23,7 +23,7 @@ pub fn copy_server(
     target: &Target,
     method: Method,
     monitor: &Monitor,
-) -> Result<(), Error> {
+) -> Result {
     rights::require(source, method)?;
     let mut client = Client::connect(source)?;
     target.check()?;
@@ -32,10 +32,8 @@ pub fn copy_server(
         return Err(Error::SameServer);
     }
     let before = shards(&mut client)?;
-    let sources: Vec<_> = before
-        .iter()
-        .map(|shard| Endpoint { address: shard.address.clone(), ..source.clone() })
-        .collect();
+    let endpoint = |shard: &Shard| Endpoint { address: shard.address.clone(), ..source.clone() };
+    let sources: Vec<_> = before.iter().map(endpoint).collect();
     let mut healths = Vec::new();
     for source in &sources {
         // Each shard has its own users.
@@ -47,7 +45,7 @@ pub fn copy_server(
         // Only the two shards of a migrating slot know of it.
         shards(&mut client)?;
         healths.push(Health::check(&mut client)?);
-        monitor.set_source(&source.address, Stage::Preparing);
+        monitor.set_source_stage(&source.address, Stage::Preparing);
     }
 
     let abort = |_: &Error| monitor.abort();
@@ -56,11 +54,10 @@ pub fn copy_server(
         let followed = in_parallel(&sources, |source| followers.follow(source).inspect_err(abort));
         followed.and(followers.finish())?;
         require_same_shards(&mut client, &before)?;
-        return if target.compare {
-            compare::followed_server(&sources, target, monitor)
-        } else {
-            Ok(())
-        };
+        if target.compare {
+            compare::followed_server(&sources, target, monitor)?;
+        }
+        return Ok(());
     }
 
     let ledgers = in_parallel(&sources, |source| {
@@ -75,12 +72,12 @@ pub fn copy_server(
     compare::copied_server(&sources, ledgers, is_unwritten, target, monitor)
 }
 
-fn require_same_shards(client: &mut Client, before: &[Shard]) -> Result<(), Error> {
+fn require_same_shards(client: &mut Client, before: &[Shard]) -> Result {
     if before.len() > 1 && shards(client)? != before { Err(Error::Resharding) } else { Ok(()) }
 }
 
 /// Fails if a source may have lost data meanwhile. Returns whether all are known to have had no writes.
-fn check_again(sources: &[Endpoint], before: &[Health]) -> Result<bool, Error> {
+fn check_again(sources: &[Endpoint], before: &[Health]) -> Result<bool> {
     let mut is_unwritten = true;
     for (source, before) in sources.iter().zip(before) {
         is_unwritten &= before.check_again(&mut Client::lazy(source))?;
@@ -89,7 +86,7 @@ fn check_again(sources: &[Endpoint], before: &[Health]) -> Result<bool, Error> {
 }
 
 /// A large key would be deleted while it is read. The ids of Flin's nodes do not tell their cluster.
-fn may_be_same_server(source: &mut Client, target: &mut Client) -> Result<bool, Error> {
+fn may_be_same_server(source: &mut Client, target: &mut Client) -> Result<bool> {
     let id = source.info("server", "run_id")?;
     let has_same_id = id.is_some() && id == target.info("server", "run_id")?;
     Ok(has_same_id || source.is_flin()? && target.is_flin()?)
@@ -101,8 +98,8 @@ fn copy_once(
     target: &Target,
     method: Method,
     monitor: &Monitor,
-) -> Result<Ledger, Error> {
-    monitor.set_source(&source.address, Stage::Copying);
+) -> Result<Ledger> {
+    monitor.set_source_stage(&source.address, Stage::Copying);
     let mut ledger = Ledger::new();
     load(&target.endpoint, monitor, &|_| {}, |write| {
         let mut emit = |event| {
@@ -112,9 +109,8 @@ fn copy_once(
             write(event)
         };
         if method == Method::Snapshot {
-            match Replica::start(source, false)
-                .and_then(|mut replica| replica.read_snapshot(&mut emit))
-            {
+            let replica = Replica::start(source, false);
+            match replica.and_then(|mut replica| replica.read_snapshot(&mut emit)) {
                 Err(Error::NoReplication(reason)) => monitor.notify(Notice::Scanning(reason)),
                 result => return result,
             }

@@ -1,11 +1,9 @@
 //! Joins the threads of a migration.
 
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// All values in their order, or the error that has caused the others.
-pub(crate) fn root_cause<T>(
-    results: impl IntoIterator<Item = Result<T, Error>>,
-) -> Result<Vec<T>, Error> {
+pub(crate) fn root_cause<T>(results: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
     let mut results = Vec::from_iter(results);
     results.sort_by_key(|result| matches!(result, Err(Error::Aborted)));
     results.into_iter().collect()
@@ -14,8 +12,8 @@ pub(crate) fn root_cause<T>(
 /// Runs `task` for each item on a thread of its own, and returns the results in their order.
 pub(crate) fn in_parallel<I: Send, T: Send>(
     items: impl IntoIterator<Item = I>,
-    task: impl Fn(I) -> Result<T, Error> + Sync,
-) -> Result<Vec<T>, Error> {
+    task: impl Fn(I) -> Result<T> + Sync,
+) -> Result<Vec<T>> {
     let task = &task;
     std::thread::scope(|scope| {
         let threads: Vec<_> =

@@ -2,19 +2,19 @@
 
 use std::collections::HashMap;
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::{mem, thread};
+use std::thread;
 
 use bytes::Bytes;
 use flin_rdb::commands::reply;
-use flin_rdb::{Key, request};
+use flin_rdb::{Key, parse_number, request};
 use flin_resp::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::findings::Findings;
 use super::fingerprint::{Clock, Difference, Fingerprint, Fingerprinter, KINDS};
-use crate::client::{Client, SCAN_KEYS, is_forbidden};
+use crate::client::{Client, SCAN_KEYS, for_each_key, is_forbidden};
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::load::load;
 use crate::monitor::Monitor;
 use crate::source::read_all_keys;
@@ -27,7 +27,10 @@ const BATCH_BYTES_GOAL: u64 = 4 << 20;
 /// How far the clocks of the nodes of one cluster may differ.
 const CLOCK_SKEW_MS: u64 = 1_000;
 
-type Expect<'a> = &'a mut dyn FnMut(Fingerprint) -> Result<(), Error>;
+pub(super) type Expect<'a> = &'a mut dyn FnMut(Fingerprint) -> Result;
+
+/// The difference of each key of a batch, whose keys are of one database.
+type Differences = Vec<Option<Difference>>;
 
 pub(super) struct Checker<'a> {
     target: &'a Endpoint,
@@ -35,6 +38,8 @@ pub(super) struct Checker<'a> {
     /// How far the fastest clock of a server may be ahead of ours.
     lead_ms: u64,
     has_exact_expiries: bool,
+    /// The server from which a key that differs only in its details is copied again.
+    mend_from: Option<&'a Endpoint>,
 }
 
 impl<'a> Checker<'a> {
@@ -42,7 +47,7 @@ impl<'a> Checker<'a> {
         sources: &[Endpoint],
         target: &'a Endpoint,
         monitor: &'a Monitor,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self> {
         let (mut lead_ms, mut has_exact_expiries) = (0, true);
         for server in sources.iter().chain([target]) {
             let mut client = Client::lazy(server);
@@ -51,13 +56,14 @@ impl<'a> Checker<'a> {
             let probe = client.call(0, request!["PEXPIRETIME", ""])?;
             has_exact_expiries &= !matches!(probe, Value::Error(reason) if is_forbidden(&reason));
         }
-        Ok(Self { target, monitor, lead_ms: lead_ms + CLOCK_SKEW_MS, has_exact_expiries })
+        lead_ms += CLOCK_SKEW_MS;
+        Ok(Self { target, monitor, lead_ms, has_exact_expiries, mend_from: None })
     }
 
     /// Checks every key that `source` has now. If it `mends`, a key that differs only in its
     /// details is copied again first.
-    pub(super) fn check_server(&self, source: &Endpoint, mends: bool) -> Result<Findings, Error> {
-        self.check(mends.then_some(source), |expect| {
+    pub(super) fn check_server(&self, source: &Endpoint, mends: bool) -> Result<Findings> {
+        Checker { mend_from: mends.then_some(source), ..*self }.check(|expect| {
             let mut printer = Fingerprinter::default();
             read_all_keys(&mut Client::lazy(source), Form::Plain, &mut |event| {
                 let Some(print) = printer.push(&event) else { return Ok(()) };
@@ -68,15 +74,11 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the fingerprints that `source` passes on, except those of keys that were named as omitted.
-    pub(super) fn check(
-        &self,
-        mend_from: Option<&Endpoint>,
-        source: impl FnOnce(Expect<'_>) -> Result<(), Error>,
-    ) -> Result<Findings, Error> {
+    pub(super) fn check(&self, source: impl FnOnce(Expect<'_>) -> Result) -> Result<Findings> {
         thread::scope(|scope| {
             let start_worker = |_| {
                 let (sender, prints) = sync_channel(SCAN_KEYS);
-                (sender, scope.spawn(move || self.work(prints, mend_from)))
+                (sender, scope.spawn(move || self.work(prints)))
             };
             let (senders, workers): (Vec<_>, Vec<_>) = (0..CONNECTIONS).map(start_worker).unzip();
             let result = source(&mut |print| {
@@ -94,11 +96,7 @@ impl<'a> Checker<'a> {
         })
     }
 
-    fn work(
-        &self,
-        prints: Receiver<Fingerprint>,
-        mend_from: Option<&Endpoint>,
-    ) -> Result<Findings, Error> {
+    fn work(&self, prints: Receiver<Fingerprint>) -> Result<Findings> {
         let (mut client, mut findings) = (Client::lazy(self.target), Findings::default());
         let (mut prints, mut batch, mut bytes) = (prints.into_iter().peekable(), Vec::new(), 0);
         while let Some(print) = prints.next() {
@@ -107,47 +105,37 @@ impl<'a> Checker<'a> {
             bytes += print.bytes + print.key.name.len() as u64;
             batch.push(print);
             if ends_database || batch.len() >= SCAN_KEYS || bytes >= BATCH_BYTES_GOAL {
-                self.check_batch(&mut client, &mem::take(&mut batch), mend_from, &mut findings)?;
+                let differences = self.check_batch(&mut client, &batch)?;
+                self.monitor.update(|progress| progress.compared += batch.len() as u64);
+                for (Fingerprint { key, .. }, difference) in batch.drain(..).zip(differences) {
+                    let is_kept = |_: &_| !self.monitor.is_omitted(key.database, &key.name);
+                    findings.set(&key, difference.filter(is_kept));
+                }
                 bytes = 0;
             }
         }
         Ok(findings)
     }
 
-    fn check_batch(
-        &self,
-        client: &mut Client,
-        batch: &[Fingerprint],
-        mend_from: Option<&Endpoint>,
-        findings: &mut Findings,
-    ) -> Result<(), Error> {
-        let mut differences = self.differences(client, batch)?;
+    /// Compares a batch, and once more after it has mended some of its keys.
+    fn check_batch(&self, client: &mut Client, batch: &[Fingerprint]) -> Result<Differences> {
+        let differences = self.differences(client, batch)?;
         let inexact =
             batch.iter().zip(&differences).filter(|(_, one)| **one == Some(Difference::Details));
         let inexact: Vec<_> = inexact.map(|(print, _)| print.key.name.clone()).collect();
-        if let Some(source) = mend_from.filter(|_| !inexact.is_empty()) {
-            let (source, database) = (&mut Client::lazy(source), batch[0].key.database);
-            let keys = scan::describe(source, database, &inexact)?;
-            load(self.target, self.monitor, &|_| {}, |emit| {
-                scan::read_described(source, database, keys, Form::Dump, emit)
-            })?;
-            differences = self.differences(client, batch)?;
-        }
+        let Some(source) = self.mend_from.filter(|_| !inexact.is_empty()) else {
+            return Ok(differences);
+        };
 
-        for (Fingerprint { key, .. }, difference) in batch.iter().zip(differences) {
-            findings
-                .set(key, difference.filter(|_| !self.monitor.is_omitted(key.database, &key.name)));
-        }
-        self.monitor.update(|progress| progress.compared += batch.len() as u64);
-        Ok(())
+        let (source, database) = (&mut Client::lazy(source), batch[0].key.database);
+        let keys = scan::describe(source, database, &inexact)?;
+        load(self.target, self.monitor, &|_| {}, |emit| {
+            scan::read_described(source, database, keys, Form::Dump, emit)
+        })?;
+        self.differences(client, batch)
     }
 
-    /// The difference of each key of a batch, whose keys are of one database.
-    fn differences(
-        &self,
-        client: &mut Client,
-        batch: &[Fingerprint],
-    ) -> Result<Vec<Option<Difference>>, Error> {
+    fn differences(&self, client: &mut Client, batch: &[Fingerprint]) -> Result<Differences> {
         let describe = |print: &Fingerprint| Description {
             name: print.key.name.clone(),
             kind: KINDS[print.kind].to_owned(),
@@ -170,17 +158,15 @@ impl<'a> Checker<'a> {
     }
 
     /// Finds the keys of the target that no shard of the source has.
-    pub(super) fn find_extra_keys(&self, sources: &[Endpoint]) -> Result<Findings, Error> {
+    pub(super) fn find_extra_keys(&self, sources: &[Endpoint]) -> Result<Findings> {
         let mut sources: Vec<_> = sources.iter().map(Client::lazy).collect();
         let mut findings = Findings::default();
-        Client::lazy(self.target).scan(|target, database, names| {
-            let mut names = names.to_vec();
+        Client::lazy(self.target).scan(|target, database, mut names| {
             for source in &mut sources {
                 names = absent(source, database, names)?;
             }
 
-            let requests: Vec<_> = names.iter().map(|name| request!["PEXPIRETIME", name]).collect();
-            let expiries = target.execute(database, &requests)?;
+            let expiries = target.execute(database, &for_each_key("PEXPIRETIME", &names))?;
             let horizon_ms = self.clock().horizon_ms.cast_signed();
             for (name, expiry) in names.into_iter().zip(expiries) {
                 if matches!(expiry, Value::Integer(ms) if ms == -1 || ms > horizon_ms) {
@@ -198,10 +184,10 @@ impl<'a> Checker<'a> {
 }
 
 /// Those of the keys that a server does not have. A shard redirects the keys of other shards.
-fn absent(server: &mut Client, database: u64, names: Vec<Bytes>) -> Result<Vec<Bytes>, Error> {
-    let requests: Vec<_> = names.iter().map(|name| request!["EXISTS", name]).collect();
+fn absent(server: &mut Client, database: u64, names: Vec<Bytes>) -> Result<Vec<Bytes>> {
+    let replies = server.pipeline(database, &for_each_key("EXISTS", &names))?;
     let mut absent = Vec::new();
-    for (name, reply) in names.into_iter().zip(server.pipeline(database, &requests)?) {
+    for (name, reply) in names.into_iter().zip(replies) {
         match reply {
             Value::Error(reason) if is_forbidden(&reason) => {
                 return Err(server.endpoint.refused(reason));
@@ -214,7 +200,7 @@ fn absent(server: &mut Client, database: u64, names: Vec<Bytes>) -> Result<Vec<B
 }
 
 /// A key that the user may not read is not known to differ.
-fn require_rights(server: &Endpoint, print: &Fingerprint) -> Result<(), Error> {
+fn require_rights(server: &Endpoint, print: &Fingerprint) -> Result {
     match &print.failure {
         Some(reason) if is_forbidden(reason) => Err(server.refused(reason)),
         _ => Ok(()),
@@ -223,7 +209,7 @@ fn require_rights(server: &Endpoint, print: &Fingerprint) -> Result<(), Error> {
 
 /// The time in a reply to `TIME`.
 fn unix_ms(reply: Value) -> Option<u64> {
-    let number = |part| str::from_utf8(&reply::string(part)?).ok()?.parse::<u64>().ok();
+    let number = |part| parse_number::<u64>(&reply::string(part)?);
     let [seconds, microseconds] = reply::tuple(reply)?;
     Some(number(seconds)? * 1_000 + number(microseconds)? / 1_000)
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_rdb::Key;
 
 use super::fingerprint::Difference;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::monitor::{Monitor, Notice, key_name};
 
 /// Further keys are only counted.
@@ -56,7 +56,7 @@ impl Findings {
     }
 
     /// Names the keys, and fails if there are any.
-    pub(super) fn report(&self, monitor: &Monitor) -> Result<(), Error> {
+    pub(super) fn report(&self, monitor: &Monitor) -> Result {
         for ((database, name), difference) in &self.named {
             monitor.notify(Notice::Differs(format!("{}: {difference}", key_name(*database, name))));
         }

@@ -66,15 +66,8 @@ fn read(input: &mut impl BufRead) -> io::Result<Option<Fingerprint>> {
 
     let expiry_ms = (expires == 1).then_some(expiry_ms.cast_signed());
     let key = Key { database, name: name.into(), expiry_ms };
-    Ok(Some(Fingerprint {
-        key,
-        kind: kind as usize,
-        bytes,
-        content,
-        details,
-        expiring,
-        failure: None,
-    }))
+    let kind = kind as usize;
+    Ok(Some(Fingerprint { key, kind, bytes, content, details, expiring, failure: None }))
 }
 
 fn numbers<const N: usize>(input: &mut impl Read) -> io::Result<[u64; N]> {

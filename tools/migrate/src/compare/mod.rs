@@ -26,20 +26,16 @@ use flin_rdb::read_file;
 
 use crate::client::is_forbidden;
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::load::Target;
 use crate::monitor::{Monitor, Notice, Progress, Stage};
 use crate::threads::in_parallel;
-use checker::Checker;
+use checker::{Checker, Expect};
 use findings::Findings;
 use fingerprint::{Clock, Difference, Fingerprint, Fingerprinter};
 
 /// Compares after the cut-over, when the source gets no more writes.
-pub(crate) fn followed_server(
-    sources: &[Endpoint],
-    target: &Target,
-    monitor: &Monitor,
-) -> Result<(), Error> {
+pub(crate) fn followed_server(sources: &[Endpoint], target: &Target, monitor: &Monitor) -> Result {
     conclude(monitor, || {
         let checker = Checker::new(sources, &target.endpoint, monitor)?;
         let mut parts = in_parallel(sources, |source| checker.check_server(source, true))?;
@@ -55,10 +51,10 @@ pub(crate) fn followed_server(
 pub(crate) fn copied_server(
     sources: &[Endpoint],
     ledgers: Vec<Ledger>,
-    is_unwritten: impl FnOnce() -> Result<bool, Error>,
+    is_unwritten: impl FnOnce() -> Result<bool>,
     target: &Target,
     monitor: &Monitor,
-) -> Result<(), Error> {
+) -> Result {
     conclude(monitor, || {
         let checker = Checker::new(sources, &target.endpoint, monitor)?;
         let compare_with_now = || {
@@ -84,7 +80,7 @@ pub(crate) fn copied_server(
 
         monitor.update(|progress| progress.compared = 0);
         let findings = Findings::merge(in_parallel(ledgers, |ledger| {
-            checker.check(None, |expect| {
+            checker.check(|expect| {
                 let mut prints = ledger.into_fingerprints().map_err(Error::Ledger)?;
                 prints.try_for_each(|print| expect(print.map_err(Error::Ledger)?))
             })
@@ -96,22 +92,14 @@ pub(crate) fn copied_server(
     })
 }
 
-pub(crate) fn imported_file(
-    file: &mut dyn Read,
-    target: &Endpoint,
-    monitor: &Monitor,
-) -> Result<(), Error> {
+pub(crate) fn imported_file(file: &mut dyn Read, target: &Endpoint, monitor: &Monitor) -> Result {
     conclude(monitor, || {
-        Checker::new(&[], target, monitor)?.check(None, |expect| read_fingerprints(file, expect))
+        Checker::new(&[], target, monitor)?.check(|expect| read_fingerprints(file, expect))
     })
 }
 
 /// Compares an exported file with its ledger, which has the keys in the same order.
-pub(crate) fn exported_file(
-    file: &mut dyn Read,
-    ledger: Ledger,
-    monitor: &Monitor,
-) -> Result<(), Error> {
+pub(crate) fn exported_file(file: &mut dyn Read, ledger: Ledger, monitor: &Monitor) -> Result {
     // Nothing expires in a file.
     const CLOCK: Clock = Clock { horizon_ms: 0, is_exact: true };
     let is_kept = |print: &Fingerprint| !monitor.is_omitted(print.key.database, &print.key.name);
@@ -127,8 +115,7 @@ pub(crate) fn exported_file(
             monitor.update(|progress| progress.compared += 1);
             for print in expected.by_ref() {
                 let print = print.map_err(Error::Ledger)?;
-                if (print.key.database, &print.key.name) == (actual.key.database, &actual.key.name)
-                {
+                if print.key.database == actual.key.database && print.key.name == actual.key.name {
                     findings.set(&print.key, print.difference(Some(&actual), CLOCK));
                     return Ok(());
                 }
@@ -144,19 +131,13 @@ pub(crate) fn exported_file(
     })
 }
 
-fn read_fingerprints(
-    file: &mut dyn Read,
-    visit: &mut dyn FnMut(Fingerprint) -> Result<(), Error>,
-) -> Result<(), Error> {
+fn read_fingerprints(file: &mut dyn Read, visit: Expect<'_>) -> Result {
     let mut printer = Fingerprinter::default();
     read_file(file, |event| printer.push(&event).map_or(Ok(()), &mut *visit))
 }
 
 /// Runs a comparison, and reports what it has found or why it is not possible.
-fn conclude(
-    monitor: &Monitor,
-    compare: impl FnOnce() -> Result<Findings, Error>,
-) -> Result<(), Error> {
+fn conclude(monitor: &Monitor, compare: impl FnOnce() -> Result<Findings>) -> Result {
     monitor.update(|progress| progress.stage = Stage::Comparing);
     let error = match compare() {
         Ok(findings) => return findings.report(monitor),

@@ -7,11 +7,11 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
-use flin_rdb::{Element, Event, request};
+use flin_rdb::{Element, Event, parse_number, request};
 use flin_resp::Value;
 
-use crate::client::{Client, SCAN_KEYS};
-use crate::error::Error;
+use crate::client::{Client, SCAN_KEYS, for_each_key};
+use crate::error::Result;
 use crate::source::scan::{self, Form};
 
 /// About 220,000 years: no real expiry is mistaken for a postponed one.
@@ -61,12 +61,12 @@ impl PostponedExpiries {
     /// Postpones the expiry that a write sets. Its `command` is in lower case.
     pub(super) fn rewrite(&self, command: &[u8], request: &mut Vec<Bytes>) {
         if command == b"hpexpireat"
-            && let Some(ms) = number_at(request, 2)
+            && let Some(ms) = request.get(2).and_then(|ms| parse_number(ms))
         {
             request[2] = self.postpone_field(ms).to_string().into();
         }
         let Some((position, unit_ms)) = time_argument(command, request) else { return };
-        if let Some(time) = number_at(request, position) {
+        if let Some(time) = request.get(position).and_then(|time| parse_number(time)) {
             request[position] = self.postpone(time, unit_ms).to_string().into();
         }
         if command.ends_with(b"expireat") {
@@ -76,7 +76,7 @@ impl PostponedExpiries {
     }
 
     /// Gives all keys and fields of the target their real expiry.
-    pub(super) fn restore(&self, target: &mut Client) -> Result<(), Error> {
+    pub(super) fn restore(&self, target: &mut Client) -> Result {
         let (of_keys, of_fields) = (self.of_keys.load(Relaxed), self.of_fields.load(Relaxed));
         if !of_keys && !of_fields {
             return Ok(());
@@ -84,26 +84,25 @@ impl PostponedExpiries {
         let mut reader = Client::lazy(&target.endpoint);
         target.scan(|target, database, names| {
             if of_fields {
-                restore_fields(&mut reader, target, database, names)?;
+                restore_fields(&mut reader, target, database, &names)?;
             }
             if of_keys {
-                restore_keys(target, database, names)?;
+                restore_keys(target, database, &names)?;
             }
             Ok(())
         })
     }
 }
 
-fn restore_keys(target: &mut Client, database: u64, names: &[Bytes]) -> Result<(), Error> {
-    let reads: Vec<_> = names.iter().map(|name| request!["PEXPIRETIME", name]).collect();
+fn restore_keys(target: &mut Client, database: u64, names: &[Bytes]) -> Result {
+    let expiries = target.execute(database, &for_each_key("PEXPIRETIME", names))?;
     let write = |(name, expiry): (&Bytes, Value)| match expiry {
         Value::Integer(ms) if (DELAY_MS..DELAY_MS + 2 * POSTPONED_MS_MAX).contains(&ms) => {
             Some(request!["PEXPIREAT", name, ms - DELAY_MS])
         }
         _ => None,
     };
-    let writes: Vec<_> =
-        names.iter().zip(target.execute(database, &reads)?).filter_map(write).collect();
+    let writes: Vec<_> = names.iter().zip(expiries).filter_map(write).collect();
     target.execute(database, &writes).map(drop)
 }
 
@@ -112,7 +111,7 @@ fn restore_fields(
     target: &mut Client,
     database: u64,
     names: &[Bytes],
-) -> Result<(), Error> {
+) -> Result {
     let mut hashes = scan::describe(reader, database, names)?;
     hashes.retain(|key| key.kind == "hash");
     let postponed = FIELD_DELAY_MS..FIELD_DELAY_MS + POSTPONED_FIELD_MS_MAX;
@@ -134,10 +133,6 @@ fn restore_fields(
         Ok(())
     })?;
     target.execute(database, &writes).map(drop)
-}
-
-fn number_at<T: std::str::FromStr>(request: &[Bytes], position: usize) -> Option<T> {
-    str::from_utf8(request.get(position)?).ok()?.parse().ok()
 }
 
 /// The position of the expiry in a request, and its unit in milliseconds.

@@ -15,7 +15,7 @@ use flin_rdb::{Event, Key, request};
 
 use crate::client::{Client, info_field};
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::load::{Target, load};
 use crate::monitor::{Monitor, SourceProgress, Stage};
 use crate::source::health::check_link;
@@ -41,19 +41,14 @@ pub(crate) struct Followers<'a> {
 
 impl<'a> Followers<'a> {
     pub(crate) fn new(target: &'a Target, shards: usize, monitor: &'a Monitor) -> Self {
-        Self {
-            target,
-            monitor,
-            expiries: PostponedExpiries::default(),
-            shards,
-            complete: AtomicUsize::new(0),
-        }
+        let (expiries, complete) = Default::default();
+        Self { target, monitor, expiries, shards, complete }
     }
 
     /// Follows one shard until the target has everything of all shards.
-    pub(crate) fn follow(&self, source: &Endpoint) -> Result<(), Error> {
+    pub(crate) fn follow(&self, source: &Endpoint) -> Result {
         let mut replica = Replica::start(source, true)?;
-        self.monitor.set_source(&source.address, Stage::Copying);
+        self.monitor.set_source_stage(&source.address, Stage::Copying);
         let mut replayer = self.load_snapshot(source, &mut replica)?;
         let (mut written_at, mut is_complete) = (Instant::now(), false);
         while !is_complete || self.complete.load(SeqCst) < self.shards {
@@ -86,16 +81,12 @@ impl<'a> Followers<'a> {
     }
 
     /// Lets the keys of the target expire. It is also due after a failure.
-    pub(crate) fn finish(&self) -> Result<(), Error> {
+    pub(crate) fn finish(&self) -> Result {
         self.monitor.update(|progress| progress.stage = Stage::Finishing);
         self.expiries.restore(&mut Client::lazy(&self.target.endpoint))
     }
 
-    fn load_snapshot(
-        &self,
-        source: &Endpoint,
-        replica: &mut Replica,
-    ) -> Result<Replayer<'_>, Error> {
+    fn load_snapshot(&self, source: &Endpoint, replica: &mut Replica) -> Result<Replayer<'_>> {
         let stale = Mutex::new(StaleKeys::default());
         let mark = |key: &Key| {
             stale.lock().unwrap_or_else(PoisonError::into_inner).insert(key.database, &key.name)
@@ -126,7 +117,7 @@ impl<'a> Followers<'a> {
 
     /// Replays at least what the source has executed by now. Returns whether that had writes of
     /// clients, or made keys stale.
-    fn catch_up(&self, replica: &mut Replica, replayer: &mut Replayer<'_>) -> Result<bool, Error> {
+    fn catch_up(&self, replica: &mut Replica, replayer: &mut Replayer<'_>) -> Result<bool> {
         let info = replayer.source.text(request!["INFO", "replication"])?;
         if self.monitor.is_cutting_over() {
             // A replica without its link is quiet, whatever its primary gets.

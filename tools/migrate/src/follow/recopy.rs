@@ -4,11 +4,10 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use flin_rdb::request;
 
 use super::replay::Replayer;
-use crate::client::SCAN_KEYS;
-use crate::error::Error;
+use crate::client::{SCAN_KEYS, for_each_key};
+use crate::error::Result;
 use crate::load::load;
 use crate::monitor::Monitor;
 use crate::source::scan::{self, Description, Form, PIPELINE_BYTES};
@@ -20,8 +19,8 @@ const BATCH_BYTES_MAX: u64 = 32 << 20;
 
 /// Copies some of the keys that are due. What cannot be copied stays stale and is not named,
 /// because it may be gone by the cut-over.
-pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result<(), Error> {
-    let (start, silent) = (Instant::now(), Monitor::new(drop));
+pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
+    let (start, silent) = (Instant::now(), Monitor::default());
     while start.elapsed() < ROUND_TIME {
         let due = replayer.stale.take_due(SCAN_KEYS);
         if due.is_empty() {
@@ -46,7 +45,7 @@ pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result<(), Error> {
 }
 
 /// Copies all stale keys, and the libraries.
-pub(super) fn copy_all(replayer: &mut Replayer<'_>, monitor: &Monitor) -> Result<(), Error> {
+pub(super) fn copy_all(replayer: &mut Replayer<'_>, monitor: &Monitor) -> Result {
     for (database, names) in replayer.stale.take_all() {
         for names in names.chunks(SCAN_KEYS) {
             let keys = scan::describe(&mut replayer.source, database, names)?;
@@ -65,10 +64,9 @@ fn copy(
     names: &[Bytes],
     keys: Vec<Description>,
     monitor: &Monitor,
-) -> Result<(), Error> {
+) -> Result {
     // What the target refuses to delete, it does not have.
-    let deletions: Vec<_> = names.iter().map(|name| request!["DEL", name]).collect();
-    replayer.target.pipeline(database, &deletions)?;
+    replayer.target.pipeline(database, &for_each_key("DEL", names))?;
     load(&replayer.target.endpoint, monitor, &|_| {}, |write| {
         let emit = &mut |event| write(replayer.expiries.postponed(event));
         scan::read_described(&mut replayer.source, database, keys, Form::Dump, emit)

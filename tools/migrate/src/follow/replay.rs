@@ -7,14 +7,14 @@ use std::{mem, thread};
 use bytes::Bytes;
 use flin_acl::{CommandInfo, keys_of};
 use flin_rdb::commands::{Request, reply};
-use flin_rdb::request;
+use flin_rdb::{parse_number, request};
 use flin_resp::Value;
 
 use super::expiry::PostponedExpiries;
 use super::stale::StaleKeys;
 use super::translate::{Step, translate};
 use crate::client::{Client, PAUSE_MAX, concerns_key, transient_error};
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::load::exceeds_limits;
 
 /// A write of several keys is a transaction, for which a pipeline waits. If there is more than one
@@ -66,7 +66,7 @@ impl Write {
 type Pipelines = BTreeMap<u64, Vec<Write>>;
 
 impl Replayer<'_> {
-    pub(super) fn replay(&mut self, requests: Vec<Request>) -> Result<Replayed, Error> {
+    pub(super) fn replay(&mut self, requests: Vec<Request>) -> Result<Replayed> {
         let (mut pipelines, mut replayed) = (Pipelines::new(), Replayed::default());
         for request in requests {
             match &request[0].to_ascii_lowercase()[..] {
@@ -86,12 +86,7 @@ impl Replayer<'_> {
         self.stale.check().map(|()| replayed)
     }
 
-    fn add(
-        &mut self,
-        command: &[u8],
-        request: &Request,
-        pipelines: &mut Pipelines,
-    ) -> Result<(), Error> {
+    fn add(&mut self, command: &[u8], request: &Request, pipelines: &mut Pipelines) -> Result {
         match command {
             // Libraries are copied at the cut-over.
             b"function" => {}
@@ -115,7 +110,7 @@ impl Replayer<'_> {
         Ok(())
     }
 
-    fn add_step(&mut self, mut step: Step, pipelines: &mut Pipelines) -> Result<(), Error> {
+    fn add_step(&mut self, mut step: Step, pipelines: &mut Pipelines) -> Result {
         let request = &mut step.request;
         let command = request[0].to_ascii_lowercase();
         let write = match CommandInfo::of(request) {
@@ -153,14 +148,14 @@ impl Replayer<'_> {
         Ok(())
     }
 
-    fn ask_for_keys(&mut self, request: &Request) -> Result<Vec<Bytes>, Error> {
+    fn ask_for_keys(&mut self, request: &Request) -> Result<Vec<Bytes>> {
         let keys = self.source.call(0, [&request!["COMMAND", "GETKEYS"][..], request].concat())?;
         let keys = reply::list(keys, reply::string).filter(|keys| !keys.is_empty());
         keys.ok_or_else(|| not_replayable(request))
     }
 
     /// Returns whether the target was unavailable.
-    fn send(&mut self, pipelines: Pipelines) -> Result<bool, Error> {
+    fn send(&mut self, pipelines: Pipelines) -> Result<bool> {
         let mut has_failures = false;
         for (database, writes) in pipelines {
             let replies = match self.attempt(database, &writes) {
@@ -179,15 +174,14 @@ impl Replayer<'_> {
             }
             let mut replies = replies.iter();
             for write in writes {
-                let outcome = write.step.as_ref().and_then(|step| Some((step, replies.next()?)));
-                self.track(database, &write, outcome)?;
+                self.track(database, &write, write.step.as_ref().and_then(|_| replies.next()))?;
             }
         }
         Ok(has_failures)
     }
 
     /// Returns the replies to the writes that can be replayed.
-    fn attempt(&mut self, database: u64, writes: &[Write]) -> Result<Vec<Value>, Error> {
+    fn attempt(&mut self, database: u64, writes: &[Write]) -> Result<Vec<Value>> {
         let requests = writes.iter().filter_map(|write| Some(&write.step.as_ref()?.request));
         let transactions = writes.iter().filter(|write| write.keys().count() > 1).count();
         if transactions * WRITES_PER_TRANSACTION <= writes.len() {
@@ -202,15 +196,10 @@ impl Replayer<'_> {
         })
     }
 
-    /// Updates the stale keys after a write, whose `outcome` is its step and reply.
-    fn track(
-        &mut self,
-        database: u64,
-        write: &Write,
-        outcome: Option<(&Step, &Value)>,
-    ) -> Result<(), Error> {
+    /// Updates the stale keys after a write, which has no `reply` if it was not sent or its outcome is unknown.
+    fn track(&mut self, database: u64, write: &Write, reply: Option<&Value>) -> Result {
         let is = |step: &Step, name: &[u8]| step.request[0].eq_ignore_ascii_case(name);
-        let are_stale = match outcome {
+        let are_stale = match write.step.as_ref().zip(reply) {
             Some((_, reply @ Value::Error(reason)))
                 if !concerns_key(reason) && transient_error(reply).is_none() =>
             {
@@ -233,7 +222,7 @@ impl Replayer<'_> {
 }
 
 /// The database that `MOVE` or `COPY` writes to.
-fn other_database(command: &[u8], request: &[Bytes]) -> Result<Option<u64>, Error> {
+fn other_database(command: &[u8], request: &[Bytes]) -> Result<Option<u64>> {
     let position = match command {
         b"move" => Some(2),
         b"copy" => (4..request.len()).rfind(|at| request[at - 1].eq_ignore_ascii_case(b"db")),
@@ -242,14 +231,12 @@ fn other_database(command: &[u8], request: &[Bytes]) -> Result<Option<u64>, Erro
     position.map(|at| database_number(request.get(at))).transpose()
 }
 
-pub(super) fn database_number(text: Option<&Bytes>) -> Result<u64, Error> {
-    let number = text.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
+pub(super) fn database_number(text: Option<&Bytes>) -> Result<u64> {
+    let number = text.and_then(|text| parse_number(text));
     number.ok_or_else(|| Error::Diverged("it sent a malformed database number".to_owned()))
 }
 
 fn not_replayable(request: &Request) -> Error {
-    Error::Diverged(format!(
-        "it executed {}, which cannot be replayed here",
-        request[0].escape_ascii()
-    ))
+    let command = request[0].escape_ascii();
+    Error::Diverged(format!("it executed {command}, which cannot be replayed here"))
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 const BYTES_MAX: usize = 256 << 20;
 const KEY_OVERHEAD_BYTES: usize = 80;
@@ -67,13 +67,9 @@ impl StaleKeys {
     }
 
     /// Fails if a key could not be remembered.
-    pub(super) fn check(&self) -> Result<(), Error> {
-        match self.has_overflowed {
-            true => {
-                Err(Error::Diverged("the writes of too many keys could not be replayed".to_owned()))
-            }
-            false => Ok(()),
-        }
+    pub(super) fn check(&self) -> Result {
+        let reason = "the writes of too many keys could not be replayed";
+        if self.has_overflowed { Err(Error::Diverged(reason.to_owned())) } else { Ok(()) }
     }
 
     /// Up to `count` keys of each database whose pause is over. The caller copies them, or inserts them again.
@@ -91,12 +87,9 @@ impl StaleKeys {
         for (database, names) in &mut self.databases {
             let due = names.iter_mut().filter(|(_, attempts)| attempts.due_round <= due_round);
             let take = |(name, attempts): (&Bytes, &mut Attempts)| {
-                let pause_rounds = (2 * attempts.pause_rounds).clamp(1, PAUSE_ROUNDS_MAX);
-                *attempts = Attempts {
-                    is_copied: true,
-                    due_round: self.round + pause_rounds,
-                    pause_rounds,
-                };
+                attempts.is_copied = true;
+                attempts.pause_rounds = (2 * attempts.pause_rounds).clamp(1, PAUSE_ROUNDS_MAX);
+                attempts.due_round = self.round + attempts.pause_rounds;
                 self.taken.push((*database, name.clone()));
                 name.clone()
             };

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use flin_rdb::commands::Request;
-use flin_rdb::request;
+use flin_rdb::{parse_number, request};
 use flin_resp::Value;
 
 /// A trim that is not complete has removed exactly so many entries.
@@ -190,7 +190,7 @@ fn ids(arguments: &[Bytes]) -> Option<&[Bytes]> {
 /// Splits a count with its items of `width` arguments each from what follows them.
 fn counted(arguments: &[Bytes], width: usize) -> Option<(&[Bytes], &[Bytes])> {
     let (count, rest) = arguments.split_first()?;
-    rest.split_at_checked(str::from_utf8(count).ok()?.parse::<usize>().ok()?.checked_mul(width)?)
+    rest.split_at_checked(parse_number::<usize>(count)?.checked_mul(width)?)
 }
 
 #[cfg(test)]

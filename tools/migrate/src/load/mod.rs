@@ -19,7 +19,7 @@ use flin_resp::Value;
 
 use crate::client::Client;
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::monitor::Monitor;
 use crate::source::scan::{Emit, read_libraries};
 use crate::threads::{join, root_cause};
@@ -42,11 +42,8 @@ pub struct Target {
 
 impl Target {
     /// Checks that it can be written.
-    pub(crate) fn check(&self) -> Result<(), Error> {
-        let mut client = Client::connect(&self.endpoint)?;
-        if client.is_cluster()? {
-            return Err(Error::ClusterTarget(self.endpoint.address.clone()));
-        }
+    pub(crate) fn check(&self) -> Result {
+        let mut client = Client::connect(&self.endpoint)?.require_single()?;
         if !self.replace && !client.databases()?.is_empty() {
             return Err(Error::NotEmpty(self.endpoint.address.clone()));
         }
@@ -54,10 +51,7 @@ impl Target {
     }
 
     /// Checks that no library among what `source` emits would replace another one of the target, unless that is allowed.
-    pub(crate) fn check_libraries(
-        &self,
-        source: impl FnOnce(Emit<'_>) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+    pub(crate) fn check_libraries(&self, source: impl FnOnce(Emit<'_>) -> Result) -> Result {
         let mut own = HashMap::new();
         if !self.replace {
             read_libraries(&mut Client::lazy(&self.endpoint), &mut |event| {
@@ -98,12 +92,14 @@ pub(crate) fn load(
     target: &Endpoint,
     monitor: &Monitor,
     on_omitted: &(dyn Fn(&Key) + Sync),
-    source: impl FnOnce(Emit<'_>) -> Result<(), Error>,
-) -> Result<(), Error> {
+    source: impl FnOnce(Emit<'_>) -> Result,
+) -> Result {
     thread::scope(|scope| {
         let start_worker = |_| {
             let (sender, batches) = sync_channel(1);
-            let worker = scope.spawn(move || Worker::new(target, monitor, on_omitted).run(batches));
+            let worker =
+                Worker { client: Client::lazy(target), monitor, on_omitted, omitted: None };
+            let worker = scope.spawn(move || worker.run(batches));
             (Batcher { sender, pieces: Vec::new(), requests: 0, bytes: 0 }, worker)
         };
         let (batchers, workers): (_, Vec<_>) = (0..CONNECTIONS).map(start_worker).unzip();
@@ -123,7 +119,7 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    fn write(&mut self, event: Event) -> Result<(), Error> {
+    fn write(&mut self, event: Event) -> Result {
         self.monitor.check_aborted()?;
         let mut send = |piece: Piece| self.batchers[connection_of(&piece.key)].push(piece);
         match (event, &mut self.current) {
@@ -140,7 +136,7 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn load_library(&mut self, code: &Bytes) -> Result<(), Error> {
+    fn load_library(&mut self, code: &Bytes) -> Result {
         match self.client.call(0, request!["FUNCTION", "LOAD", "REPLACE", code])? {
             Value::Error(reason) => {
                 self.monitor.omit(format!("library \"{}\": {reason}", shebang(code)));
@@ -165,7 +161,7 @@ struct Batcher {
 }
 
 impl Batcher {
-    fn push(&mut self, piece: Piece) -> Result<(), Error> {
+    fn push(&mut self, piece: Piece) -> Result {
         if self.pieces.first().is_some_and(|first| first.key.database != piece.key.database) {
             self.flush()?;
         }
@@ -179,7 +175,7 @@ impl Batcher {
         Ok(())
     }
 
-    fn flush(&mut self) -> Result<(), Error> {
+    fn flush(&mut self) -> Result {
         (self.requests, self.bytes) = (0, 0);
         self.sender.send(mem::take(&mut self.pieces)).map_err(|_| Error::Aborted)
     }

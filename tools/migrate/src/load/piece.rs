@@ -12,7 +12,7 @@ use flin_rdb::commands::{Request, ValueWriter};
 use flin_rdb::{Element, Key, request};
 use flin_resp::Limits;
 
-use crate::error::Error;
+use crate::error::Result;
 
 // The size of a piece, and of a pipeline.
 pub(super) const BYTES_GOAL: usize = 1 << 20;
@@ -30,7 +30,7 @@ pub(super) struct Piece {
     pub(super) rejection: Option<String>,
 }
 
-type Output<'a> = &'a mut dyn FnMut(Piece) -> Result<(), Error>;
+type Output<'a> = &'a mut dyn FnMut(Piece) -> Result;
 
 #[derive(Default)]
 pub(super) struct Splitter {
@@ -50,7 +50,7 @@ impl Splitter {
         Self { writer: ValueWriter::new(key.name.clone()), key, ..Self::default() }
     }
 
-    pub(super) fn push(&mut self, element: Element, send: Output<'_>) -> Result<(), Error> {
+    pub(super) fn push(&mut self, element: Element, send: Output<'_>) -> Result {
         if self.bytes >= BYTES_GOAL {
             let requests = self.writer.take();
             self.send(requests, false, send)?;
@@ -65,7 +65,7 @@ impl Splitter {
     }
 
     /// Sends the rest. The expiry comes last, so that a key cannot expire between its pieces.
-    pub(super) fn finish(mut self, send: Output<'_>) -> Result<(), Error> {
+    pub(super) fn finish(mut self, send: Output<'_>) -> Result {
         let mut requests = self.writer.take();
         requests.extend(self.key.expiry_ms.map(|ms| request!["PEXPIREAT", self.key.name, ms]));
         self.send(requests, true, send)?;
@@ -75,7 +75,7 @@ impl Splitter {
         }
     }
 
-    fn send(&mut self, requests: Vec<Request>, ends: bool, send: Output<'_>) -> Result<(), Error> {
+    fn send(&mut self, requests: Vec<Request>, ends: bool, send: Output<'_>) -> Result {
         self.bytes = 0;
         if requests.iter().any(|request| exceeds_limits(request)) {
             let mebibytes = Limits::default().bulk_bytes_max >> 20;

@@ -7,28 +7,19 @@ use flin_resp::Value;
 
 use super::piece::Piece;
 use crate::client::{Client, concerns_key, retry, transient_error};
-use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::Result;
 use crate::monitor::Monitor;
 
 pub(super) struct Worker<'a> {
-    client: Client,
-    monitor: &'a Monitor,
-    on_omitted: &'a (dyn Fn(&Key) + Sync),
+    pub(super) client: Client,
+    pub(super) monitor: &'a Monitor,
+    pub(super) on_omitted: &'a (dyn Fn(&Key) + Sync),
     /// The key whose further pieces are dropped.
-    omitted: Option<Key>,
+    pub(super) omitted: Option<Key>,
 }
 
-impl<'a> Worker<'a> {
-    pub(super) fn new(
-        target: &Endpoint,
-        monitor: &'a Monitor,
-        on_omitted: &'a (dyn Fn(&Key) + Sync),
-    ) -> Self {
-        Self { client: Client::lazy(target), monitor, on_omitted, omitted: None }
-    }
-
-    pub(super) fn run(mut self, batches: Receiver<Vec<Piece>>) -> Result<(), Error> {
+impl Worker<'_> {
+    pub(super) fn run(mut self, batches: Receiver<Vec<Piece>>) -> Result {
         for mut pieces in batches {
             pieces.retain(|piece| self.omitted.as_ref() != Some(&piece.key));
             retry(|| self.attempt(&mut pieces)).inspect_err(|_| self.monitor.abort())?;
@@ -37,7 +28,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Sends the pieces, and leaves those that have to be sent again.
-    fn attempt(&mut self, pieces: &mut Vec<Piece>) -> Result<(), Error> {
+    fn attempt(&mut self, pieces: &mut Vec<Piece>) -> Result {
         self.monitor.check_aborted()?;
         let Some(first) = pieces.first() else { return Ok(()) };
         let requests = pieces.iter().flat_map(|piece| &piece.requests);
@@ -58,7 +49,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Why the key cannot be written.
-    fn refusal(&self, piece: &Piece, replies: &[Value]) -> Result<Option<String>, Error> {
+    fn refusal(&self, piece: &Piece, replies: &[Value]) -> Result<Option<String>> {
         for (request, reply) in piece.requests.iter().zip(replies) {
             match reply {
                 Value::Error(reason) if !concerns_key(reason) => {
@@ -80,12 +71,7 @@ impl<'a> Worker<'a> {
         Ok(piece.rejection.clone())
     }
 
-    fn settle(
-        &mut self,
-        piece: &Piece,
-        replies: &[Value],
-        refusal: Option<String>,
-    ) -> Result<(), Error> {
+    fn settle(&mut self, piece: &Piece, replies: &[Value], refusal: Option<String>) -> Result {
         let key = &piece.key;
         let Some(reason) = refusal else {
             self.name_lost_details(piece, replies);

@@ -10,7 +10,7 @@ use flin_resp::Value;
 
 use super::scan::{Description, Emit, Form, read_described};
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::threads::{join, root_cause};
 
 #[derive(Default)]
@@ -21,23 +21,20 @@ struct Page {
 }
 
 /// Version 0.1.0 does not have the command, and a user may lack the right to it.
-pub(super) fn is_available(client: &mut Client) -> Result<bool, Error> {
+pub(super) fn is_available(client: &mut Client) -> Result<bool> {
     Ok(client.is_flin()? && !client.call(0, request!["EXPORT", "0"])?.is_error())
 }
 
 /// Emits all keys. A thread fetches the next page meanwhile.
-pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result<(), Error> {
+pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result {
     let (sender, pages) = sync_channel(1);
     let mut fetching = Client::lazy(&client.endpoint);
-    let fetch = move || {
-        fetching.walk(
-            |cursor| request!["EXPORT", cursor],
-            parse,
-            |_, database, page| sender.send((database, page)).map_err(|_| Error::Aborted),
-        )
+    let request = |cursor: Bytes| request!["EXPORT", cursor];
+    let send = move |_: &mut Client, database, page| {
+        sender.send((database, page)).map_err(|_| Error::Aborted)
     };
     thread::scope(|scope| {
-        let fetcher = scope.spawn(fetch);
+        let fetcher = scope.spawn(move || fetching.walk(request, parse, send));
         let emitted = pages.into_iter().try_for_each(|(database, page)| {
             for (name, expiry_ms, value) in page.strings {
                 let key = Event::Key(Key { database, name, expiry_ms });

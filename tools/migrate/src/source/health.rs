@@ -4,7 +4,7 @@ use flin_rdb::request;
 
 use crate::client::{Client, info_field};
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::Result;
 
 /// The state of a source at one moment.
 #[derive(Debug)]
@@ -17,16 +17,15 @@ pub(crate) struct Health {
 
 impl Health {
     /// Fails if the server would answer reads without having its data.
-    pub(crate) fn check(client: &mut Client) -> Result<Self, Error> {
+    pub(crate) fn check(client: &mut Client) -> Result<Self> {
         if client.is_flin()? {
             return Ok(Self { run_id: None, write_counters: None });
         }
         let info = client.text(request!["INFO"])?;
         let field = |name| info_field(&info, name);
         if [field("loading"), field("async_loading")].contains(&Some("1")) {
-            return Err(client
-                .endpoint
-                .incomplete("it is loading\ntry again when it has finished"));
+            let reason = "it is loading\ntry again when it has finished";
+            return Err(client.endpoint.incomplete(reason));
         }
         check_link(&client.endpoint, &info)?;
         if field("cluster_enabled") == Some("1") {
@@ -48,7 +47,7 @@ impl Health {
 
     /// As [`Health::check`], and also fails after a restart, which ends a scan early.
     /// Returns whether the server is known to have had no writes since this state.
-    pub(crate) fn check_again(&self, client: &mut Client) -> Result<bool, Error> {
+    pub(crate) fn check_again(&self, client: &mut Client) -> Result<bool> {
         let now = Self::check(client)?;
         if now.run_id != self.run_id {
             return Err(client.endpoint.incomplete("it has restarted meanwhile\ncopy again"));
@@ -58,7 +57,7 @@ impl Health {
 }
 
 /// Fails if `info` is that of a replica that does not get the writes of its primary.
-pub(crate) fn check_link(source: &Endpoint, info: &str) -> Result<(), Error> {
+pub(crate) fn check_link(source: &Endpoint, info: &str) -> Result {
     if info_field(info, "master_link_status").is_none_or(|status| status == "up") {
         return Ok(());
     }

@@ -9,7 +9,7 @@ pub(crate) mod scan;
 pub(crate) mod shards;
 
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::Result;
 use scan::{Emit, Form};
 
 /// How a server is read.
@@ -24,12 +24,12 @@ pub enum Method {
 }
 
 /// Emits all libraries and keys of a server, key by key.
-pub(crate) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result<(), Error> {
+pub(crate) fn read_all(client: &mut Client, emit: Emit<'_>) -> Result {
     scan::read_libraries(client, emit)?;
     read_all_keys(client, Form::Dump, emit)
 }
 
-pub(crate) fn read_all_keys(client: &mut Client, form: Form, emit: Emit<'_>) -> Result<(), Error> {
+pub(crate) fn read_all_keys(client: &mut Client, form: Form, emit: Emit<'_>) -> Result {
     if export::is_available(client)? {
         export::read_all(client, form, emit)
     } else {

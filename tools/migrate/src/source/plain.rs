@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use flin_rdb::commands::{Request, reply};
-use flin_rdb::{Element, request};
+use flin_rdb::{Element, parse_number, request};
 use flin_resp::Value;
 
 /// The request for all elements, if the type has one.
@@ -20,9 +20,7 @@ pub(super) fn request(kind: &str, name: &Bytes) -> Option<Request> {
 pub(super) fn elements(kind: &str, reply: Value) -> Option<Vec<Element>> {
     let strings = reply::list(reply, reply::string)?;
     let pairs = strings.as_chunks().0.iter().cloned();
-    let scored = |[member, score]: [Bytes; 2]| {
-        Some(Element::Scored(member, str::from_utf8(&score).ok()?.parse().ok()?))
-    };
+    let scored = |[member, score]: [Bytes; 2]| Some(Element::Scored(member, parse_number(&score)?));
     let field = |[name, value]: [Bytes; 2]| Element::Field { name, value, expiry_ms: None };
     match kind {
         "list" => Some(strings.into_iter().map(Element::Item).collect()),

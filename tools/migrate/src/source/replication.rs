@@ -10,7 +10,7 @@ use flin_resp::RequestDecoder;
 use crate::client::retry;
 use crate::connection::{Connection, REDIS_LIMITS, TIMEOUT};
 use crate::endpoint::Endpoint;
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// How long [`Replica::next_writes`] waits for the first one.
 const POLL_TIME: Duration = Duration::from_millis(100);
@@ -32,7 +32,7 @@ pub(crate) struct Replica {
 
 impl Replica {
     /// Asks for a snapshot, and for the writes after it if it `follows`.
-    pub(crate) fn start(source: &Endpoint, follows: bool) -> Result<Self, Error> {
+    pub(crate) fn start(source: &Endpoint, follows: bool) -> Result<Self> {
         let mut connection = Connection::open(source)?;
         // Proxies close the connection instead of refusing.
         let reply = handshake(&mut connection, follows, &request!["PSYNC", "?", "-1"])
@@ -58,10 +58,7 @@ impl Replica {
         })
     }
 
-    pub(crate) fn read_snapshot(
-        &mut self,
-        emit: impl FnMut(Event) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+    pub(crate) fn read_snapshot(&mut self, emit: impl FnMut(Event) -> Result) -> Result {
         let broken = |error| self.source.unavailable(format!("{error}\n{BUFFER_HINT}"));
         let header = line(&mut self.connection).map_err(broken)?;
         if !header.starts_with('$') {
@@ -83,7 +80,7 @@ impl Replica {
     }
 
     /// Acknowledges the earlier requests, and returns those that have arrived since.
-    pub(crate) fn next_writes(&mut self) -> Result<Vec<Request>, Error> {
+    pub(crate) fn next_writes(&mut self) -> Result<Vec<Request>> {
         let acknowledged = self.connection.send(&request!["REPLCONF", "ACK", self.offset]);
         let buffered = self.decode()?;
         if !buffered.is_empty() {
@@ -98,7 +95,7 @@ impl Replica {
         self.decode()
     }
 
-    fn decode(&mut self) -> Result<Vec<Request>, Error> {
+    fn decode(&mut self) -> Result<Vec<Request>> {
         let (input, mut requests) = (self.connection.input(), Vec::new());
         while requests.len() < REQUESTS_MAX {
             let before = input.len();
@@ -113,7 +110,7 @@ impl Replica {
     }
 
     /// Continues on a new connection, from the backlog of the source.
-    fn resume(&mut self) -> Result<(), Error> {
+    fn resume(&mut self) -> Result {
         self.connection = Connection::open(&self.source)?;
         let psync =
             request!["PSYNC", bytes::Bytes::from(self.replication_id.clone()), self.offset + 1];

@@ -8,29 +8,28 @@ use flin_rdb::commands::{Request, reply};
 use flin_resp::Value;
 
 use super::Method;
-use crate::client::{Client, info_field};
+use crate::client::{Client, info_databases, info_field};
 use crate::endpoint::Endpoint;
-use crate::error::{ACL_RULES, Error};
+use crate::error::{ACL_RULES, Result};
 use crate::monitor::{Monitor, Notice};
 
 /// Whether a follower needs these depends on writes that are yet to come. `TYPE` stands for all reads.
 const FOLLOWER_MAY_NEED: [&str; 4] = ["TYPE", "SELECT", "COMMAND GETKEYS", "FUNCTION LIST"];
 
 /// Fails if the user may not run a command without which this source cannot be copied.
-pub(crate) fn require(source: &Endpoint, method: Method) -> Result<(), Error> {
+pub(crate) fn require(source: &Endpoint, method: Method) -> Result {
     let mut client = Client::lazy(source);
-    let text = |reply| reply::string(reply).map(|text| String::from_utf8_lossy(&text).into_owned());
-    let server = text(client.attempt(0, [&probe("INFO server")])?.remove(0)).unwrap_or_default();
+    let mut info = |command| -> Result<String> {
+        let reply = client.attempt(0, [&probe(command)])?.remove(0);
+        Ok(String::from_utf8_lossy(&reply::string(reply).unwrap_or_default()).into_owned())
+    };
     // Flin is the source of exports, which need other rights.
-    if info_field(&server, "flin_version").is_some() {
+    if info_field(&info("INFO server")?, "flin_version").is_some() {
         return Ok(());
     }
 
-    let info = text(client.attempt(0, [&probe("INFO")])?.remove(0)).unwrap_or_default();
-    match complaint(&mut client, &needed(&info, method)) {
-        Some(reason) => Err(source.refused(reason)),
-        None => Ok(()),
-    }
+    let commands = needed(&info("INFO")?, method);
+    complaint(&mut client, &commands).map_or(Ok(()), |reason| Err(source.refused(reason)))
 }
 
 /// Tells at the start what could otherwise end a follower hours later.
@@ -45,8 +44,7 @@ pub(crate) fn warn_follower(client: &mut Client, monitor: &Monitor) {
 fn needed(info: &str, method: Method) -> Vec<&'static str> {
     let is_cluster = info_field(info, "cluster_enabled") == Some("1");
     let has_libraries = info_field(info, "number_of_libraries").is_some_and(|count| count != "0");
-    let database = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse::<u64>().ok();
-    let last_database = info.lines().filter_map(database).max();
+    let last_database = info_databases(info).max();
     let scans_keys = method == Method::Scan && last_database.is_some();
     let commands = [
         ("PING", true),

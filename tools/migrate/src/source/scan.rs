@@ -9,8 +9,8 @@ use flin_rdb::{Element, Event, Key, read_payload, request};
 use flin_resp::Value;
 
 use super::plain;
-use crate::client::Client;
-use crate::error::Error;
+use crate::client::{Client, for_each_key};
+use crate::error::{Error, Result};
 
 /// The size of the replies to one pipeline. Larger collections are read in pages.
 pub(crate) const PIPELINE_BYTES: u64 = 4 << 20;
@@ -18,7 +18,7 @@ pub(crate) const PIPELINE_BYTES: u64 = 4 << 20;
 const UNKNOWN_BYTES: u64 = 256 << 10;
 const DECODED_BYTES_MAX: usize = 64 << 20;
 
-pub(crate) type Emit<'a> = &'a mut dyn FnMut(Event) -> Result<(), Error>;
+pub(crate) type Emit<'a> = &'a mut dyn FnMut(Event) -> Result;
 
 /// How small collections are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,11 +30,11 @@ pub(crate) enum Form {
 }
 
 /// Emits all keys, and how many the server hides from the user.
-pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result<(), Error> {
+pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Result {
     let mut listed = BTreeMap::<u64, u64>::new();
     client.scan(|client, database, names| {
         *listed.entry(database).or_default() += names.len() as u64;
-        let keys = describe(client, database, names)?;
+        let keys = describe(client, database, &names)?;
         read_described(client, database, keys, form, emit)
     })?;
     if !may_hide_keys(client)? {
@@ -51,11 +51,11 @@ pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Resul
 }
 
 /// Flin lists only the keys that the user's patterns match. A pattern that matches the empty name matches all others too.
-fn may_hide_keys(client: &mut Client) -> Result<bool, Error> {
+fn may_hide_keys(client: &mut Client) -> Result<bool> {
     Ok(client.is_flin()? && client.call(0, request!["TYPE", ""])?.is_error())
 }
 
-pub(crate) fn read_libraries(client: &mut Client, emit: Emit<'_>) -> Result<(), Error> {
+pub(crate) fn read_libraries(client: &mut Client, emit: Emit<'_>) -> Result {
     let code = |library| reply::string(reply::field(&reply::items(library)?, "library_code")?);
     let libraries = match client.call(0, request!["FUNCTION", "LIST", "WITHCODE"])? {
         // Redis 6 has none.
@@ -76,11 +76,22 @@ pub(crate) fn read_described(
     mut keys: Vec<Description>,
     form: Form,
     emit: Emit<'_>,
-) -> Result<(), Error> {
+) -> Result {
     let Some(first) = keys.first() else { return Ok(()) };
     let has_expire_time = !client.call(database, request!["PEXPIRETIME", first.name])?.is_error();
     strings_first(&mut keys);
-    KeyReader { client, database, form, has_expire_time, emit }.read_in_batches(keys)
+
+    let mut reader = KeyReader { client, database, form, has_expire_time, emit };
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for key in keys {
+        bytes += key.bytes;
+        batch.push(key);
+        if bytes >= PIPELINE_BYTES {
+            reader.read(&batch)?;
+            (batch, bytes) = (Vec::new(), 0);
+        }
+    }
+    reader.read(&batch)
 }
 
 pub(crate) struct Description {
@@ -94,9 +105,8 @@ pub(crate) fn describe(
     client: &mut Client,
     database: u64,
     names: &[Bytes],
-) -> Result<Vec<Description>, Error> {
-    let requests: Vec<_> = names.iter().map(|name| request!["TYPE", name]).collect();
-    let kinds = client.execute(database, &requests)?;
+) -> Result<Vec<Description>> {
+    let kinds = client.execute(database, &for_each_key("TYPE", names))?;
     let describe = |(name, kind): (&Bytes, _)| {
         let kind = reply::string(kind).unwrap_or_default().escape_ascii().to_string();
         Description { name: name.clone(), kind, bytes: 0 }
@@ -121,6 +131,9 @@ fn strings_first(keys: &mut [Description]) {
     keys.sort_by_key(|key| key.kind != "string");
 }
 
+/// The elements of a key, if it can be read whole; none if it does not exist.
+type Whole = Option<Vec<Element>>;
+
 struct KeyReader<'a> {
     client: &'a mut Client,
     database: u64,
@@ -131,20 +144,7 @@ struct KeyReader<'a> {
 }
 
 impl KeyReader<'_> {
-    fn read_in_batches(&mut self, keys: Vec<Description>) -> Result<(), Error> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
-        for key in keys {
-            bytes += key.bytes;
-            batch.push(key);
-            if bytes >= PIPELINE_BYTES {
-                self.read(&batch)?;
-                (batch, bytes) = (Vec::new(), 0);
-            }
-        }
-        self.read(&batch)
-    }
-
-    fn read(&mut self, keys: &[Description]) -> Result<(), Error> {
+    fn read(&mut self, keys: &[Description]) -> Result {
         let values = self.fetch(keys)?;
         let (command, base_ms) = match self.has_expire_time {
             true => ("PEXPIRETIME", 0),
@@ -160,11 +160,8 @@ impl KeyReader<'_> {
                 (_, Value::Integer(ms @ 0..)) => Some(base_ms.saturating_add(ms)),
                 _ => None,
             };
-            (self.emit)(Event::Key(Key {
-                database: self.database,
-                name: key.name.clone(),
-                expiry_ms,
-            }))?;
+            let (database, name) = (self.database, key.name.clone());
+            (self.emit)(Event::Key(Key { database, name, expiry_ms }))?;
             match self.read_value(key, value) {
                 Ok(()) => {}
                 Err(Stop::Unreadable(reason)) => (self.emit)(Event::Unsupported(reason))?,
@@ -175,8 +172,7 @@ impl KeyReader<'_> {
         Ok(())
     }
 
-    /// The elements of each key that can be read whole; none if it does not exist.
-    fn fetch(&mut self, keys: &[Description]) -> Result<Vec<Option<Vec<Element>>>, Error> {
+    fn fetch(&mut self, keys: &[Description]) -> Result<Vec<Whole>> {
         let form = self.form;
         let request = |key: &Description| {
             let whole = match form {
@@ -202,27 +198,20 @@ impl KeyReader<'_> {
         Ok(values)
     }
 
-    fn add_field_expiries(
-        &mut self,
-        keys: &[Description],
-        values: &mut [Option<Vec<Element>>],
-    ) -> Result<(), Error> {
-        let (requests, hashes): (Vec<_>, Vec<_>) = keys
-            .iter()
-            .zip(values)
-            .filter_map(|(key, value)| {
-                Some((plain::expiry_request(&key.name, value.as_ref()?)?, value))
-            })
-            .unzip();
-        for (hash, reply) in hashes.into_iter().zip(self.client.pipeline(self.database, &requests)?)
-        {
+    fn add_field_expiries(&mut self, keys: &[Description], values: &mut [Whole]) -> Result {
+        let hashes = keys.iter().zip(values).filter_map(|(key, value)| {
+            Some((plain::expiry_request(&key.name, value.as_ref()?)?, value))
+        });
+        let (requests, hashes): (Vec<_>, Vec<_>) = hashes.unzip();
+        let replies = self.client.pipeline(self.database, &requests)?;
+        for (hash, reply) in hashes.into_iter().zip(replies) {
             *hash = hash.take().and_then(|fields| plain::with_expiries(fields, reply));
         }
         Ok(())
     }
 
     /// Pages also serve where `DUMP` is refused or has a newer format.
-    fn read_value(&mut self, key: &Description, whole: Option<Vec<Element>>) -> Result<(), Stop> {
+    fn read_value(&mut self, key: &Description, whole: Whole) -> Result<(), Stop> {
         match whole {
             Some(elements) => elements.into_iter().try_for_each(|element| self.emit(element)),
             None => ValueReader::read(self, key.name.clone(), &key.kind),

@@ -3,7 +3,7 @@
 use flin_rdb::request;
 
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// A server with a part of the keys.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,7 +13,7 @@ pub(crate) struct Shard {
 }
 
 /// The shards of the client's cluster. A single server is its own only shard.
-pub(crate) fn shards(client: &mut Client) -> Result<Vec<Shard>, Error> {
+pub(crate) fn shards(client: &mut Client) -> Result<Vec<Shard>> {
     let address = client.endpoint.address.clone();
     if !client.is_cluster()? {
         return Ok(vec![Shard { address, slots: String::new() }]);
