@@ -11,9 +11,8 @@ use flin_dispatch::keyspace::OperationError;
 use flin_dispatch::keyspace::reply::parse;
 use serde_json::json;
 
-use super::ConsoleSlot;
-use super::call::Call;
 use super::error::{ApiError, ApiResult};
+use super::{Console, ConsoleSlot};
 use crate::listener::Origin;
 
 /// The routes of the HTTP port below `/backlog`.
@@ -31,7 +30,7 @@ async fn of_queue(
     Path(queue): Path<String>,
     headers: HeaderMap,
 ) -> ApiResult<Response> {
-    let (call, queue) = (authenticate(&slot, &origin, &headers)?, Bytes::from(queue));
+    let (call, queue) = (Console::of(&slot)?.authenticate(&origin, &headers)?, Bytes::from(queue));
     call.check(&[b"q.len", &queue])?;
     let lengths = call.console.reader.keyspace()?.queues().read(&queue, QueueRead::Lengths).await?;
     let QueueLengths { ready, leased, delayed, dead } = parse(lengths)?;
@@ -46,22 +45,16 @@ async fn of_group(
     Path((topic, group)): Path<(String, String)>,
     headers: HeaderMap,
 ) -> ApiResult<Response> {
-    let (call, topic) = (authenticate(&slot, &origin, &headers)?, Bytes::from(topic));
+    let (call, topic) = (Console::of(&slot)?.authenticate(&origin, &headers)?, Bytes::from(topic));
     call.check(&[b"t.group", &topic, group.as_bytes()])?;
     let topics = call.console.reader.keyspace()?.topics();
     let backlog: u64 = match topics.groups(&topic, Some(group.into())).await {
         Err(OperationError::Refused(Refusal::NoGroup)) => {
-            let found = topics.describe(&topic).await?.ok_or(Refusal::NoTopic)?;
+            let found =
+                topics.describe(&topic).await?.ok_or(ApiError::invalid(Refusal::NoTopic))?;
             found.shards.iter().map(|(_, shard)| shard.entries).sum()
         }
         groups => groups?.iter().flat_map(|group| &group.lags).sum(),
     };
     call.console.respond("application/json", json!({ "backlog": backlog }).to_string().into())
-}
-
-fn authenticate(slot: &ConsoleSlot, origin: &Origin, headers: &HeaderMap) -> ApiResult<Call> {
-    let console = slot.get().ok_or_else(|| ApiError::unavailable("the node is starting"))?.clone();
-    let (auth, now_ms) = (&console.node.auth, console.reader.now_ms());
-    let (login, is_anonymous) = console.sessions.authenticate(auth, origin, headers, now_ms)?;
-    Ok(Call { console, login, is_anonymous })
 }

@@ -7,6 +7,7 @@ use flin_data::database::Database;
 use serde::Deserialize;
 
 use super::Console;
+use super::catalog::Row;
 use super::error::{ApiError, ApiResult};
 use super::text::{Text, text};
 use crate::auth::{Login, RequestContext};
@@ -60,7 +61,7 @@ impl Call {
     pub(super) fn stored_key(&self, target: &Target) -> ApiResult<Bytes> {
         let database = self.select(target.database)?;
         let key = database.key(&target.name.0);
-        database.check(&key)?;
+        database.check(&key).map_err(ApiError::invalid)?;
         Ok(key)
     }
 
@@ -84,15 +85,10 @@ impl Listing {
     const ROWS: usize = 50;
 
     /// The rows of the page, and how many match in all.
-    pub(super) fn page<T>(
-        &self,
-        rows: impl Iterator<Item = T>,
-        name: impl Fn(&T) -> &Bytes,
-    ) -> (Vec<T>, usize) {
+    pub(super) fn page<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> (Vec<&'r Row>, usize) {
         let filter = text(&self.filter.0).to_lowercase();
-        let matches =
-            |row: &T| filter.is_empty() || text(name(row)).to_lowercase().contains(&filter);
-        let rows: Vec<T> = rows.filter(matches).collect();
+        let matches = |name| filter.is_empty() || text(name).to_lowercase().contains(&filter);
+        let rows: Vec<_> = rows.filter(|row| matches(&row.name)).collect();
         let total = rows.len();
         (rows.into_iter().skip(self.offset).take(Self::ROWS).collect(), total)
     }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::call::Call;
-use super::error::ApiResult;
+use super::error::{ApiError, ApiResult};
 use super::history::Window;
 use crate::grpc::admin::Administration as _;
 
@@ -35,7 +35,7 @@ pub(super) fn session(call: &Call) -> Value {
 
 pub(super) async fn overview(call: &Call) -> ApiResult {
     call.check(OBSERVE)?;
-    let cluster = call.console.node.admin.get_cluster().await?;
+    let cluster = call.console.node.admin.get_cluster().await.map_err(ApiError::unavailable)?;
     Ok(json!({ "problems": problems(&cluster), "hints": cluster.hints(), "cluster": cluster }))
 }
 
@@ -48,7 +48,8 @@ fn problems(cluster: &Cluster) -> Vec<Problem> {
 
 pub(super) async fn partitions(call: &Call) -> ApiResult {
     call.check(OBSERVE)?;
-    Ok(json!(call.console.node.admin.list_partitions().await?.partitions))
+    let list = call.console.node.admin.list_partitions().await.map_err(ApiError::unavailable)?;
+    Ok(json!(list.partitions))
 }
 
 pub(super) async fn backlog(call: &Call) -> ApiResult {

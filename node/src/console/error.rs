@@ -4,13 +4,11 @@ use std::fmt::Display;
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use flin_data::operation::Refusal;
 use flin_dispatch::keyspace::OperationError;
 use flin_groups::routing::requests::RequestError;
 use serde_json::json;
 
 use crate::auth::{Denied, HeaderError, LoginError};
-use crate::grpc::admin::AdminError;
 
 pub(super) type ApiResult<T = serde_json::Value> = Result<T, ApiError>;
 
@@ -64,7 +62,7 @@ impl IntoResponse for ApiError {
 impl From<OperationError> for ApiError {
     fn from(error: OperationError) -> Self {
         match error {
-            OperationError::Refused(refusal) => refusal.into(),
+            OperationError::Refused(refusal) => ApiError::invalid(refusal),
             OperationError::Failed { error: RequestError::Unknown(words), is_write: true } => {
                 let words = format!("this may or may not have been done; look first: {words}");
                 ApiError::new(StatusCode::GATEWAY_TIMEOUT, words)
@@ -74,18 +72,6 @@ impl From<OperationError> for ApiError {
             }
             OperationError::Failed { error, .. } => ApiError::unavailable(error),
         }
-    }
-}
-
-impl From<Refusal> for ApiError {
-    fn from(refusal: Refusal) -> Self {
-        ApiError::invalid(refusal)
-    }
-}
-
-impl From<AdminError> for ApiError {
-    fn from(error: AdminError) -> Self {
-        ApiError::unavailable(error)
     }
 }
 

@@ -44,6 +44,7 @@ struct Sample {
     rows: Vec<u64>,
 }
 
+#[derive(Default)]
 struct Series {
     step_seconds: u64,
     steps: VecDeque<Sample>,
@@ -53,11 +54,7 @@ struct Series {
 
 impl Default for History {
     fn default() -> Self {
-        let series = |step_seconds| Series {
-            step_seconds,
-            steps: VecDeque::new(),
-            open: Default::default(),
-        };
+        let series = |step_seconds| Series { step_seconds, ..Series::default() };
         History(Mutex::new([2, 96].map(series)))
     }
 }
@@ -71,8 +68,7 @@ impl History {
             seconds.tick().await;
             let sample = Sample::take(&admin.cluster_view, admin.clock.monotonic_ms());
             let sample = Sample { time_ms: admin.clock.now().0, ..sample };
-            let mut all = lock(&self.0);
-            all.iter_mut().for_each(|series| series.add(&sample));
+            lock(&self.0).iter_mut().for_each(|series| series.add(&sample));
         }
     }
 

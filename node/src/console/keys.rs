@@ -28,6 +28,9 @@ const SKIPPED_PAGES_MAX: usize = 100;
 /// The most strings of a reply.
 const STRINGS_MAX: usize = 2_000;
 
+/// Keys and folders, by name.
+type KeyPage = Page<Bytes, BrowseRow>;
+
 #[derive(Deserialize)]
 pub(super) struct BrowseRequest {
     #[serde(default)]
@@ -90,11 +93,7 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
 
 /// The first page with rows that the user sees, and its gaps. The position of the next page is derived from such a row,
 /// because any other would be the name of a forbidden key.
-async fn visible_page(
-    call: &Call,
-    partitions: u16,
-    mut browse: Browse,
-) -> (Page<Bytes, BrowseRow>, Vec<String>) {
+async fn visible_page(call: &Call, partitions: u16, mut browse: Browse) -> (KeyPage, Vec<String>) {
     let (reader, user, mut gaps) = (&call.console.reader, call.login.user(), Gaps::default());
     for _ in 0..SKIPPED_PAGES_MAX {
         let _turn = call.console.scans.acquire().await;
@@ -130,7 +129,7 @@ async fn read_page(
     reader: &Reader,
     partition: PartitionId,
     browse: &Browse,
-) -> ReadResult<Page<Bytes, BrowseRow>> {
+) -> ReadResult<KeyPage> {
     let read = Read::Database(DatabaseRead::Browse(Box::new(browse.clone())));
     let BrowsePage { next, rows } = reader.scan(partition, read).await?.parse()?;
     Ok(Page { items: rows.into_iter().map(|row| (row.name.clone(), row)).collect(), next })
@@ -161,12 +160,8 @@ async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
     let keyspace = reader.keyspace()?;
     let read =
         |command| reader.limited(&key, async { Ok(keyspace.call(command, Vec::new()).await) });
-    let changed = || {
-        ApiError::new(
-            StatusCode::CONFLICT,
-            "somebody has changed the value meanwhile, so yours was not saved",
-        )
-    };
+    let conflict = "somebody has changed the value meanwhile, so yours was not saved";
+    let changed = || ApiError::new(StatusCode::CONFLICT, conflict);
 
     let mut watched = Vec::new();
     if let Some(Expected { words, value }) = &request.expected {

@@ -51,7 +51,7 @@ use crate::metrics::Metrics;
 use crate::settings::Secret;
 use crate::transport::peers::Peers;
 use call::Call;
-use catalog::{Catalog, CatalogService};
+use catalog::Catalog;
 use error::{ApiError, ApiResult};
 use history::History;
 use reader::Reader;
@@ -115,8 +115,12 @@ impl Console {
     }
 
     /// The catalog over gRPC.
-    pub(crate) fn catalog_service(&self) -> CatalogServer<CatalogService> {
-        CatalogServer::new(CatalogService(self.catalog.clone()))
+    pub(crate) fn catalog_service(&self) -> CatalogServer<Catalog> {
+        CatalogServer::from_arc(self.catalog.clone())
+    }
+
+    fn of(slot: &ConsoleSlot) -> ApiResult<Arc<Console>> {
+        slot.get().cloned().ok_or_else(|| ApiError::unavailable("the node is starting"))
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -147,22 +151,19 @@ async fn serve(
     body: Body,
 ) -> ApiResult<Response> {
     origin::check_same_origin(&headers)?;
-    let console = slot.get().ok_or_else(|| ApiError::unavailable("the node is starting"))?;
-    let (sessions, auth) = (&console.sessions, &console.node.auth);
+    let console = Console::of(&slot)?;
     match name.as_str() {
         "login" => {
             let credentials = parse(&receive(body, LOGIN_BYTES_MAX).await?)?;
-            return sessions.log_in(auth, &origin, &headers, credentials, console.reader.now_ms());
+            return console.log_in(&origin, &headers, credentials);
         }
-        "logout" => return Ok(sessions.log_out()),
+        "logout" => return Ok(console.sessions.log_out()),
         _ => {}
     }
-    let (login, is_anonymous) =
-        sessions.authenticate(auth, &origin, &headers, console.reader.now_ms())?;
-    let admitted = timeout(ADMISSION_TIME, console.calls.acquire()).await;
+    let call = console.authenticate(&origin, &headers)?;
+    let admitted = timeout(ADMISSION_TIME, call.console.calls.acquire()).await;
     let _permit = admitted.map_err(|_| ApiError::unavailable("the console is busy"))?;
-    let body = receive(body, REQUEST_BYTES_MAX).await?;
-    dispatch(&Call { console: console.clone(), login, is_anonymous }, &name, &body).await
+    dispatch(&call, &name, &receive(body, REQUEST_BYTES_MAX).await?).await
 }
 
 async fn dispatch(call: &Call, name: &str, body: &[u8]) -> ApiResult<Response> {

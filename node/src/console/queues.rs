@@ -64,7 +64,7 @@ pub(super) struct PurgeRequest {
 
 pub(super) async fn list(call: &Call, listing: Listing) -> Value {
     let snapshot = call.console.catalog.snapshot().await;
-    let (rows, total) = listing.page(snapshot.queues(&call.login), |row| &row.name);
+    let (rows, total) = listing.page(snapshot.queues(&call.login));
     let rows: Vec<_> = rows.into_iter().map(|row| row.queue_backlog()).collect();
     json!({ "rows": rows, "total": total, "gaps": snapshot.gaps })
 }
@@ -148,19 +148,19 @@ pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
 }
 
 pub(super) async fn message(call: &Call, request: MessageRequest) -> ApiResult {
-    Ok(to_json(&load(call, &request).await?, request.shard, call.console.reader.now_ms()))
+    Ok(to_json(&request.load(call).await?, request.shard, call.console.reader.now_ms()))
 }
 
 pub(super) async fn download(call: &Call, request: MessageRequest) -> ApiResult<Bytes> {
-    Ok(load(call, &request).await?.payload.unwrap_or_default())
+    Ok(request.load(call).await?.payload.unwrap_or_default())
 }
 
 pub(super) async fn redrive_one(call: &Call, request: MessageRequest) -> ApiResult {
-    change_dead(call, "q.redrive", &request, QueueWrite::RedriveOne { id: request.id()? }).await
+    request.change_dead(call, "q.redrive", QueueWrite::RedriveOne { id: request.id()? }).await
 }
 
 pub(super) async fn remove_one(call: &Call, request: MessageRequest) -> ApiResult {
-    change_dead(call, "q.purge", &request, QueueWrite::RemoveDead { id: request.id()? }).await
+    request.change_dead(call, "q.purge", QueueWrite::RemoveDead { id: request.id()? }).await
 }
 
 pub(super) async fn purge(call: &Call, request: PurgeRequest) -> ApiResult {
@@ -174,34 +174,29 @@ pub(super) async fn purge(call: &Call, request: PurgeRequest) -> ApiResult {
     Ok(json!({ "removed": parse::<u64>(removed)? }))
 }
 
-async fn change_dead(
-    call: &Call,
-    command: &str,
-    request: &MessageRequest,
-    write: QueueWrite,
-) -> ApiResult {
-    let key = queue_shard_key(&request.queue_key(call, command).await?, request.shard);
-    call.audit(command, &request.queue.name.0);
-    let keyspace = call.console.reader.keyspace()?;
-    match keyspace.write(Write::Queue { key: key.clone(), write }).await? {
-        Reply::Int(1) => Ok(json!({})),
-        Reply::Int(-1) => {
-            Err(ApiError::invalid("its time to live is over, so it cannot run again"))
-        }
-        _ => Err(ApiError::not_found("the message is not dead any more")),
-    }
-}
-
-async fn load(call: &Call, request: &MessageRequest) -> ApiResult<MessageDescription> {
-    let (key, id) = (request.queue_key(call, "q.len").await?, request.id()?);
-    let reply = inspect(&call.console.reader, &key, request.shard, Inspection::Message { id });
-    let gone = || ApiError::not_found("the message is not in the queue any more");
-    let message = parse::<Option<MessageDescription>>(reply.await?)?.ok_or_else(gone)?;
-    call.key_for(command_to_see(message.state), &request.queue)?;
-    Ok(message)
-}
-
 impl MessageRequest {
+    async fn change_dead(&self, call: &Call, command: &str, write: QueueWrite) -> ApiResult {
+        let key = queue_shard_key(&self.queue_key(call, command).await?, self.shard);
+        call.audit(command, &self.queue.name.0);
+        let keyspace = call.console.reader.keyspace()?;
+        match keyspace.write(Write::Queue { key, write }).await? {
+            Reply::Int(1) => Ok(json!({})),
+            Reply::Int(-1) => {
+                Err(ApiError::invalid("its time to live is over, so it cannot run again"))
+            }
+            _ => Err(ApiError::not_found("the message is not dead any more")),
+        }
+    }
+
+    async fn load(&self, call: &Call) -> ApiResult<MessageDescription> {
+        let (key, id) = (self.queue_key(call, "q.len").await?, self.id()?);
+        let reply = inspect(&call.console.reader, &key, self.shard, Inspection::Message { id });
+        let gone = || ApiError::not_found("the message is not in the queue any more");
+        let message = parse::<Option<MessageDescription>>(reply.await?)?.ok_or_else(gone)?;
+        call.key_for(command_to_see(message.state), &self.queue)?;
+        Ok(message)
+    }
+
     fn id(&self) -> ApiResult<u64> {
         self.id.parse().map_err(|_| ApiError::invalid("the id of a message is a number"))
     }
@@ -241,10 +236,8 @@ fn command_to_see(state: MessageState) -> &'static str {
 
 fn parse_cursor(text: &str) -> Option<(u32, MessagePosition)> {
     let [shard, order, id] = text.split('.').collect::<Vec<_>>()[..] else { return None };
-    Some((
-        shard.parse().ok()?,
-        MessagePosition { order: order.parse().ok()?, id: id.parse().ok()? },
-    ))
+    let position = MessagePosition { order: order.parse().ok()?, id: id.parse().ok()? };
+    Some((shard.parse().ok()?, position))
 }
 
 async fn settings(reader: &Reader, queue: &Bytes) -> ReadResult<QueueSettings> {

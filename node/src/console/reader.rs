@@ -87,28 +87,23 @@ pub(super) async fn few_at_a_time<F: Future>(reads: Vec<F>) -> Vec<F::Output> {
 #[derive(Clone, Default)]
 pub(super) struct Gaps {
     failed: usize,
-    first_reason: String,
+    first_reason: Option<String>,
 }
 
 impl Gaps {
     /// The value of `result`; an error becomes a gap.
     pub(super) fn note<T>(&mut self, result: ReadResult<T>) -> Option<T> {
-        let error = match result {
-            Ok(value) => return Some(value),
-            Err(error) => error,
-        };
-        if self.failed == 0 {
-            self.first_reason = error.reason();
+        if let Err(error) = &result {
+            self.first_reason.get_or_insert_with(|| error.reason());
+            self.failed += 1;
         }
-        self.failed += 1;
-        None
+        result.ok()
     }
 
     /// No sentence, or one that names the first gap and counts the others.
     pub(super) fn sentences(&self) -> Vec<String> {
-        let reason = &self.first_reason;
+        let Some(reason) = &self.first_reason else { return Vec::new() };
         match self.failed {
-            0 => Vec::new(),
             1 => vec![format!("A part is missing: {reason}.")],
             parts => vec![format!("{parts} parts are missing. The first: {reason}.")],
         }

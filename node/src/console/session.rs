@@ -16,9 +16,11 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use ring::hmac;
 use serde::Deserialize;
 
+use super::Console;
+use super::call::Call;
 use super::error::{ApiError, ApiResult};
 use super::origin::{check_host, header};
-use crate::auth::{Auth, Client, DEFAULT_USER, Login, LoginError};
+use crate::auth::{Client, DEFAULT_USER, Login, LoginError};
 use crate::listener::Origin;
 use crate::settings::Secret;
 
@@ -45,6 +47,59 @@ struct Session {
     user: String,
 }
 
+impl Console {
+    /// Checks a password, and responds with the cookie.
+    pub(super) fn log_in(
+        &self,
+        origin: &Origin,
+        headers: &HeaderMap,
+        Credentials { user, password }: Credentials,
+    ) -> ApiResult<Response> {
+        let user = if user.is_empty() { DEFAULT_USER.to_owned() } else { user };
+        let expires_ms = self.reader.now_ms() + LIFETIME_SECONDS * 1_000;
+        let login =
+            Login::new(&self.node.auth, user.as_bytes(), password.as_bytes(), client(origin))?;
+        self.check_unprotected(&login, headers)?;
+        login.record_login();
+        let password = PasswordHash::of(password.as_bytes());
+        let token = self.sessions.seal(&Session { expires_ms, password, user });
+        let is_secure = !origin.is_plain || header(headers, "x-forwarded-proto") == Some("https");
+        Ok(self.sessions.set_cookie(&token, LIFETIME_SECONDS, is_secure))
+    }
+
+    /// Finds the user of a request.
+    pub(super) fn authenticate(
+        self: Arc<Self>,
+        origin: &Origin,
+        headers: &HeaderMap,
+    ) -> ApiResult<Call> {
+        let (auth, client, now_ms) = (&self.node.auth, client(origin), self.reader.now_ms());
+        let session = self.sessions.token(headers).and_then(|it| self.sessions.open(it, now_ms));
+        let resumed = session.map(|it| Login::resume(auth, &it.user, it.password, client));
+        let (login, is_anonymous) = match resumed {
+            Some(Ok(login)) => (login, false),
+            Some(Err(stale @ LoginError::Stale)) => return Err(stale.into()),
+            _ if headers.contains_key(AUTHORIZATION) => {
+                (Login::from_headers(auth, headers, client).inspect(Login::record_login)?, false)
+            }
+            _ => {
+                let missing = || ApiError::new(StatusCode::UNAUTHORIZED, "log in first");
+                (Login::anonymous(auth, client).ok_or_else(missing)?, true)
+            }
+        };
+        self.check_unprotected(&login, headers)?;
+        Ok(Call { console: self, login, is_anonymous })
+    }
+
+    /// A user without a password is protected only by the name of the host.
+    fn check_unprotected(&self, login: &Login, headers: &HeaderMap) -> ApiResult<()> {
+        match self.node.auth.account(login.name().as_bytes()) {
+            Some(account) if account.user.needs_password() => Ok(()),
+            _ => check_host(headers),
+        }
+    }
+}
+
 impl Sessions {
     pub(super) fn new(cluster_id: ClusterId, peer_secret: Option<Secret>) -> Sessions {
         let random = || Secret::new(hex::encode(rand::random::<[u8; 32]>()));
@@ -54,57 +109,9 @@ impl Sessions {
         }
     }
 
-    /// Checks a password, and responds with the cookie.
-    pub(super) fn log_in(
-        &self,
-        auth: &Arc<Auth>,
-        origin: &Origin,
-        headers: &HeaderMap,
-        Credentials { user, password }: Credentials,
-        now_ms: u64,
-    ) -> ApiResult<Response> {
-        let user = if user.is_empty() { DEFAULT_USER.to_owned() } else { user };
-        let login = Login::new(auth, user.as_bytes(), password.as_bytes(), client(origin))?;
-        check_unprotected(auth, &login, headers)?;
-        login.record_login();
-        let password = PasswordHash::of(password.as_bytes());
-        let token =
-            self.seal(&Session { expires_ms: now_ms + LIFETIME_SECONDS * 1_000, password, user });
-        let is_secure = !origin.is_plain || header(headers, "x-forwarded-proto") == Some("https");
-        Ok(self.set_cookie(&token, LIFETIME_SECONDS, is_secure))
-    }
-
     /// Responds with the order to delete the cookie.
     pub(super) fn log_out(&self) -> Response {
         self.set_cookie("", 0, false)
-    }
-
-    /// The user of a request, and whether it has shown no credentials.
-    pub(super) fn authenticate(
-        &self,
-        auth: &Arc<Auth>,
-        origin: &Origin,
-        headers: &HeaderMap,
-        now_ms: u64,
-    ) -> ApiResult<(Login, bool)> {
-        let client = client(origin);
-        let session = self.token(headers).and_then(|token| self.open(token, now_ms));
-        let resumed = session.map(|it| Login::resume(auth, &it.user, it.password, client));
-        let (login, is_anonymous) = match resumed {
-            Some(Ok(login)) => (login, false),
-            Some(Err(stale @ LoginError::Stale)) => return Err(stale.into()),
-            _ if headers.contains_key(AUTHORIZATION) => {
-                let login = Login::from_headers(auth, headers, client)?;
-                login.record_login();
-                (login, false)
-            }
-            _ => {
-                let missing = || ApiError::new(StatusCode::UNAUTHORIZED, "log in first");
-                (Login::anonymous(auth, client).ok_or_else(missing)?, true)
-            }
-        };
-        check_unprotected(auth, &login, headers)?;
-        Ok((login, is_anonymous))
     }
 
     fn set_cookie(&self, token: &str, seconds: u64, is_secure: bool) -> Response {
@@ -134,12 +141,9 @@ impl Sessions {
         let mut content =
             [&expires_ms.to_be_bytes(), password.as_bytes(), user.as_bytes()].concat();
         let (key, nonce) = (self.keys().next().expect("the secret has a value"), rand::random());
-        key.seal_in_place_append_tag(
-            Nonce::assume_unique_for_key(nonce),
-            Aad::empty(),
-            &mut content,
-        )
-        .expect("the content is short");
+        let unique = Nonce::assume_unique_for_key(nonce);
+        key.seal_in_place_append_tag(unique, Aad::empty(), &mut content)
+            .expect("the content is short");
         BASE64_URL_SAFE_NO_PAD.encode([&nonce[..], &content].concat())
     }
 
@@ -161,14 +165,6 @@ impl Sessions {
 
 fn client(origin: &Origin) -> Client {
     Client { protocol: "console", address: origin.address }
-}
-
-/// A user without a password is protected only by the name of the host.
-fn check_unprotected(auth: &Auth, login: &Login, headers: &HeaderMap) -> ApiResult<()> {
-    match auth.account(login.name().as_bytes()) {
-        Some(account) if account.user.needs_password() => Ok(()),
-        _ => check_host(headers),
-    }
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ struct Position(EntryId, u32);
 
 pub(super) async fn list(call: &Call, listing: Listing) -> Value {
     let snapshot = call.console.catalog.snapshot().await;
-    let (rows, total) = listing.page(snapshot.topics(&call.login), |row| &row.name);
+    let (rows, total) = listing.page(snapshot.topics(&call.login));
     let rows = rows.into_iter().map(|row| {
         json!({
             "database": row.database,

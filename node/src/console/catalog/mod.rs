@@ -17,7 +17,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Response, Status};
 
-pub(super) use snapshot::Snapshot;
+pub(super) use snapshot::{Row, Snapshot};
 
 use super::reader::Reader;
 use crate::auth::{HeaderError, Login};
@@ -34,7 +34,7 @@ const BACKLOG_ROWS_MAX: u32 = 1_000;
 
 /// The last snapshot, and the demand for the next.
 #[derive(Default)]
-pub(super) struct Catalog {
+pub(crate) struct Catalog {
     latest: watch::Sender<Arc<Snapshot>>,
     demand: Notify,
 }
@@ -69,16 +69,14 @@ impl Catalog {
 }
 
 /// `flin.admin.v1.Catalog`.
-pub(crate) struct CatalogService(pub(super) Arc<Catalog>);
-
 #[tonic::async_trait]
-impl CatalogRpc for CatalogService {
+impl CatalogRpc for Catalog {
     async fn get_backlog(
         &self,
         request: Request<GetBacklogRequest>,
     ) -> Result<Response<Backlog>, Status> {
         let login = request.extensions().get::<Login>().ok_or(HeaderError::Missing)?;
         let count = request.get_ref().count.min(BACKLOG_ROWS_MAX) as usize;
-        Ok(Response::new(self.0.snapshot().await.backlog(login, count)))
+        Ok(Response::new(self.snapshot().await.backlog(login, count)))
     }
 }

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::Kind;
-use flin_data::operation::split_shard;
+use flin_data::operation::{Kind, split_shard};
 use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};
 
 use super::bullmq;
@@ -58,7 +57,8 @@ impl Snapshot {
         let (mut queues, mut topics): (Vec<_>, Vec<_>) =
             fold_shards(&inventory.keys).partition(|row| row.kind == Kind::Queue);
         let (mut gaps, mut reads) = (inventory.gaps.clone(), 0);
-        let has_all_of_bullmq = add_bullmq(reader, &topics, &mut queues, &mut gaps).await;
+        let (of_bullmq, has_all_of_bullmq) = bullmq_queues(reader, &topics, &mut gaps).await;
+        queues.extend(of_bullmq);
         queues.sort_by_key(|row| Reverse((row.counts[3], row.counts[0])));
         for row in &mut topics {
             let is_topic = row.kind == Kind::Topic;
@@ -87,10 +87,7 @@ impl Snapshot {
     }
 
     /// The queues that `login` may count.
-    pub(in crate::console) fn queues<'s>(
-        &'s self,
-        login: &'s Login,
-    ) -> impl Iterator<Item = &'s Row> {
+    pub(in crate::console) fn queues(&self, login: &Login) -> impl Iterator<Item = &Row> {
         self.queues.iter().filter(|row| match row.kind {
             Kind::Queue => row.allows(login, "q.len"),
             _ => row.may_select(login) && bullmq::may_count(login, &row.name),
@@ -98,10 +95,7 @@ impl Snapshot {
     }
 
     /// The topics and streams that `login` may count.
-    pub(in crate::console) fn topics<'s>(
-        &'s self,
-        login: &'s Login,
-    ) -> impl Iterator<Item = &'s Row> {
+    pub(in crate::console) fn topics(&self, login: &Login) -> impl Iterator<Item = &Row> {
         self.topics.iter().filter(|row| row.allows(login, "t.info"))
     }
 
@@ -120,15 +114,8 @@ impl Snapshot {
 impl Row {
     fn new(key: Bytes, kind: Kind) -> Row {
         let (database, name) = Database::split(&key);
-        Row {
-            key,
-            database: database.number(),
-            name,
-            kind,
-            shards: 0,
-            counts: [0; 4],
-            groups: None,
-        }
+        let database = database.number();
+        Row { key, database, name, kind, shards: 0, counts: [0; 4], groups: None }
     }
 
     /// Whether `login` may select its database and run `command` on it.
@@ -161,21 +148,17 @@ impl Row {
     }
 }
 
-/// Adds the queues of BullMQ whose events are among `streams`. Returns whether it has looked at all of them.
-async fn add_bullmq(
-    reader: &Reader,
-    streams: &[Row],
-    queues: &mut Vec<Row>,
-    gaps: &mut Gaps,
-) -> bool {
+/// The queues of BullMQ whose events are among `streams`, and whether it has looked at all of them.
+async fn bullmq_queues(reader: &Reader, streams: &[Row], gaps: &mut Gaps) -> (Vec<Row>, bool) {
     let streams = streams.iter().filter(|row| row.kind == Kind::Stream);
     let prefixes = Vec::from_iter(streams.filter_map(|row| bullmq::prefix_of(&row.key)));
+    let mut queues = Vec::new();
     for key in prefixes.iter().take(bullmq::QUEUES_MAX) {
         if let Some(Some(counts)) = gaps.note(bullmq::count(reader, key).await) {
             queues.push(Row { counts, ..Row::new(key.clone(), Kind::Stream) });
         }
     }
-    prefixes.len() <= bullmq::QUEUES_MAX
+    (queues, prefixes.len() <= bullmq::QUEUES_MAX)
 }
 
 /// Adds the counts of shards to those of their queue or topic. The first shard of a queue is the queue itself.
