@@ -12,14 +12,8 @@ export type Listing<Row> = Gaps & { rows: Row[]; total: number };
 export type Session = { user: string; isAnonymous: boolean; node: string; version: string };
 export type QueueBacklog = Target & Record<MessageState, number> & { bullmq: boolean };
 export type MessageState = "ready" | "leased" | "delayed" | "dead";
-export type GroupBacklog = {
-  database: number;
-  topic: string;
-  name: string;
-  members: number;
-  lag: number;
-  lagMs: number;
-};
+export type ConsumerGroup = { name: string; members: number; lag: number; lagMs: number };
+export type GroupBacklog = ConsumerGroup & { database: number; topic: string };
 
 /** `Member`, `Partition`, `RaftGroup`, `Handover` and `Cluster` are the messages of admin.proto. */
 export type Member = {
@@ -39,26 +33,16 @@ export type Member = {
   p99Us: number;
   connections: number;
 };
-export type Partition = {
+type Replicated = { leader: number; nodes: number[]; healthy: number; bytes: number };
+export type Partition = Replicated & {
   partition: number;
-  leader: number;
-  nodes: number[];
-  healthy: number;
-  bytes: number;
   adding: number;
   removing: number;
   readsPerSecond: number;
   writesPerSecond: number;
   raftGroup: number;
 };
-export type RaftGroup = {
-  id: number;
-  partitions: number[];
-  nodes: number[];
-  leader: number;
-  healthy: number;
-  bytes: number;
-};
+export type RaftGroup = Replicated & { id: number; partitions: number[] };
 export type Handover = { source: number; target: number; partitions: number[]; isMerge: boolean };
 export type Cluster = {
   partitions: number;
@@ -136,7 +120,15 @@ export async function download(name: string, request: object): Promise<Blob> {
   return (await post(name, request)).blob();
 }
 
+/** A command without its key. */
+export type Words = [verb: string, ...rest: (string | number)[]];
+
 /** The request that runs a Redis command on the key `target`. */
-export function command({ database, name }: Target, verb: string, ...rest: (string | number)[]) {
+export function command({ database, name }: Target, ...[verb, ...rest]: Words) {
   return { database, words: [verb, name, ...rest.map(String)] };
+}
+
+/** Runs a Redis command once. */
+export function run(target: Target, ...words: Words): Promise<unknown> {
+  return call("key/command", command(target, ...words));
 }

@@ -1,10 +1,10 @@
 // The frame of all pages: login, navigation, and the page that the URL names.
 
-import type { ComponentType, JSX } from "preact";
+import type { ComponentType } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { call, LOGGED_OUT, type Session } from "./api";
 import { useAction } from "./components/forms";
-import { Heading } from "./components/layout";
+import { Button, Heading, type Tab, Tabs } from "./components/layout";
 import { Loaded } from "./components/notices";
 import { Name } from "./components/text";
 import { ClientsPage } from "./pages/clients";
@@ -35,7 +35,7 @@ const SECTIONS: [string, Record<string, ComponentType<{ route: Route }>>][] = [
   ["Users", { users: UsersPage }],
 ];
 
-export function App(): JSX.Element {
+export function App() {
   const session = usePolled<Session>("session");
   useEffect(() => {
     addEventListener(LOGGED_OUT, session.reload);
@@ -55,13 +55,16 @@ export function App(): JSX.Element {
   );
 }
 
-function Frame({ session, onLogout }: { session: Session; onLogout: () => void }): JSX.Element {
+function Frame({ session, onLogout }: { session: Session; onLogout: () => void }) {
   const route = useRoute();
   const [isPaused, setPaused] = useState(false);
   const logout = useAction(() => call("logout").then(onLogout));
   const main = useRef<HTMLElement>(null);
   const current = SECTIONS.find(([, pages]) => Object.hasOwn(pages, route.page));
   const Page = current?.[1][route.page] ?? NotFound;
+  const menu = SECTIONS.map(
+    ([label, pages]): Tab => [label, href(Object.keys(pages)[0] ?? ""), label === current?.[0]],
+  );
   const view = JSON.stringify([route.page, route.target]);
   // As after a page load, the keyboard and screen readers go on at the new content.
   useEffect(() => {
@@ -75,26 +78,14 @@ function Frame({ session, onLogout }: { session: Session; onLogout: () => void }
         <a class="brand" href={href("")}>
           <img src="icon.svg" alt="" width={24} height={24} /> Flin
         </a>
-        <nav aria-label="Pages">
-          {SECTIONS.map(([label, pages]) => (
-            <a
-              key={label}
-              href={href(Object.keys(pages)[0] ?? "")}
-              aria-current={label === current?.[0] ? "page" : undefined}
-            >
-              {label}
-            </a>
-          ))}
-        </nav>
+        <Tabs label="Pages" tabs={menu} asMenu />
         <div class="session">
-          <button type="button" class="link" onClick={() => setPaused(!isPaused)}>
-            {isPaused ? "Resume updates" : "Pause updates"}
-          </button>
-          {!session.isAnonymous && (
-            <button type="button" class="link" onClick={() => logout.run()}>
-              Log out
-            </button>
-          )}
+          <Button
+            label={isPaused ? "Resume updates" : "Pause updates"}
+            kind="link"
+            onClick={() => setPaused(!isPaused)}
+          />
+          {!session.isAnonymous && <Button label="Log out" kind="link" onClick={logout.run} />}
           <span class="muted">
             <Name text={session.user} /> on {session.node}
           </span>
@@ -108,6 +99,6 @@ function Frame({ session, onLogout }: { session: Session; onLogout: () => void }
   );
 }
 
-function NotFound(): JSX.Element {
+function NotFound() {
   return <Heading title="No such page" detail="Choose one from the navigation." />;
 }

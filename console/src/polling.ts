@@ -63,26 +63,22 @@ export function usePolled<Reply>(name: string, request: object = {}, options: Op
 /** Calls `poll`, and again after the pause that it returns or when it is hurried. */
 class Loop {
   hasEnded = false;
-  private wake = () => {};
+  hurry = () => {};
 
   constructor(poll: () => Promise<number | undefined>) {
     void this.run(poll);
   }
 
-  hurry(): void {
-    this.wake();
-  }
-
   end(): void {
     this.hasEnded = true;
-    this.wake();
+    this.hurry();
   }
 
   private async run(poll: () => Promise<number | undefined>): Promise<void> {
     const sleep = (ms: number) => new Promise((wake) => setTimeout(wake, ms));
     while (!this.hasEnded) {
       const hurried = new Promise<void>((wake) => {
-        this.wake = wake;
+        this.hurry = wake;
       });
       const began = performance.now();
       const pauseMs = await poll();

@@ -1,23 +1,21 @@
 // The load over time: lines for the cluster, and a heat map of its partitions.
 
-import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { History, Step } from "../api";
 import { count, duration, timeOfDay } from "../format";
 import type { Route } from "../route";
-import { Tabs } from "./layout";
+import { type Tab, Tabs } from "./layout";
 
 export function windowOf(route: Route): string {
   return route.get("window") === "hours" ? "hours" : "minutes";
 }
 
-export function WindowTabs({ route }: { route: Route }): JSX.Element {
-  const tab = (label: string, window: string) => ({
-    label,
-    href: route.with({ window }),
-    isCurrent: windowOf(route) === window,
-  });
-  return <Tabs label="Time window" tabs={[tab("5 minutes", "minutes"), tab("4 hours", "hours")]} />;
+export function WindowTabs({ route }: { route: Route }) {
+  const tabs: Tab[] = [
+    ["5 minutes", route.with({ window: "minutes" }), windowOf(route) === "minutes"],
+    ["4 hours", route.with({ window: "hours" }), windowOf(route) === "hours"],
+  ];
+  return <Tabs label="Time window" tabs={tabs} />;
 }
 
 /** The steps that are drawn: all that there are, but enough that a young node's few are no blocks. */
@@ -25,7 +23,7 @@ function columnsOf(history: History): number {
   return Math.max(history.steps.length, history.stepsMax / 5);
 }
 
-function TimeAxis({ history }: { history: History }): JSX.Element {
+function TimeAxis({ history }: { history: History }) {
   return (
     <div class="axis">
       <span>{duration(columnsOf(history) * history.stepSeconds * 1_000)} ago</span>
@@ -36,13 +34,9 @@ function TimeAxis({ history }: { history: History }): JSX.Element {
 
 type Line = { name: string; value: (step: Step) => number };
 
-export function LineChart(props: {
-  title: string;
-  history: History;
-  lines: Line[];
-  format: (value: number) => string;
-}): JSX.Element {
-  const { title, history, lines, format } = props;
+type LineChartProps = { title: string; history: History; lines: Line[]; format: (value: number) => string };
+
+export function LineChart({ title, history, lines, format }: LineChartProps) {
   const columns = columnsOf(history);
   const highest = Math.max(0, ...lines.flatMap((line) => history.steps.map(line.value)));
   const points = ({ value }: Line) =>
@@ -78,7 +72,7 @@ export function LineChart(props: {
 }
 
 /** One row for each partition, or for several; one column for each step. */
-export function HeatMap({ history }: { history: History }): JSX.Element {
+export function HeatMap({ history }: { history: History }) {
   const canvas = useRef<HTMLCanvasElement>(null);
   const [pointed, setPointed] = useState("");
   const { steps, partitions, partitionsPerRow } = history;

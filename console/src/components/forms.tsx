@@ -4,44 +4,31 @@ import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 import { sentence } from "../format";
 import { go, type Route } from "../route";
+import { Button } from "./layout";
 import { Notice } from "./notices";
 
 export type Values = Record<string, string>;
 
-type FieldProps = {
+type Attributes = "min" | "max" | "step" | "required" | "maxLength" | "autocomplete";
+
+type FieldProps = Pick<JSX.IntrinsicElements["input"], Attributes> & {
   label: string;
   name: string;
   initial?: string | number;
   multiline?: boolean;
-} & Pick<
-  JSX.IntrinsicElements["input"],
-  "min" | "max" | "step" | "required" | "maxLength" | "autocomplete"
-> & {
-    type?: "text" | "number" | "password" | "search" | "datetime-local";
-    size?: number;
-  };
+  type?: "text" | "number" | "password" | "search" | "datetime-local";
+  size?: number;
+};
 
-export function Field({ label, initial, multiline, ...attributes }: FieldProps): JSX.Element {
-  const id = useId();
+export function Field({ label, name, initial, multiline, ...attributes }: FieldProps) {
+  const control = { id: useId(), name, spellcheck: false, defaultValue: String(initial ?? "") };
   return (
     <div class="field">
-      <label for={id}>{label}</label>
+      <label for={control.id}>{label}</label>
       {multiline ? (
-        <textarea
-          id={id}
-          name={attributes.name}
-          rows={6}
-          spellcheck={false}
-          defaultValue={String(initial ?? "")}
-        />
+        <textarea {...control} rows={6} />
       ) : (
-        <input
-          id={id}
-          autocomplete="off"
-          spellcheck={false}
-          defaultValue={String(initial ?? "")}
-          {...(attributes as object)}
-        />
+        <input {...control} autocomplete="off" {...(attributes as object)} />
       )}
     </div>
   );
@@ -57,8 +44,7 @@ export function withValues(handle: (values: Values) => void): (event: Event) => 
 }
 
 /** One field that sets a parameter of the URL, and goes back to the first page. */
-export function Filter(props: { route: Route; label: string; name?: string }): JSX.Element {
-  const { route, label, name = "filter" } = props;
+export function Filter({ route, label, name = "filter" }: { route: Route; label: string; name?: string }) {
   const submit = (values: Values) =>
     go(route.with({ [name]: values[name] || null, offset: null, from: null }));
   return (
@@ -93,20 +79,25 @@ type DialogProps = {
   children: ComponentChildren;
 };
 
+type DialogButtonProps = DialogProps & { label: string; kind?: "link" };
+
 /** A button that opens a dialog with a form. */
-export function DialogButton(props: DialogProps & { label: string; isQuiet?: boolean }): JSX.Element {
+export function DialogButton(props: DialogButtonProps) {
   const [isOpen, setOpen] = useState(false);
   return (
     <>
-      <button type="button" class={props.isQuiet ? "link" : undefined} onClick={() => setOpen(true)}>
-        {props.label}
-      </button>
+      <Button label={props.label} kind={props.kind} onClick={() => setOpen(true)} />
       {isOpen && <Dialog {...props} onClose={() => setOpen(false)} />}
     </>
   );
 }
 
-export function Dialog(props: DialogProps & { onClose: () => void }): JSX.Element {
+/** A button that asks before it destroys what `noun` names. */
+export function DestroyButton(props: Omit<DialogButtonProps, "action"> & { noun: string }) {
+  return <DialogButton {...props} action={`${props.label} ${props.noun}`} isDestructive />;
+}
+
+export function Dialog(props: DialogProps & { onClose: () => void }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const titleId = useId();
   const close = () => dialog.current?.close();
@@ -119,9 +110,7 @@ export function Dialog(props: DialogProps & { onClose: () => void }): JSX.Elemen
         {props.children}
         {submit.notice}
         <div class="row end">
-          <button type="button" onClick={close}>
-            Cancel
-          </button>
+          <Button label="Cancel" onClick={close} />
           <button type="submit" class={props.isDestructive ? "danger" : "primary"}>
             {props.action}
           </button>

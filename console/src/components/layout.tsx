@@ -1,16 +1,12 @@
 // The parts that pages are made of.
 
-import type { ComponentChildren, JSX } from "preact";
+import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import type { Target } from "../api";
 import { Name } from "./text";
 
 /** The heading of a page, which is also the title of its tab. The children are its actions. */
-export function Heading(props: {
-  title: string;
-  detail?: ComponentChildren;
-  children?: ComponentChildren;
-}): JSX.Element {
+export function Heading(props: { title: string; detail?: ComponentChildren; children?: ComponentChildren }) {
   useEffect(() => {
     document.title = `${props.title} · Flin`;
   }, [props.title]);
@@ -28,7 +24,7 @@ export function Heading(props: {
 }
 
 /** Names with their values, as tiles or as a list. */
-export function Facts(props: { facts: [string, ComponentChildren][]; asTiles?: boolean }): JSX.Element {
+export function Facts(props: { facts: [string, ComponentChildren][]; asTiles?: boolean }) {
   return (
     <dl class={props.asTiles ? "tiles" : "facts"}>
       {props.facts.map(([name, value]) => (
@@ -41,30 +37,36 @@ export function Facts(props: { facts: [string, ComponentChildren][]; asTiles?: b
   );
 }
 
-export type Tab = { label: ComponentChildren; href: string; isCurrent: boolean };
+export type Tab = [label: ComponentChildren, href: string, isCurrent: boolean];
 
-/** Links to the views of a page. */
-export function Tabs({ label, tabs }: { label: string; tabs: Tab[] }): JSX.Element {
+/** Links to the views of a page, or as a menu to the pages. */
+export function Tabs({ label, tabs, asMenu }: { label: string; tabs: Tab[]; asMenu?: boolean }) {
   return (
-    <nav class="tabs" aria-label={label}>
-      {tabs.map((tab) => (
-        <a key={tab.href} href={tab.href} aria-current={tab.isCurrent ? "page" : undefined}>
-          {tab.label}
+    <nav class={asMenu ? undefined : "tabs"} aria-label={label}>
+      {tabs.map(([label, href, isCurrent]) => (
+        <a key={href} href={href} aria-current={isCurrent ? "page" : undefined}>
+          {label}
         </a>
       ))}
     </nav>
   );
 }
 
-export function Badge(props: {
-  kind?: "good" | "warning" | "bad";
-  children: ComponentChildren;
-}): JSX.Element {
+/** A button that submits no form. */
+export function Button(props: { label: string; kind?: "link" | "primary"; onClick: () => void }) {
+  return (
+    <button type="button" class={props.kind} onClick={() => props.onClick()}>
+      {props.label}
+    </button>
+  );
+}
+
+export function Badge(props: { kind?: "good" | "warning" | "bad"; children: ComponentChildren }) {
   return <span class={`badge ${props.kind ?? ""}`}>{props.children}</span>;
 }
 
 /** A link with the name of a key, and its database unless that is 0. */
-export function TargetLink({ target, href }: { target: Target; href: string }): JSX.Element {
+export function TargetLink({ target, href }: { target: Target; href: string }) {
   return (
     <>
       <a href={href}>

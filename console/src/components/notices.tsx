@@ -1,14 +1,11 @@
 // What a page says about its data: that it is on its way, lacks something, or could not be had.
 
-import type { ComponentChildren, JSX } from "preact";
+import type { ComponentChildren } from "preact";
 import { sentence } from "../format";
 import type { Polled } from "../polling";
 import { Name } from "./text";
 
-export function Notice(props: {
-  kind: "good" | "warning" | "bad";
-  children: ComponentChildren;
-}): JSX.Element {
+export function Notice(props: { kind: "good" | "warning" | "bad"; children: ComponentChildren }) {
   return (
     <div class={`notice ${props.kind}`} role={props.kind === "bad" ? "alert" : "status"}>
       {props.children}
@@ -17,10 +14,7 @@ export function Notice(props: {
 }
 
 /** The data of a call below its error and its gaps, so that a page never looks complete when it is not. */
-export function Loaded<Reply>(props: {
-  from: Polled<Reply>;
-  children: (data: Reply) => ComponentChildren;
-}): JSX.Element {
+export function Loaded<Reply>(props: { from: Polled<Reply>; children: (data: Reply) => ComponentChildren }) {
   const { data, error } = props.from;
   const gaps = (data as { gaps?: string[] } | undefined)?.gaps ?? [];
   return (

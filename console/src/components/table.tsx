@@ -1,26 +1,30 @@
 // Tables, and the links between their pages.
 
-import type { ComponentChildren, JSX } from "preact";
+import type { ComponentChildren } from "preact";
+import type { Listing, Page } from "../api";
 import { count } from "../format";
+import { type Polled, usePolled } from "../polling";
 import type { Route } from "../route";
+import { Filter } from "./forms";
+import { Loaded } from "./notices";
 
-export type Column<Row> = {
-  title: string;
-  cell: (row: Row, index: number) => ComponentChildren;
-  /** A `number` is aligned to the right, a `wide` column takes the spare room and wraps. */
-  kind?: "number" | "wide";
-};
+/** A `number` is aligned to the right, a `wide` column takes the spare room and wraps. */
+export type Column<Row> = [
+  title: string,
+  cell: (row: Row, index: number) => ComponentChildren,
+  kind?: "number" | "wide",
+];
 
 type Props<Row> = {
   label: string;
   rows: Row[];
   columns: (Column<Row> | false)[];
-  /** What tells rows apart, so that the focus stays with its row when they change. */
-  id: (row: Row, index: number) => string | number;
+  /** What tells rows apart, so that the focus stays with its row when they change. By default it is their index. */
+  id?: (row: Row, index: number) => string | number;
   empty?: ComponentChildren;
 };
 
-export function Table<Row>({ label, rows, id, empty, ...props }: Props<Row>): JSX.Element {
+export function Table<Row>({ label, rows, id = (_, index) => index, empty, ...props }: Props<Row>) {
   const columns = props.columns.filter((column) => column !== false);
   if (rows.length === 0) {
     return <p class="muted empty">{empty ?? "Nothing here."}</p>;
@@ -31,7 +35,7 @@ export function Table<Row>({ label, rows, id, empty, ...props }: Props<Row>): JS
       <table>
         <thead>
           <tr>
-            {columns.map(({ title, kind }) => (
+            {columns.map(([title, , kind]) => (
               <th key={title} scope="col" class={kind}>
                 {title}
               </th>
@@ -41,7 +45,7 @@ export function Table<Row>({ label, rows, id, empty, ...props }: Props<Row>): JS
         <tbody>
           {rows.map((row, index) => (
             <tr key={id(row, index)}>
-              {columns.map(({ title, kind, cell }) => (
+              {columns.map(([title, cell, kind]) => (
                 <td key={title} class={kind}>
                   {cell(row, index)}
                 </td>
@@ -54,11 +58,42 @@ export function Table<Row>({ label, rows, id, empty, ...props }: Props<Row>): JS
   );
 }
 
+type PagedProps<Row> = Omit<Props<Row>, "rows" | "empty"> & { route: Route; from: Polled<Page<Row>> };
+
+/** The page that the parameter `from` names. `empty` gives the text for a page without rows. */
+export function PagedTable<Row>(props: PagedProps<Row> & { empty: (page: Page<Row>) => string }) {
+  return (
+    <Loaded from={props.from}>
+      {(page) => (
+        <>
+          <Table {...props} rows={page.rows} empty={props.empty(page)} />
+          <CursorPager route={props.route} next={page.next} />
+        </>
+      )}
+    </Loaded>
+  );
+}
+
 /** The rows of a page of a list whose length is known. */
 export const PAGE_ROWS = 50;
 
+type CatalogProps<Row> = { route: Route; call: string; children: (page: Listing<Row>) => ComponentChildren };
+
+/** A page of the queues or topics, between a filter for their names and the links to other pages. */
+export function Catalog<Row>({ route, call, children }: CatalogProps<Row>) {
+  const request = { filter: route.get("filter"), offset: route.number("offset") };
+  const listing = usePolled<Listing<Row>>(call, request, { everyMs: 3_000 });
+  return (
+    <>
+      <Filter route={route} label="Name contains" />
+      <Loaded from={listing}>{children}</Loaded>
+      {listing.data && <OffsetPager route={route} total={listing.data.total} />}
+    </>
+  );
+}
+
 /** Links to the pages before and after, by the parameter `offset`. */
-export function OffsetPager({ route, total }: { route: Route; total: number }): JSX.Element | null {
+export function OffsetPager({ route, total }: { route: Route; total: number }) {
   const offset = route.number("offset");
   const end = Math.min(offset + PAGE_ROWS, total);
   if (offset === 0 && total <= PAGE_ROWS) return null;
@@ -74,7 +109,7 @@ export function OffsetPager({ route, total }: { route: Route; total: number }): 
 }
 
 /** Links to the first and the next page, by the parameter `from`. */
-export function CursorPager({ route, next }: { route: Route; next: string | null }): JSX.Element {
+export function CursorPager({ route, next }: { route: Route; next: string | null }) {
   return (
     <p class="row">
       {route.get("from") !== undefined && <a href={route.with({ from: null })}>First page</a>}

@@ -1,6 +1,5 @@
 // Names and values of users. They are any bytes, and always stay text.
 
-import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Excerpt } from "../api";
 import { bytes, sentence } from "../format";
@@ -10,7 +9,7 @@ const INVISIBLE = /([^\P{Cc}\t\n]|\p{Bidi_Control}|[\uF780-\uF7FF])/u;
 /** A value up to this size is shown in the page; a larger one is saved as a file. */
 const SHOWN_BYTES_MAX = 1 << 20;
 
-export function Name({ text }: { text: string }): JSX.Element {
+export function Name({ text }: { text: string }) {
   const parts = text
     .split(INVISIBLE)
     .map((part, at) => (at % 2 ? <mark key={at}>{escaped(part)}</mark> : part));
@@ -38,7 +37,7 @@ export async function decode(blob: Blob): Promise<string | undefined> {
 }
 
 /** A value, and a button for the rest of it if it is cut and can be loaded. */
-export function Value({ value, load }: { value: Excerpt; load?: () => Promise<Blob> }): JSX.Element {
+export function Value({ value, load }: { value: Excerpt; load?: () => Promise<Blob> }) {
   const [whole, setWhole] = useState<{ of: string; text: string }>();
   const [error, setError] = useState("");
   const loaded = whole?.of === value.text ? whole.text : undefined;

@@ -1,9 +1,8 @@
 // Who is connected? The Redis clients of all nodes.
 
-import type { JSX } from "preact";
 import type { Listing } from "../api";
 import { Filter } from "../components/forms";
-import { Heading } from "../components/layout";
+import { Button, Heading } from "../components/layout";
 import { Loaded } from "../components/notices";
 import { Table } from "../components/table";
 import { Name } from "../components/text";
@@ -21,27 +20,15 @@ function field({ line }: Client, name: string): string {
   return word?.slice(name.length + 1) ?? "";
 }
 
-export function ClientsPage({ route }: { route: Route }): JSX.Element {
+export function ClientsPage({ route }: { route: Route }) {
   const clients = usePolled<Listing<Client>>("clients", { filter: route.get("filter") });
-  const text =
-    (...names: string[]) =>
-    (client: Client) => (
-      <Name
-        text={
-          names
-            .map((name) => field(client, name))
-            .join(" ")
-            .trim() || NONE
-        }
-      />
-    );
+  const text = (name: string) => (client: Client) => <Name text={field(client, name).trim() || NONE} />;
+  const library = (client: Client) => `${field(client, "lib-name")} ${field(client, "lib-ver")}`.trim();
   const seconds = (name: string) => (client: Client) => duration(1_000 * Number(field(client, name)));
   return (
     <>
       <Heading title="Clients" detail="Connections to the Redis ports of all nodes.">
-        <button type="button" onClick={clients.reload}>
-          Refresh
-        </button>
+        <Button label="Refresh" onClick={clients.reload} />
       </Heading>
       <Filter route={route} label="Name, address or user contains" />
       <Loaded from={clients}>
@@ -55,18 +42,17 @@ export function ClientsPage({ route }: { route: Route }): JSX.Element {
             <Table
               label="Clients"
               rows={rows}
-              id={(_, at) => at}
               empty="No such clients."
               columns={[
-                { title: "Name", kind: "wide", cell: text("name") },
-                { title: "User", kind: "wide", cell: text("user") },
-                { title: "Address", cell: text("addr") },
-                { title: "Node", cell: (client) => client.node },
-                { title: "Library", kind: "wide", cell: text("lib-name", "lib-ver") },
-                { title: "Last command", cell: text("cmd") },
-                { title: "State", cell: (client) => STATES[field(client, "flags")] ?? NONE },
-                { title: "Idle", kind: "number", cell: seconds("idle") },
-                { title: "Age", kind: "number", cell: seconds("age") },
+                ["Name", text("name"), "wide"],
+                ["User", text("user"), "wide"],
+                ["Address", text("addr")],
+                ["Node", (client) => client.node],
+                ["Library", (client) => <Name text={library(client) || NONE} />, "wide"],
+                ["Last command", text("cmd")],
+                ["State", (client) => STATES[field(client, "flags")] ?? NONE],
+                ["Idle", seconds("idle"), "number"],
+                ["Age", seconds("age"), "number"],
               ]}
             />
           </>

@@ -1,17 +1,13 @@
 // The elements of a hash, list, set or sorted set: one table, and for each type the commands behind it.
 
-import type { JSX } from "preact";
-import { call, command, download, type Excerpt, type Target } from "../api";
-import { DialogButton, Field, type Values } from "../components/forms";
+import { call, command, download, type Excerpt, run, type Target, type Words } from "../api";
+import { DestroyButton, DialogButton, Field, type Values } from "../components/forms";
 import { Loaded } from "../components/notices";
 import { CursorPager, PAGE_ROWS, Table } from "../components/table";
 import { isEditable, pairs, Value } from "../components/text";
 import { counted } from "../format";
-import { usePolled } from "../polling";
+import { type Polled, usePolled } from "../polling";
 import type { Route } from "../route";
-
-/** A command without its key. */
-type Words = [verb: string, ...rest: (string | number)[]];
 
 /** `name` is a field, a member or an index; `value` is a value or a score. */
 type Element = { name: Excerpt; value?: Excerpt };
@@ -77,77 +73,67 @@ export const COLLECTIONS: Record<string, Collection> = {
   },
 };
 
-type Props = { target: Target; collection: Collection; onChange: () => void };
+/** The key of a page. Its `version` changes with `onChange`, which has the page read it again. */
+export type OpenKey = { target: Target; version: string; onChange: () => void };
 
-function run<Reply>(target: Target, words: Words): Promise<Reply> {
-  return call("key/command", command(target, ...words));
+type Props = OpenKey & { collection: Collection };
+
+/** Keeps the reply to a Redis command up to date with the changes of its key. */
+export function useCommand<Reply>({ target, version }: OpenKey, ...words: Words): Polled<Reply> {
+  return usePolled("key/command", command(target, ...words), { version });
 }
 
-export function Elements(props: Omit<Props, "target"> & { route: Route; version: string }): JSX.Element {
-  const { route, collection, version, onChange } = props;
+export function Elements({ route, ...props }: Props & { route: Route }) {
+  const { target, collection } = props;
   const { titles, isScanned, isIndexed } = collection;
-  const [target, from] = [route.target, route.number("from")];
-  const request = command(target, ...collection.page(from));
-  const page = usePolled<unknown[]>("key/command", request, { version });
-  const length = usePolled<number>("key/command", command(target, collection.length), { version }).data;
+  const from = route.number("from");
+  const words = collection.page(from);
+  const page = useCommand<unknown[]>(props, ...words);
+  const length = useCommand<number>(props, collection.length).data;
   const width = titles[1] && !isIndexed ? 2 : 1;
-  /** Loads the string at this place of the page again, as a whole. */
-  const load = (at: number) => () =>
-    download("key/download", { ...request, path: isScanned ? [1, at] : [at] });
-  return (
-    <Loaded from={page}>
-      {(reply) => {
-        const [cursor, strings] = (isScanned ? reply : [undefined, reply]) as [
-          Excerpt | undefined,
-          Excerpt[],
-        ];
-        const index = (at: number) => ({ text: String(from + at), bytes: 0, isCut: false });
-        const rows: Element[] =
-          width === 2
-            ? pairs(strings).map(([name, value]) => ({ name, value }))
-            : strings.map((string, at) =>
-                isIndexed ? { name: index(at), value: string } : { name: string },
-              );
-        const next = cursor ? Number(cursor.text) : from + rows.length < (length ?? 0) ? from + PAGE_ROWS : 0;
-        return (
-          <>
-            <div class="row">
-              <AddElement label={`Add ${collection.noun}`} {...{ target, collection, onChange }} />
-              {length !== undefined && <span class="muted">{counted(length, collection.noun)}</span>}
-            </div>
-            <Table
-              label="Elements"
-              rows={rows}
-              id={(row, at) => (row.name.isCut ? at : row.name.text)}
-              columns={[
-                {
-                  title: titles[0],
-                  kind: isIndexed ? undefined : "wide",
-                  cell: (row, at) => <Value value={row.name} load={load(width * at)} />,
-                },
-                titles[1] !== undefined && {
-                  title: titles[1],
-                  kind: "wide",
-                  cell: (row, at) =>
-                    row.value && <Value value={row.value} load={load(width * at + width - 1)} />,
-                },
-                {
-                  title: "Actions",
-                  cell: (element) => <Actions {...{ target, collection, onChange, element }} />,
-                },
-              ]}
-            />
-            <CursorPager route={route} next={next ? String(next) : null} />
-          </>
-        );
-      }}
-    </Loaded>
-  );
+  /** The string at this place of the page, which can be loaded again as a whole. */
+  const cell = (value: Excerpt, at: number) => {
+    const request = { ...command(target, ...words), path: isScanned ? [1, at] : [at] };
+    return <Value value={value} load={() => download("key/download", request)} />;
+  };
+  const table = (reply: unknown[]) => {
+    const [cursor, strings] = (isScanned ? reply : [undefined, reply]) as [Excerpt | undefined, Excerpt[]];
+    const index = (at: number) => ({ text: String(from + at), bytes: 0, isCut: false });
+    const rows: Element[] =
+      width === 2
+        ? pairs(strings).map(([name, value]) => ({ name, value }))
+        : strings.map((string, at) => (isIndexed ? { name: index(at), value: string } : { name: string }));
+    const next = cursor ? Number(cursor.text) : from + rows.length < (length ?? 0) ? from + PAGE_ROWS : 0;
+    return (
+      <>
+        <div class="row">
+          <AddElement label={`Add ${collection.noun}`} {...props} />
+          {length !== undefined && <span class="muted">{counted(length, collection.noun)}</span>}
+        </div>
+        <Table
+          label="Elements"
+          rows={rows}
+          id={(row, at) => (row.name.isCut ? at : row.name.text)}
+          columns={[
+            [titles[0], (row, at) => cell(row.name, width * at), isIndexed ? undefined : "wide"],
+            titles[1] !== undefined && [
+              titles[1],
+              (row, at) => row.value && cell(row.value, width * at + width - 1),
+              "wide",
+            ],
+            ["Actions", (element) => <Actions {...props} element={element} />],
+          ]}
+        />
+        <CursorPager route={route} next={next ? String(next) : null} />
+      </>
+    );
+  };
+  return <Loaded from={page}>{table}</Loaded>;
 }
 
-export function AddElement({ label, target, collection, onChange }: Props & { label: string }): JSX.Element {
+export function AddElement({ label, target, collection, onChange }: Props & { label: string }) {
   const add = async ({ name = "", value = "" }: Values) => {
-    if ((await run(target, collection.add(name, value))) === 0) {
+    if ((await run(target, ...collection.add(name, value))) === 0) {
       throw new Error(`this ${collection.noun} exists already`);
     }
     onChange();
@@ -160,19 +146,13 @@ export function AddElement({ label, target, collection, onChange }: Props & { la
   );
 }
 
-function ValueField({
-  collection,
-  initial,
-}: {
-  collection: Collection;
-  initial?: string;
-}): JSX.Element | null {
+function ValueField({ collection, initial }: { collection: Collection; initial?: string }) {
   const [, title] = collection.titles;
   return title ? <Field label={title} name="value" initial={initial} multiline={title === "Value"} /> : null;
 }
 
 /** What is cut cannot be named in a command, or be saved again. */
-function Actions({ target, collection, onChange, element }: Props & { element: Element }): JSX.Element {
+function Actions({ target, collection, onChange, element }: Props & { element: Element }) {
   const { noun, change, get, isIndexed } = collection;
   const [name, old] = [element.name.text, element.value?.text ?? ""];
   const isNamed = !(isIndexed ? element.value : element.name)?.isCut;
@@ -181,25 +161,19 @@ function Actions({ target, collection, onChange, element }: Props & { element: E
     if (change) await call("key/command", { ...command(target, ...change(name, value)), expected });
     onChange();
   };
-  const remove = () => run(target, collection.remove(name, old)).then(onChange);
+  const question = isIndexed ? "Remove the first element with this value?" : `Remove this ${noun}?`;
+  const remove = () => run(target, ...collection.remove(name, old)).then(onChange);
   return (
     <div class="row">
       {change && isNamed && !element.value?.isCut && isEditable(old) && (
-        <DialogButton isQuiet label="Edit" title={`Edit the ${noun}`} action="Save" onSubmit={edit}>
+        <DialogButton kind="link" label="Edit" title={`Edit the ${noun}`} action="Save" onSubmit={edit}>
           <ValueField collection={collection} initial={old} />
         </DialogButton>
       )}
       {isNamed && (
-        <DialogButton
-          isQuiet
-          isDestructive
-          label="Remove"
-          title={isIndexed ? "Remove the first element with this value?" : `Remove this ${noun}?`}
-          action={`Remove ${noun}`}
-          onSubmit={remove}
-        >
+        <DestroyButton kind="link" label="Remove" title={question} noun={noun} onSubmit={remove}>
           <Value value={isIndexed && element.value ? element.value : element.name} />
-        </DialogButton>
+        </DestroyButton>
       )}
     </div>
   );

@@ -1,29 +1,27 @@
 // One key: its value by type, its expiry, and changes of both. All of it is Redis commands.
 
-import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { call, command, download, type Excerpt, type Target } from "../api";
-import { Dialog, DialogButton, Field, useAction, type Values } from "../components/forms";
-import { Heading } from "../components/layout";
+import { command, download, type Excerpt, run } from "../api";
+import { DestroyButton, Dialog, DialogButton, Field, useAction, type Values } from "../components/forms";
+import { Button, Heading } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
 import { decode, isEditable, Name, Value } from "../components/text";
 import { bytes, duration } from "../format";
-import { usePolled } from "../polling";
 import { go, href, hrefOf, type Route } from "../route";
-import { AddElement, COLLECTIONS, Elements } from "./collection";
+import { AddElement, COLLECTIONS, Elements, type OpenKey, useCommand } from "./collection";
 
 /** The node takes requests of 1 MiB, and a change sends the old value too. */
 const EDITED_BYTES_MAX = 256 << 10;
 /** A little more than an excerpt, so that the node can end it between two characters. */
 const PREVIEW_END = 4_099;
 
-export function KeyPage({ route }: { route: Route }): JSX.Element {
+export function KeyPage({ route }: { route: Route }) {
   const { target } = route;
   const [changes, setChanges] = useState(0);
-  const version = String(changes);
-  const type = usePolled<string>("key/command", command(target, "TYPE"), { version });
-  const ttlMs = usePolled<number>("key/command", command(target, "PTTL"), { version }).data ?? -1;
   const onChange = () => setChanges(changes + 1);
+  const openKey = { target, version: String(changes), onChange };
+  const type = useCommand<string>(openKey, "TYPE");
+  const ttlMs = useCommand<number>(openKey, "PTTL").data ?? -1;
   const ownPage = type.data === undefined ? undefined : hrefOf(type.data, target);
   const isElsewhere = ownPage !== undefined && ownPage !== hrefOf("key", target);
   useEffect(() => {
@@ -33,55 +31,44 @@ export function KeyPage({ route }: { route: Route }): JSX.Element {
   const exists = type.data !== undefined && type.data !== "none";
   const expiry = ttlMs < 0 ? "no expiry" : `expires in ${duration(ttlMs)}`;
   const expire = ({ seconds }: Values) =>
-    call("key/command", seconds ? command(target, "EXPIRE", seconds) : command(target, "PERSIST")).then(
-      onChange,
-    );
-  const remove = () =>
-    call("key/command", command(target, "DEL")).then(() => go(href("keys", { database: target.database })));
+    (seconds ? run(target, "EXPIRE", seconds) : run(target, "PERSIST")).then(onChange);
+  const remove = () => run(target, "DEL").then(() => go(href("keys", { database: target.database })));
   return (
     <>
       <Heading
         title={target.name}
         detail={exists && `${type.data} in database ${target.database}, ${expiry}`}
       >
-        <button type="button" onClick={onChange}>
-          Refresh
-        </button>
+        <Button label="Refresh" onClick={onChange} />
         {exists && (
           <>
             <DialogButton label="Set expiry" title="Set the expiry" action="Save" onSubmit={expire}>
               <Field label="Seconds from now; empty for no expiry" name="seconds" type="number" min={1} />
             </DialogButton>
-            <DialogButton
-              label="Delete"
-              title="Delete this key?"
-              action="Delete key"
-              isDestructive
-              onSubmit={remove}
-            >
+            <DestroyButton label="Delete" title="Delete this key?" noun="key" onSubmit={remove}>
               <p>
                 <Name text={target.name} /> and its value are removed for good.
               </p>
-            </DialogButton>
+            </DestroyButton>
           </>
         )}
       </Heading>
       <Loaded from={type}>
         {(type) => {
           const collection = COLLECTIONS[type];
-          if (collection) return <Elements {...{ route, collection, version, onChange }} />;
-          if (type === "string") return <StringValue {...{ target, version, onChange }} />;
-          return type === "none" && <Create target={target} onChange={onChange} />;
+          if (collection) return <Elements {...openKey} route={route} collection={collection} />;
+          if (type === "string") return <StringValue {...openKey} />;
+          return type === "none" && <Create {...openKey} />;
         }}
       </Loaded>
     </>
   );
 }
 
-function StringValue(props: { target: Target; version: string; onChange: () => void }): JSX.Element {
-  const { target, version, onChange } = props;
-  const start = usePolled<Excerpt>("key/command", command(target, "GETRANGE", 0, PREVIEW_END), { version });
-  const length = usePolled<number>("key/command", command(target, "STRLEN"), { version }).data;
+function StringValue(openKey: OpenKey) {
+  const { target, onChange } = openKey;
+  const start = useCommand<Excerpt>(openKey, "GETRANGE", 0, PREVIEW_END);
+  const length = useCommand<number>(openKey, "STRLEN").data;
   const [old, setOld] = useState<string>();
   const load = () => download("key/download", command(target, "GET"));
   const edit = useAction(async () => {
@@ -94,7 +81,7 @@ function StringValue(props: { target: Target; version: string; onChange: () => v
     setOld(text);
   });
   const save = async ({ value = "" }: Values) => {
-    if ((await call("key/command", command(target, "SET", value, "IFEQ", old ?? "", "KEEPTTL"))) === null) {
+    if ((await run(target, "SET", value, "IFEQ", old ?? "", "KEEPTTL")) === null) {
       throw new Error("somebody has changed the value meanwhile, so yours was not saved");
     }
     onChange();
@@ -104,9 +91,7 @@ function StringValue(props: { target: Target; version: string; onChange: () => v
       {(value) => (
         <>
           <p class="row">
-            <button type="button" onClick={() => edit.run()}>
-              Edit value
-            </button>
+            <Button label="Edit value" onClick={edit.run} />
             {length !== undefined && <span class="muted">{bytes(length)}</span>}
           </p>
           {edit.notice}
@@ -124,12 +109,12 @@ function StringValue(props: { target: Target; version: string; onChange: () => v
   );
 }
 
-function Create({ target, onChange }: { target: Target; onChange: () => void }): JSX.Element {
+function Create(openKey: OpenKey) {
   const create = async ({ value = "" }: Values) => {
-    if ((await call("key/command", command(target, "SET", value, "NX"))) === null) {
+    if ((await run(openKey.target, "SET", value, "NX")) === null) {
       throw new Error("somebody has created the key meanwhile");
     }
-    onChange();
+    openKey.onChange();
   };
   return (
     <>
@@ -139,7 +124,7 @@ function Create({ target, onChange }: { target: Target; onChange: () => void }):
           <Field label="Value" name="value" multiline />
         </DialogButton>
         {Object.entries(COLLECTIONS).map(([type, collection]) => (
-          <AddElement key={type} label={`Create ${type}`} {...{ target, collection, onChange }} />
+          <AddElement key={type} label={`Create ${type}`} {...openKey} collection={collection} />
         ))}
       </div>
     </>

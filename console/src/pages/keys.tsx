@@ -1,11 +1,9 @@
 // What is under this prefix? Keys as a tree, one level at a time.
 
-import type { JSX } from "preact";
 import type { Page } from "../api";
 import { DialogButton, Field, type Values, withValues } from "../components/forms";
 import { Badge, Heading } from "../components/layout";
-import { Loaded } from "../components/notices";
-import { CursorPager, Table } from "../components/table";
+import { PagedTable } from "../components/table";
 import { Name } from "../components/text";
 import { bytes, duration } from "../format";
 import { usePolled } from "../polling";
@@ -13,7 +11,7 @@ import { go, href, hrefOf, type Route } from "../route";
 
 type Row = { name: string; type: string; ttlMs: number | null; bytes: number };
 
-export function KeysPage({ route }: { route: Route }): JSX.Element {
+export function KeysPage({ route }: { route: Route }) {
   const database = route.number("database");
   const [prefix, delimiter] = [route.get("prefix") ?? "", route.get("delimiter") ?? ":"];
   const page = usePolled<Page<Row>>("keys", { database, prefix, delimiter, from: route.get("from") });
@@ -58,32 +56,19 @@ export function KeysPage({ route }: { route: Route }): JSX.Element {
           );
         })}
       </nav>
-      <Loaded from={page}>
-        {({ rows, next, gaps }) => (
-          <>
-            <Table
-              label="Keys"
-              rows={rows}
-              id={(row) => row.name}
-              empty={next !== null || gaps.length ? "No keys found so far." : "No keys."}
-              columns={[
-                { title: "Name", kind: "wide", cell: link },
-                {
-                  title: "Type",
-                  cell: (row) => (row.type === "folder" ? "folder" : <Badge>{row.type}</Badge>),
-                },
-                { title: "Size", kind: "number", cell: (row) => row.type !== "folder" && bytes(row.bytes) },
-                {
-                  title: "Expires in",
-                  kind: "number",
-                  cell: (row) => row.ttlMs !== null && duration(row.ttlMs),
-                },
-              ]}
-            />
-            <CursorPager route={route} next={next} />
-          </>
-        )}
-      </Loaded>
+      <PagedTable
+        label="Keys"
+        route={route}
+        from={page}
+        id={(row) => row.name}
+        empty={({ next, gaps }) => (next !== null || gaps.length ? "No keys found so far." : "No keys.")}
+        columns={[
+          ["Name", link, "wide"],
+          ["Type", (row) => (row.type === "folder" ? "folder" : <Badge>{row.type}</Badge>)],
+          ["Size", (row) => row.type !== "folder" && bytes(row.bytes), "number"],
+          ["Expires in", (row) => row.ttlMs !== null && duration(row.ttlMs), "number"],
+        ]}
+      />
     </>
   );
 }

@@ -1,11 +1,10 @@
 // Asks for a user and a password.
 
-import type { JSX } from "preact";
 import { call } from "../api";
 import { Field, useAction, type Values, withValues } from "../components/forms";
 import { Heading } from "../components/layout";
 
-export function LoginPage({ onLogin }: { onLogin: () => void }): JSX.Element {
+export function LoginPage({ onLogin }: { onLogin: () => void }) {
   const login = useAction((credentials: Values) => call("login", credentials).then(onLogin));
   return (
     <form class="card" onSubmit={withValues(login.run)}>

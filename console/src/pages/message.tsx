@@ -1,10 +1,9 @@
 // One message of a queue, and what can be done if it is dead.
 
-import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { call, download, type Excerpt, type MessageState } from "../api";
-import { DialogButton, useAction } from "../components/forms";
-import { Badge, Facts, Heading, TargetLink } from "../components/layout";
+import { DestroyButton, useAction } from "../components/forms";
+import { Badge, Button, Facts, Heading, TargetLink } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
 import { Table } from "../components/table";
 import { pairs, Value } from "../components/text";
@@ -27,7 +26,7 @@ export type Message = {
   headers: Excerpt[];
 };
 
-export function MessagePage({ route }: { route: Route }): JSX.Element {
+export function MessagePage({ route }: { route: Route }) {
   const { target } = route;
   const request = { ...target, shard: route.number("shard"), id: route.get("id") ?? "" };
   const message = usePolled<Message>("message", request);
@@ -36,6 +35,7 @@ export function MessagePage({ route }: { route: Route }): JSX.Element {
   const change = (name: string, text: string) =>
     call(name, request).then(() => setOutcome({ id: request.id, text }));
   const redrive = useAction(() => change("message/redrive", "The message is ready again."));
+  const remove = () => change("message/remove", "The message is removed.");
   const isChanged = outcome?.id === request.id;
   const isDead = message.data?.state === "dead" && !isChanged;
   const back = hrefOf("queue", target, { state: message.data?.state });
@@ -49,21 +49,11 @@ export function MessagePage({ route }: { route: Route }): JSX.Element {
           </>
         }
       >
-        {isDead && queue?.mayRedrive && (
-          <button type="button" class="primary" onClick={() => redrive.run()}>
-            Run again
-          </button>
-        )}
+        {isDead && queue?.mayRedrive && <Button label="Run again" kind="primary" onClick={redrive.run} />}
         {isDead && queue?.mayPurge && (
-          <DialogButton
-            label="Remove"
-            title="Remove this message?"
-            action="Remove message"
-            isDestructive
-            onSubmit={() => change("message/remove", "The message is removed.")}
-          >
+          <DestroyButton label="Remove" title="Remove this message?" noun="message" onSubmit={remove}>
             <p>No worker gets it again, and it cannot be brought back.</p>
-          </DialogButton>
+          </DestroyButton>
         )}
       </Heading>
       {redrive.notice}
@@ -80,7 +70,8 @@ export function MessagePage({ route }: { route: Route }): JSX.Element {
   );
 }
 
-function Content({ message, load }: { message: Message; load: () => Promise<Blob> }): JSX.Element {
+function Content({ message, load }: { message: Message; load: () => Promise<Blob> }) {
+  const state = <Badge kind={message.state === "dead" ? "bad" : undefined}>{message.state}</Badge>;
   const time = (ms: number | null) => (ms === null ? NONE : duration(ms));
   return (
     <>
@@ -91,12 +82,7 @@ function Content({ message, load }: { message: Message; load: () => Promise<Blob
       )}
       <Facts
         facts={[
-          [
-            "State",
-            <Badge key="state" kind={message.state === "dead" ? "bad" : undefined}>
-              {message.state}
-            </Badge>,
-          ],
+          ["State", state],
           ["Deliveries", message.deliveries],
           ["Priority", message.priority],
           ["Size", bytes(message.bytes)],
@@ -110,11 +96,10 @@ function Content({ message, load }: { message: Message; load: () => Promise<Blob
       <Table
         label="Headers"
         rows={pairs(message.headers)}
-        id={(_, at) => at}
         empty="No headers."
         columns={[
-          { title: "Name", kind: "wide", cell: ([name]) => <Value value={name} /> },
-          { title: "Value", kind: "wide", cell: ([, value]) => <Value value={value} /> },
+          ["Name", ([name]) => <Value value={name} />, "wide"],
+          ["Value", ([, value]) => <Value value={value} />, "wide"],
         ]}
       />
     </>

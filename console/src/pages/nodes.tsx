@@ -1,6 +1,5 @@
 // What is hot, and since when? Nodes, the heat map, Raft groups, and partitions with their leaders and moves.
 
-import type { JSX } from "preact";
 import type { Cluster, History, Member, Overview, Partition } from "../api";
 import { HeatMap, WindowTabs, windowOf } from "../components/charts";
 import { Badge, Heading } from "../components/layout";
@@ -18,7 +17,7 @@ export function isReplaced(member: Member): boolean {
   return STATES[member.state] === "replaced";
 }
 
-export function NodesPage({ route }: { route: Route }): JSX.Element {
+export function NodesPage({ route }: { route: Route }) {
   const overview = usePolled<Overview>("overview", {}, { everyMs: 2_000 });
   const history = usePolled<History>("history", { window: windowOf(route), rows: true }, { everyMs: 4_000 });
   const partitions = usePolled<Partition[]>("partitions", {}, { everyMs: 2_000 });
@@ -36,9 +35,7 @@ export function NodesPage({ route }: { route: Route }): JSX.Element {
             {history.data && <HeatMap history={history.data} />}
             <RaftGroups cluster={cluster} />
             <h2>Partitions: those that need attention, then the busiest</h2>
-            {partitions.data && (
-              <PartitionTable route={route} cluster={cluster} partitions={partitions.data} />
-            )}
+            {partitions.data && <PartitionTable route={route} cluster={cluster} rows={partitions.data} />}
           </>
         )}
       </Loaded>
@@ -46,7 +43,7 @@ export function NodesPage({ route }: { route: Route }): JSX.Element {
   );
 }
 
-export function Moves({ cluster: { rebalance } }: { cluster: Cluster }): JSX.Element | null {
+export function Moves({ cluster: { rebalance } }: { cluster: Cluster }) {
   const { replicasLeft, handoversLeft } = rebalance;
   if (replicasLeft === 0 && handoversLeft === 0) return null;
   return (
@@ -61,13 +58,11 @@ export function Moves({ cluster: { rebalance } }: { cluster: Cluster }): JSX.Ele
   );
 }
 
-function NodeTable({ members }: { members: Member[] }): JSX.Element {
-  const state = (member: Member) =>
-    member.alive || member.state > 1 ? (
-      <Badge kind={member.state === 0 ? "good" : "warning"}>{STATES[member.state]}</Badge>
-    ) : (
-      <Badge kind="bad">down</Badge>
-    );
+function NodeTable({ members }: { members: Member[] }) {
+  const state = ({ alive, state }: Member) => {
+    if (!alive && state <= 1) return <Badge kind="bad">down</Badge>;
+    return <Badge kind={state === 0 ? "good" : "warning"}>{STATES[state]}</Badge>;
+  };
   const disk = ({ diskFreeBytes: free, diskIsShort, diskTotalBytes }: Member) =>
     diskIsShort ? <Badge kind="bad">only {bytes(free)}</Badge> : diskTotalBytes ? bytes(free) : NONE;
   return (
@@ -76,24 +71,23 @@ function NodeTable({ members }: { members: Member[] }): JSX.Element {
       rows={members}
       id={(member) => member.nodeId}
       columns={[
-        { title: "Node", cell: (member) => member.name },
-        { title: "State", cell: state },
-        { title: "Zone", cell: (member) => member.zone || NONE },
-        { title: "Version", cell: (member) => member.version || NONE },
-        { title: "Leaders", kind: "number", cell: (member) => member.leaders },
-        { title: "Replicas", kind: "number", cell: (member) => member.replicas },
-        { title: "Commands/s", kind: "number", cell: (member) => count(member.commandsPerSecond) },
-        { title: "p99", kind: "number", cell: (member) => latency(member.p99Us) },
-        { title: "Clients", kind: "number", cell: (member) => count(member.connections) },
-        { title: "Data", kind: "number", cell: (member) => bytes(member.dataBytes) },
-        { title: "Disk free", kind: "number", cell: disk },
+        ["Node", (member) => member.name],
+        ["State", state],
+        ["Zone", (member) => member.zone || NONE],
+        ["Version", (member) => member.version || NONE],
+        ["Leaders", (member) => member.leaders, "number"],
+        ["Replicas", (member) => member.replicas, "number"],
+        ["Commands/s", (member) => count(member.commandsPerSecond), "number"],
+        ["p99", (member) => latency(member.p99Us), "number"],
+        ["Clients", (member) => count(member.connections), "number"],
+        ["Data", (member) => bytes(member.dataBytes), "number"],
+        ["Disk free", disk, "number"],
       ]}
     />
   );
 }
 
-function PartitionTable(props: { route: Route; cluster: Cluster; partitions: Partition[] }): JSX.Element {
-  const { route, cluster, partitions } = props;
+function PartitionTable({ route, cluster, rows }: { route: Route; cluster: Cluster; rows: Partition[] }) {
   const names = new Map(cluster.members.map((member) => [member.nodeId, member.name]));
   const name = (node: number) => names.get(node) ?? NONE;
   const missing = (row: Partition) => Math.max(0, cluster.replicationFactor - row.healthy);
@@ -102,17 +96,14 @@ function PartitionTable(props: { route: Route; cluster: Cluster; partitions: Par
     ...(row.removing ? [`from ${name(row.removing)}`] : []),
   ];
   const load = (row: Partition) => row.readsPerSecond + row.writesPerSecond;
-  const sorted = partitions.toSorted(
+  const sorted = rows.toSorted(
     (a, b) => missing(b) - missing(a) || moves(b).length - moves(a).length || load(b) - load(a),
   );
   const state = (row: Partition) => {
     if (!row.leader) return <Badge kind="bad">no leader</Badge>;
     if (moves(row).length) return <Badge kind="warning">moving {moves(row).join(" ")}</Badge>;
-    return missing(row) ? (
-      <Badge kind="warning">{counted(missing(row), "replica")} missing</Badge>
-    ) : (
-      "healthy"
-    );
+    if (missing(row)) return <Badge kind="warning">{counted(missing(row), "replica")} missing</Badge>;
+    return "healthy";
   };
   const offset = route.number("offset");
   return (
@@ -122,17 +113,17 @@ function PartitionTable(props: { route: Route; cluster: Cluster; partitions: Par
         rows={sorted.slice(offset, offset + PAGE_ROWS)}
         id={(row) => row.partition}
         columns={[
-          { title: "Partition", cell: (row) => row.partition },
-          { title: "State", cell: state },
-          { title: "Leader", cell: (row) => name(row.leader) },
-          { title: "Replicas", cell: (row) => row.nodes.map(name).join(", ") },
-          { title: "Reads/s", kind: "number", cell: (row) => count(row.readsPerSecond) },
-          { title: "Writes/s", kind: "number", cell: (row) => count(row.writesPerSecond) },
-          { title: "Data", kind: "number", cell: (row) => bytes(row.bytes) },
-          { title: "Raft group", kind: "number", cell: (row) => row.raftGroup },
+          ["Partition", (row) => row.partition],
+          ["State", state],
+          ["Leader", (row) => name(row.leader)],
+          ["Replicas", (row) => row.nodes.map(name).join(", ")],
+          ["Reads/s", (row) => count(row.readsPerSecond), "number"],
+          ["Writes/s", (row) => count(row.writesPerSecond), "number"],
+          ["Data", (row) => bytes(row.bytes), "number"],
+          ["Raft group", (row) => row.raftGroup, "number"],
         ]}
       />
-      <OffsetPager route={route} total={partitions.length} />
+      <OffsetPager route={route} total={rows.length} />
     </>
   );
 }

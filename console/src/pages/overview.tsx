@@ -1,7 +1,6 @@
 // Is all well? Health, load, and what waits in queues and topics.
 
-import type { JSX } from "preact";
-import type { Gaps, GroupBacklog, History, Overview, QueueBacklog } from "../api";
+import type { Gaps, GroupBacklog, History, Overview, QueueBacklog, Target } from "../api";
 import { LineChart, WindowTabs, windowOf } from "../components/charts";
 import { Facts, Heading, TargetLink } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
@@ -16,7 +15,7 @@ import { Hints } from "./raft-groups";
 
 type Backlog = Gaps & { queues: QueueBacklog[]; groups: GroupBacklog[] };
 
-export function OverviewPage({ route }: { route: Route }): JSX.Element {
+export function OverviewPage({ route }: { route: Route }) {
   const overview = usePolled<Overview>("overview", {}, { everyMs: 2_000 });
   const history = usePolled<History>("history", { window: windowOf(route) }, { everyMs: 2_000 });
   const backlog = usePolled<Backlog>("backlog", {}, { everyMs: 3_000 });
@@ -48,7 +47,7 @@ export function OverviewPage({ route }: { route: Route }): JSX.Element {
   );
 }
 
-function Health({ cluster, problems, hints }: Overview): JSX.Element {
+function Health({ cluster, problems, hints }: Overview) {
   const members = cluster.members.filter((member) => !isReplaced(member));
   const sum = (values: number[]) => values.reduce((total, value) => total + value, 0);
   const known = members.filter((member) => member.alive && member.diskTotalBytes > 0);
@@ -97,7 +96,7 @@ function Health({ cluster, problems, hints }: Overview): JSX.Element {
   );
 }
 
-function Load({ history }: { history: History }): JSX.Element {
+function Load({ history }: { history: History }) {
   return (
     <div class="columns">
       <LineChart
@@ -119,10 +118,8 @@ function Load({ history }: { history: History }): JSX.Element {
   );
 }
 
-function GroupTable({ rows, empty }: { rows: GroupBacklog[]; empty: string }): JSX.Element {
-  const topic = ({ database, topic: name }: GroupBacklog) => (
-    <TargetLink target={{ database, name }} href={hrefOf("topic", { database, name })} />
-  );
+function GroupTable({ rows, empty }: { rows: GroupBacklog[]; empty: string }) {
+  const topic = (target: Target) => <TargetLink target={target} href={hrefOf("topic", target)} />;
   return (
     <Table
       label="Groups"
@@ -130,10 +127,10 @@ function GroupTable({ rows, empty }: { rows: GroupBacklog[]; empty: string }): J
       id={(row) => JSON.stringify([row.database, row.topic, row.name])}
       empty={empty}
       columns={[
-        { title: "Topic or stream", kind: "wide", cell: topic },
-        { title: "Group", kind: "wide", cell: (row) => <Name text={row.name} /> },
-        { title: "Unread", kind: "number", cell: (row) => count(row.lag) },
-        { title: "Behind", kind: "number", cell: (row) => duration(row.lagMs) },
+        ["Topic or stream", (row) => topic({ database: row.database, name: row.topic }), "wide"],
+        ["Group", (row) => <Name text={row.name} />, "wide"],
+        ["Unread", (row) => count(row.lag), "number"],
+        ["Behind", (row) => duration(row.lagMs), "number"],
       ]}
     />
   );

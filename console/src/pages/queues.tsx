@@ -1,33 +1,23 @@
 // What waits, and what has failed? All queues with their counts.
 
-import type { JSX } from "preact";
-import type { Listing, QueueBacklog } from "../api";
-import { Filter } from "../components/forms";
+import type { QueueBacklog } from "../api";
 import { Badge, Heading, TargetLink } from "../components/layout";
-import { Loaded } from "../components/notices";
-import { OffsetPager, Table } from "../components/table";
+import { Catalog, Table } from "../components/table";
 import { count } from "../format";
-import { usePolled } from "../polling";
 import { href, hrefOf, type Route } from "../route";
 
-export function QueuesPage({ route }: { route: Route }): JSX.Element {
-  const request = { filter: route.get("filter"), offset: route.number("offset") };
-  const queues = usePolled<Listing<QueueBacklog>>("queues", request, { everyMs: 3_000 });
-  const none = request.filter
+export function QueuesPage({ route }: { route: Route }) {
+  const none = route.get("filter")
     ? "No queue has such a name."
     : "No queues. Q.PUSH creates one with its first message.";
   return (
     <>
       <Heading title="Queues" detail="Those with the most dead messages come first." />
-      <Filter route={route} label="Name contains" />
-      <Loaded from={queues}>
-        {({ rows, total, gaps }) => (
-          <>
-            <QueueTable rows={rows} empty={gaps.length ? "No queues found so far." : none} />
-            <OffsetPager route={route} total={total} />
-          </>
+      <Catalog<QueueBacklog> route={route} call="queues">
+        {({ rows, gaps }) => (
+          <QueueTable rows={rows} empty={gaps.length ? "No queues found so far." : none} />
         )}
-      </Loaded>
+      </Catalog>
     </>
   );
 }
@@ -43,7 +33,14 @@ function deadHref(row: QueueBacklog): string {
     : hrefOf("queue", row, { state: "dead" });
 }
 
-export function QueueTable({ rows, empty }: { rows: QueueBacklog[]; empty: string }): JSX.Element {
+export function QueueTable({ rows, empty }: { rows: QueueBacklog[]; empty: string }) {
+  const name = (row: QueueBacklog) => (
+    <>
+      <TargetLink target={row} href={queueHref(row)} />
+      {row.bullmq && " "}
+      {row.bullmq && <Badge>BullMQ</Badge>}
+    </>
+  );
   const dead = (row: QueueBacklog) =>
     row.dead === 0 ? (
       "0"
@@ -59,21 +56,11 @@ export function QueueTable({ rows, empty }: { rows: QueueBacklog[]; empty: strin
       id={(row) => `${row.database} ${row.name}`}
       empty={empty}
       columns={[
-        {
-          title: "Queue",
-          kind: "wide",
-          cell: (row) => (
-            <>
-              <TargetLink target={row} href={queueHref(row)} />
-              {row.bullmq && " "}
-              {row.bullmq && <Badge>BullMQ</Badge>}
-            </>
-          ),
-        },
-        { title: "Dead", kind: "number", cell: dead },
-        { title: "Ready", kind: "number", cell: (row) => count(row.ready) },
-        { title: "Leased", kind: "number", cell: (row) => count(row.leased) },
-        { title: "Delayed", kind: "number", cell: (row) => count(row.delayed) },
+        ["Queue", name, "wide"],
+        ["Dead", dead, "number"],
+        ["Ready", (row) => count(row.ready), "number"],
+        ["Leased", (row) => count(row.leased), "number"],
+        ["Delayed", (row) => count(row.delayed), "number"],
       ]}
     />
   );

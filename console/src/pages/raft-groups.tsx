@@ -1,17 +1,16 @@
 // The Raft groups with their splits and merges, and advice about their number.
 
-import type { JSX } from "preact";
 import type { Cluster, RaftGroup } from "../api";
 import { Badge } from "../components/layout";
 import { Notice } from "../components/notices";
 import { PAGE_ROWS, Table } from "../components/table";
 import { bytes, count, counted, NONE, sentence } from "../format";
 
-export function Hints({ hints }: { hints: string[] }): JSX.Element | null {
+export function Hints({ hints }: { hints: string[] }) {
   return hints.length === 0 ? null : <Notice kind="warning">{hints.map(sentence).join(" ")}</Notice>;
 }
 
-export function RaftGroups({ cluster }: { cluster: Cluster }): JSX.Element {
+export function RaftGroups({ cluster }: { cluster: Cluster }) {
   const { raftGroups, fixedRaftGroups, handovers } = cluster;
   const names = new Map(cluster.members.map((member) => [member.nodeId, member.name]));
   const name = (node: number) => names.get(node) ?? NONE;
@@ -43,12 +42,12 @@ export function RaftGroups({ cluster }: { cluster: Cluster }): JSX.Element {
         rows={sorted.slice(0, PAGE_ROWS)}
         id={(group) => group.id}
         columns={[
-          { title: "Raft group", cell: (group) => group.id },
-          { title: "State", cell: state },
-          { title: "Leader", cell: (group) => name(group.leader) },
-          { title: "Replicas", cell: (group) => group.nodes.map(name).join(", ") },
-          { title: "Partitions", kind: "number", cell: (group) => group.partitions.length },
-          { title: "Data", kind: "number", cell: (group) => bytes(group.bytes) },
+          ["Raft group", (group) => group.id],
+          ["State", state],
+          ["Leader", (group) => name(group.leader)],
+          ["Replicas", (group) => group.nodes.map(name).join(", ")],
+          ["Partitions", (group) => group.partitions.length, "number"],
+          ["Data", (group) => bytes(group.bytes), "number"],
         ]}
       />
     </>

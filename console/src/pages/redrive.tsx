@@ -1,8 +1,8 @@
 // Why messages are dead, and the job that runs them again.
 
-import type { JSX } from "preact";
 import { call } from "../api";
 import { DialogButton, Field, Filter, useAction, type Values } from "../components/forms";
+import { Button } from "../components/layout";
 import { Notice } from "../components/notices";
 import { Name } from "../components/text";
 import { count, counted, sentence } from "../format";
@@ -20,8 +20,9 @@ type Job = {
   error: string | null;
 };
 
-export function DeadMessages(props: { route: Route; dead: number; mayRedrive: boolean }): JSX.Element {
-  const { route, dead, mayRedrive } = props;
+type Props = { route: Route; dead: number; mayRedrive: boolean };
+
+export function DeadMessages({ route, dead, mayRedrive }: Props) {
   const request = { ...route.target, reason: route.get("reason") };
   const preview = usePolled<Reasons>("queue/reasons", request, { version: String(dead) }).data;
   const job = usePolled<Job | null>("redrive", route.target, { everyMs: 1_000 });
@@ -30,13 +31,12 @@ export function DeadMessages(props: { route: Route; dead: number; mayRedrive: bo
   const isExact = preview?.isComplete || !request.reason;
   const matching = request.reason ? (preview?.matching ?? 0) : dead;
   const messages = `${isExact ? "" : "at least "}${counted(matching, "message")}`;
+  const limit = isExact ? matching : dead;
   const start = ({ rate }: Values) =>
-    call("redrive/start", { ...request, rate: Number(rate), limit: isExact ? matching : dead }).then(
-      job.reload,
-    );
+    call("redrive/start", { ...request, rate: Number(rate), limit }).then(job.reload);
   return (
     <>
-      {job.data && <Progress job={job.data} onCancel={mayRedrive ? () => cancel.run() : undefined} />}
+      {job.data && <Progress job={job.data} onCancel={mayRedrive ? cancel.run : undefined} />}
       {cancel.notice}
       <div class="row">
         <Filter route={route} label="Reason contains" name="reason" />
@@ -84,7 +84,7 @@ export function DeadMessages(props: { route: Route; dead: number; mayRedrive: bo
   );
 }
 
-function Progress({ job, onCancel }: { job: Job; onCancel?: () => void }): JSX.Element {
+function Progress({ job, onCancel }: { job: Job; onCancel?: () => void }) {
   const done = `${counted(job.done, "message")} redriven.`;
   if (job.state === "finished") return <Notice kind="good">Finished: {done}</Notice>;
   if (job.state === "cancelled") return <Notice kind="warning">Cancelled: {done}</Notice>;
@@ -102,11 +102,7 @@ function Progress({ job, onCancel }: { job: Job; onCancel?: () => void }): JSX.E
         {count(job.done)} of {count(job.limit)}, at {count(job.rate)} a second. Started by{" "}
         <Name text={job.user} />.
       </span>
-      {onCancel && (
-        <button type="button" onClick={onCancel}>
-          Cancel job
-        </button>
-      )}
+      {onCancel && <Button label="Cancel job" onClick={onCancel} />}
     </div>
   );
 }

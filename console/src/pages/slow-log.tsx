@@ -1,8 +1,7 @@
 // What is slow, and whose is it? The slow logs and hot keys of all nodes.
 
-import type { JSX } from "preact";
 import type { Gaps, Target } from "../api";
-import { Heading, TargetLink } from "../components/layout";
+import { Button, Heading, TargetLink } from "../components/layout";
 import { Loaded } from "../components/notices";
 import { Table } from "../components/table";
 import { Name } from "../components/text";
@@ -22,7 +21,7 @@ type SlowLog = Gaps & {
   hotKeys: (Target & { requests: number })[];
 };
 
-export function SlowLogPage(): JSX.Element {
+export function SlowLogPage() {
   const log = usePolled<SlowLog>("slowlog");
   return (
     <>
@@ -30,9 +29,7 @@ export function SlowLogPage(): JSX.Element {
         title="Slow log"
         detail="Requests of Redis clients that took longer than slowlog_threshold_ms."
       >
-        <button type="button" onClick={log.reload}>
-          Refresh
-        </button>
+        <Button label="Refresh" onClick={log.reload} />
       </Heading>
       <Loaded from={log}>
         {({ slow, hotKeys }) => (
@@ -41,33 +38,23 @@ export function SlowLogPage(): JSX.Element {
             <Table
               label="Hot keys"
               rows={hotKeys}
-              id={(_, at) => at}
               empty="No key stands out."
               columns={[
-                {
-                  title: "Key",
-                  kind: "wide",
-                  cell: (key) => <TargetLink target={key} href={hrefOf("key", key)} />,
-                },
-                { title: "Requests, estimated", kind: "number", cell: (key) => count(key.requests) },
+                ["Key", (key) => <TargetLink target={key} href={hrefOf("key", key)} />, "wide"],
+                ["Requests, estimated", (key) => count(key.requests), "number"],
               ]}
             />
             <h2>Slow requests</h2>
             <Table
               label="Slow requests"
               rows={slow}
-              id={(_, at) => at}
               empty="No slow requests."
               columns={[
-                { title: "Time", cell: (row) => dateTime(row.timeMs) },
-                { title: "Took", kind: "number", cell: (row) => latency(row.durationUs) },
-                { title: "Request", kind: "wide", cell: (row) => <Name text={row.words.join(" ")} /> },
-                {
-                  title: "Client",
-                  kind: "wide",
-                  cell: (row) => <Name text={`${row.clientName} ${row.address}`} />,
-                },
-                { title: "Node", cell: (row) => row.node },
+                ["Time", (row) => dateTime(row.timeMs)],
+                ["Took", (row) => latency(row.durationUs), "number"],
+                ["Request", (row) => <Name text={row.words.join(" ")} />, "wide"],
+                ["Client", (row) => <Name text={`${row.clientName} ${row.address}`} />, "wide"],
+                ["Node", (row) => row.node],
               ]}
             />
           </>

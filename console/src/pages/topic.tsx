@@ -1,25 +1,18 @@
 // One topic or stream: its groups with their lag, and its entries, live or from a time on.
 
-import type { JSX } from "preact";
-import { command, download, type Excerpt, type Gaps, type Page, type Target } from "../api";
+import type { ConsumerGroup, Excerpt, Gaps, Page, Target } from "../api";
+import { command, download } from "../api";
 import { Field, type Values, withValues } from "../components/forms";
-import { Badge, Facts, Heading, Tabs } from "../components/layout";
+import { Badge, Facts, Heading, type Tab, Tabs } from "../components/layout";
 import { Loaded } from "../components/notices";
-import { CursorPager, Table } from "../components/table";
+import { PagedTable, Table } from "../components/table";
 import { Name, pairs, Value } from "../components/text";
 import { bytes, count, counted, dateTime, duration, NONE } from "../format";
 import { usePolled } from "../polling";
 import { go, type Route } from "../route";
 
 type Position = { owner: string | null; position: string; lag: number | null; lagMs: number | null };
-type Group = {
-  name: string;
-  members: number;
-  pending: number | null;
-  lag: number;
-  lagMs: number;
-  shards: Position[];
-};
+type Group = ConsumerGroup & { pending: number | null; shards: Position[] };
 type Topic = Gaps & {
   type: "topic" | "stream";
   limits: [string, number][];
@@ -30,47 +23,38 @@ type Topic = Gaps & {
 };
 type Entry = { id: string; shard: number; fields: Excerpt[]; fieldsLeftOut: number };
 
-export function TopicPage({ route }: { route: Route }): JSX.Element {
+export function TopicPage({ route }: { route: Route }) {
   const { target } = route;
   const topic = usePolled<Topic>("topic", target, { everyMs: 1_000 });
   const type = topic.data?.type === "stream" ? "Stream" : "Topic";
   return (
     <>
       <Heading title={target.name} detail={topic.data && `${type} in database ${target.database}`} />
-      <Loaded from={topic}>
-        {(data) => {
-          const sum = (field: "entries" | "bytes") =>
-            data.shards.reduce((sum, it) => sum + (it?.[field] ?? 0), 0);
-          const limits = data.limits.filter(([, value]) => value > 0);
-          return (
-            <>
-              <Facts
-                facts={[
-                  ["Entries", count(sum("entries"))],
-                  ["Size", bytes(sum("bytes"))],
-                  ["Shards", data.shards.length],
-                  ...limits.map(([name, value]): [string, string] => [name, count(value)]),
-                ]}
-              />
-              {data.groups && <Groups route={route} groups={data.groups} isStream={data.type === "stream"} />}
-              <Entries route={route} topic={data} />
-            </>
-          );
-        }}
-      </Loaded>
+      <Loaded from={topic}>{(data) => <Content route={route} topic={data} />}</Loaded>
     </>
   );
 }
 
-function Groups({
-  route,
-  groups,
-  isStream,
-}: {
-  route: Route;
-  groups: Group[];
-  isStream: boolean;
-}): JSX.Element {
+function Content({ route, topic }: { route: Route; topic: Topic }) {
+  const sum = (field: "entries" | "bytes") => topic.shards.reduce((sum, it) => sum + (it?.[field] ?? 0), 0);
+  const limits = topic.limits.filter(([, value]) => value > 0);
+  return (
+    <>
+      <Facts
+        facts={[
+          ["Entries", count(sum("entries"))],
+          ["Size", bytes(sum("bytes"))],
+          ["Shards", topic.shards.length],
+          ...limits.map(([name, value]): [string, string] => [name, count(value)]),
+        ]}
+      />
+      {topic.groups && <Groups route={route} groups={topic.groups} isStream={topic.type === "stream"} />}
+      <Entries route={route} topic={topic} />
+    </>
+  );
+}
+
+function Groups({ route, groups, isStream }: { route: Route; groups: Group[]; isStream: boolean }) {
   const chosen = groups.find((group) => group.name === route.get("group"));
   const name = (group: Group) => (
     <a href={route.with({ group: group === chosen ? null : group.name })}>
@@ -88,36 +72,23 @@ function Groups({
         id={(group) => group.name}
         empty="No consumer groups."
         columns={[
-          { title: "Group", kind: "wide", cell: name },
-          { title: "Members", kind: "number", cell: members },
-          isStream && {
-            title: "Not acknowledged",
-            kind: "number",
-            cell: (group) => count(group.pending ?? 0),
-          },
-          { title: "Unread", kind: "number", cell: (group) => count(group.lag) },
-          { title: "Behind", kind: "number", cell: (group) => duration(group.lagMs) },
+          ["Group", name, "wide"],
+          ["Members", members, "number"],
+          isStream && ["Not acknowledged", (group) => count(group.pending ?? 0), "number"],
+          ["Unread", (group) => count(group.lag), "number"],
+          ["Behind", (group) => duration(group.lagMs), "number"],
         ]}
       />
       {chosen && (
         <Table
           label="Shards of the group"
           rows={chosen.shards}
-          id={(_, shard) => shard}
           columns={[
-            { title: "Shard", cell: (_, shard) => shard },
-            {
-              title: "Read by",
-              kind: "wide",
-              cell: (row) => (row.owner === null ? NONE : <Name text={row.owner} />),
-            },
-            { title: "Position", cell: (row) => row.position },
-            { title: "Unread", kind: "number", cell: (row) => (row.lag === null ? NONE : count(row.lag)) },
-            {
-              title: "Behind",
-              kind: "number",
-              cell: (row) => (row.lagMs === null ? NONE : duration(row.lagMs)),
-            },
+            ["Shard", (_, shard) => shard],
+            ["Read by", (row) => (row.owner === null ? NONE : <Name text={row.owner} />), "wide"],
+            ["Position", (row) => row.position],
+            ["Unread", (row) => (row.lag === null ? NONE : count(row.lag)), "number"],
+            ["Behind", (row) => (row.lagMs === null ? NONE : duration(row.lagMs)), "number"],
           ]}
         />
       )}
@@ -125,17 +96,16 @@ function Groups({
   );
 }
 
-function Entries({ route, topic }: { route: Route; topic: Topic }): JSX.Element {
+function Entries({ route, topic }: { route: Route; topic: Topic }) {
   const [target, from, oldestFirst] = [route.target, route.get("from"), route.get("order") === "oldest"];
   // The live tail is the newest page, which is read again whenever a shard has grown, gone or come back.
   const isLive = from === undefined && !oldestFirst;
   const version = topic.shards.map((shard) => (isLive ? shard?.lastId : shard !== null)).join();
   const page = usePolled<Page<Entry>>("topic/entries", { ...target, from, oldestFirst }, { version });
-  const tab = (label: string, order: string | null, isCurrent: boolean) => ({
-    label,
-    href: route.with({ order, from: null }),
-    isCurrent,
-  });
+  const tabs: Tab[] = [
+    ["Live, newest first", route.with({ order: null, from: null }), isLive],
+    ["Oldest first", route.with({ order: "oldest", from: null }), oldestFirst],
+  ];
   const jump = ({ time = "" }: Values) => go(route.with({ order: "oldest", from: new Date(time).getTime() }));
   const stream = ({ shard }: Entry) =>
     topic.type === "stream" ? target : { ...target, name: `${target.name}[${shard}]` };
@@ -143,43 +113,32 @@ function Entries({ route, topic }: { route: Route; topic: Topic }): JSX.Element 
     <>
       <h2>Entries</h2>
       <div class="row">
-        <Tabs
-          label="Order"
-          tabs={[tab("Live, newest first", null, isLive), tab("Oldest first", "oldest", oldestFirst)]}
-        />
+        <Tabs label="Order" tabs={tabs} />
         <form class="row" onSubmit={withValues(jump)}>
           <Field label="From this time on" name="time" type="datetime-local" step={1} required />
           <button type="submit">Jump</button>
         </form>
       </div>
-      <Loaded from={page}>
-        {({ rows, next, gaps }) => (
-          <>
-            <Table
-              label="Entries"
-              rows={rows}
-              id={(entry) => `${entry.shard} ${entry.id}`}
-              empty={gaps.length ? "No entries in the shards that could be read." : "No entries here."}
-              columns={[
-                { title: "Time", cell: (entry) => dateTime(Number.parseInt(entry.id, 10)) },
-                { title: "Id", cell: (entry) => entry.id },
-                topic.type === "topic" && { title: "Shard", kind: "number", cell: (entry) => entry.shard },
-                {
-                  title: "Fields",
-                  kind: "wide",
-                  cell: (entry) => <Fields entry={entry} stream={stream(entry)} />,
-                },
-              ]}
-            />
-            <CursorPager route={route} next={next} />
-          </>
-        )}
-      </Loaded>
+      <PagedTable
+        label="Entries"
+        route={route}
+        from={page}
+        id={(entry) => `${entry.shard} ${entry.id}`}
+        empty={({ gaps }) =>
+          gaps.length ? "No entries in the shards that could be read." : "No entries here."
+        }
+        columns={[
+          ["Time", (entry) => dateTime(Number.parseInt(entry.id, 10))],
+          ["Id", (entry) => entry.id],
+          topic.type === "topic" && ["Shard", (entry) => entry.shard, "number"],
+          ["Fields", (entry) => <Fields entry={entry} stream={stream(entry)} />, "wide"],
+        ]}
+      />
     </>
   );
 }
 
-function Fields({ entry, stream }: { entry: Entry; stream: Target }): JSX.Element {
+function Fields({ entry, stream }: { entry: Entry; stream: Target }) {
   const load = (at: number) => () =>
     download("key/download", { ...command(stream, "XRANGE", entry.id, entry.id), path: [0, 1, at] });
   return (

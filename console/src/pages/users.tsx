@@ -1,6 +1,5 @@
 // Who may do what, and who was refused?
 
-import type { JSX } from "preact";
 import { Badge, Heading } from "../components/layout";
 import { Loaded } from "../components/notices";
 import { Table } from "../components/table";
@@ -18,7 +17,7 @@ type Refusal = {
   address: string;
 };
 
-export function UsersPage(): JSX.Element {
+export function UsersPage() {
   const users = usePolled<{ users: User[]; refusals: Refusal[] }>("users", {}, { everyMs: 5_000 });
   const state = (user: User) => (user.isEnabled ? <Badge kind="good">on</Badge> : <Badge>off</Badge>);
   const refused = ({ reason, object }: Refusal) => (reason === "auth" ? "login" : `${reason} ${object}`);
@@ -33,28 +32,24 @@ export function UsersPage(): JSX.Element {
               rows={users}
               id={(user) => user.name}
               columns={[
-                { title: "User", kind: "wide", cell: (user) => <Name text={user.name} /> },
-                { title: "State", cell: state },
-                {
-                  title: "Passwords",
-                  cell: (user) => user.passwords ?? <Badge kind="warning">none needed</Badge>,
-                },
-                { title: "Rights", kind: "wide", cell: (user) => <Name text={user.rights} /> },
-                { title: "Managed by", kind: "wide", cell: (user) => <Name text={user.managedBy || NONE} /> },
+                ["User", (user) => <Name text={user.name} />, "wide"],
+                ["State", state],
+                ["Passwords", (user) => user.passwords ?? <Badge kind="warning">none needed</Badge>],
+                ["Rights", (user) => <Name text={user.rights} />, "wide"],
+                ["Managed by", (user) => <Name text={user.managedBy || NONE} />, "wide"],
               ]}
             />
             <h2>Refused by this node</h2>
             <Table
               label="Refusals"
               rows={refusals}
-              id={(_, at) => at}
               empty="No refusals."
               columns={[
-                { title: "Last time", cell: (row) => dateTime(row.timeMs) },
-                { title: "User", kind: "wide", cell: (row) => <Name text={row.user} /> },
-                { title: "What", kind: "wide", cell: (row) => <Name text={refused(row)} /> },
-                { title: "Client", cell: (row) => row.address },
-                { title: "Times", kind: "number", cell: (row) => count(row.count) },
+                ["Last time", (row) => dateTime(row.timeMs)],
+                ["User", (row) => <Name text={row.user} />, "wide"],
+                ["What", (row) => <Name text={refused(row)} />, "wide"],
+                ["Client", (row) => row.address],
+                ["Times", (row) => count(row.count), "number"],
               ]}
             />
           </>
