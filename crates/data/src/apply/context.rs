@@ -31,7 +31,8 @@ pub(crate) enum WriteError {
 
 pub(crate) type WriteResult<T = Reply> = std::result::Result<T, WriteError>;
 
-/// The reply of a write, which may be a refusal.
+/// The reply of a write, which may be a refusal. A collection needs this instead of `?`, because it has to be finished also after a
+/// refusal: expired elements or the first entries of the write may have changed it.
 pub(crate) fn reply_of(result: WriteResult) -> Result<Reply> {
     match result {
         Ok(reply) => Ok(reply),

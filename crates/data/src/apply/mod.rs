@@ -341,8 +341,7 @@ impl ApplyContext<'_> {
             Write::List { key, write } => list::apply::apply(self, &key, write)?,
             Write::SortedSet { key, write } => sorted_set::apply::apply(self, &key, write)?,
             Write::Queue { key, write } => queue::apply::apply(self, &key, write)?,
-            // A stream counts the bytes of its reply itself.
-            Write::Stream { key, write } => return Ok(stream::apply::apply(self, &key, write)?),
+            Write::Stream { key, write } => stream::apply::apply(self, &key, write)?,
             Write::Topic { key, write } => topic::apply::apply(self, &key, write)?,
             Write::Delete { keys } => self.delete(&keys)?,
             Write::Expire { key, at, condition } => self.expire(&key, at, condition)?,

@@ -21,7 +21,7 @@ use flin_storage::membership::Configuration;
 const VERSION: u8 = 6;
 
 /// The persisted state of a partition besides its data. It is written in the same batch as the effects of the applied entries, so
-/// that a crash keeps both or neither.
+/// that a crash keeps both or neither. The default is [`PartitionState::blank`], which is not the state of a new partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionState {
     /// The partition's index. It counts the log entries that have a section for it, so it goes on when another group takes the

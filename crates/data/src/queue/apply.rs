@@ -211,7 +211,9 @@ impl Queue<'_> {
     }
 
     fn change(&mut self, key: &Bytes, write: QueueWrite, ids: &mut UniqueIds<'_>) -> WriteResult {
-        self.refusal(key, &write)?.map_or(Ok(()), Err)?;
+        if let Some(refusal) = self.refusal(key, &write)? {
+            return Err(refusal.into());
+        }
         Ok(match write {
             QueueWrite::Push { messages, priority, delay_ms, ttl_ms, .. } => {
                 let mut pushed = Vec::with_capacity(messages.len());

@@ -37,7 +37,9 @@ pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> WriteResul
     if matches!(write, Write::Restore { .. }) {
         return Ok(());
     }
-    context.state.role.refusal().map_or(Ok(()), Err)?;
+    if let Some(refusal) = context.state.role.refusal() {
+        return Err(refusal.into());
+    }
     if matches!(write, Write::Flush | Write::Database(DatabaseWrite::Flush(None))) {
         abandon(context);
     }

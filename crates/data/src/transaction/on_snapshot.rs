@@ -67,8 +67,13 @@ impl Scope for OnSnapshot<'_, '_> {
         let result = (self.read)(&self.reader, partition, &read);
         self.spend(OPERATION_STEPS)?;
 
-        let result = result.map_err(|error| self.failure = Some(error));
-        let Ok(Some(reply)) = result else { return Err(Abort::Unavailable) };
+        let reply = match result {
+            Ok(reply) => reply.ok_or(Abort::Unavailable)?,
+            Err(error) => {
+                self.failure = Some(error);
+                return Err(Abort::Unavailable);
+            }
+        };
         let bytes = reply.value_bytes();
         self.read_bytes += bytes;
         self.spend(bytes / STEP_BYTES).map(|()| reply)

@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use super::options::{Keep, Options, Task};
 use super::report::{Backup, Report, describe_users, rfc_3339};
 use crate::connection::{AuthInterceptor, AuthenticatedChannel, Connection, Target};
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::{Format, print_item};
 
 /// The least pause between two rounds of the archive. Each writes an object.
@@ -27,7 +27,7 @@ pub(super) struct Job {
 }
 
 impl Job {
-    pub fn run(&self) -> Result<Report, Failure> {
+    pub fn run(&self) -> Result<Report> {
         let Job { options, repository, .. } = self;
         Ok(match &options.task {
             Task::Create { name, keep } => self.create(name.as_deref(), keep)?,
@@ -68,12 +68,12 @@ impl Job {
         })
     }
 
-    pub fn connect(&self) -> Result<GrpcCluster<AuthInterceptor>, Failure> {
+    pub fn connect(&self) -> Result<GrpcCluster<AuthInterceptor>> {
         Ok(GrpcCluster::new(self.open_channel()?, Handle::current()))
     }
 
     /// The connection may lead to a machine that is gone, or the file of CAs may have changed.
-    pub fn reconnect(&self, cluster: &GrpcCluster<AuthInterceptor>) -> Result<(), Failure> {
+    pub fn reconnect(&self, cluster: &GrpcCluster<AuthInterceptor>) -> Result<()> {
         match self.open_channel() {
             Ok(channel) => cluster.set_channel(channel),
             Err(failure @ Failure::Password { .. }) => {
@@ -85,7 +85,7 @@ impl Job {
     }
 
     /// Finds a wrong address or password at once; later calls are repeated for a minute.
-    fn open_channel(&self) -> Result<AuthenticatedChannel, Failure> {
+    fn open_channel(&self) -> Result<AuthenticatedChannel> {
         let open = async {
             let connection = Connection::open(&self.target).await?;
             match connection.cluster().await {
@@ -104,7 +104,7 @@ impl Job {
     }
 
     /// The backup counts also if old ones cannot be deleted, as in a bucket that locks them.
-    fn create(&self, name: Option<&str>, keep: &Keep) -> Result<Report, Failure> {
+    fn create(&self, name: Option<&str>, keep: &Keep) -> Result<Report> {
         let created = self.repository.create(&self.connect()?, name)?;
         if !created.existed && created.backup.users.is_none() {
             eprintln!("flin: the backup has no users, because the node has version 0.2.0");
@@ -125,7 +125,7 @@ impl Job {
         Ok(Report::Created { data, existed: created.existed, prune_error })
     }
 
-    fn archive(&self, every_ms: u64) -> Result<Report, Failure> {
+    fn archive(&self, every_ms: u64) -> Result<Report> {
         let cluster = self.connect()?;
         let (mut archiver, mut archived_until) = (Archiver::new(&self.repository, &cluster), None);
         loop {
@@ -157,7 +157,7 @@ impl Job {
     }
 
     /// A store that cannot be read for good has no usable backup either.
-    fn watch(&self, name: &str, every_ms: u64) -> Result<Report, Failure> {
+    fn watch(&self, name: &str, every_ms: u64) -> Result<Report> {
         let report = |exists| Report::Watched { watched: name.to_owned(), exists };
         let mut last = None;
         loop {
@@ -179,7 +179,7 @@ impl Job {
         }
     }
 
-    fn list(&self) -> Result<Report, Failure> {
+    fn list(&self) -> Result<Report> {
         let catalog = self.repository.list(&self.options.selection(None))?;
         catalog.unreadable.iter().for_each(|error| eprintln!("flin: {error}"));
         let mut backups = Vec::new();

@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::connection::Target;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::output::{Format, Printable, print_item};
 use crate::progress::ProgressLine;
 use job::Job;
@@ -28,7 +28,7 @@ const CLEANUP_TIME: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// Those of the command.
-pub(crate) fn run(target: Target, output: Format, options: Options) -> Result<(), Failure> {
+pub(crate) fn run(target: Target, output: Format, options: Options) -> Result<()> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let result_file = options.result_file.clone();
@@ -49,7 +49,7 @@ pub(crate) fn run(target: Target, output: Format, options: Options) -> Result<()
     print_item(&result?, output)
 }
 
-async fn supervise(job: Job) -> Result<Report, Failure> {
+async fn supervise(job: Job) -> Result<Report> {
     let (mut terminate, mut interrupt) =
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let (progress, output) = (job.repository.progress.clone(), job.output);

@@ -11,7 +11,7 @@ use flin_backup::{
 use jiff::Timestamp;
 use tokio::runtime::Handle;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::input::read_at_most;
 use crate::units::{parse_bytes, parse_ms};
 
@@ -144,7 +144,7 @@ impl Keep {
 }
 
 impl Options {
-    pub(super) fn repository(&self, runtime: &Handle) -> Result<Repository, Failure> {
+    pub(super) fn repository(&self, runtime: &Handle) -> Result<Repository> {
         let progress = Arc::new(Progress::with_rate(self.rate));
         Ok(Repository {
             store: self.open_store(runtime)?,
@@ -157,7 +157,7 @@ impl Options {
         Selection { cluster_id: self.cluster_id.clone(), name: name.cloned() }
     }
 
-    fn open_store(&self, runtime: &Handle) -> Result<Arc<dyn Store>, Failure> {
+    fn open_store(&self, runtime: &Handle) -> Result<Arc<dyn Store>> {
         let store = self.store.as_deref().unwrap_or_default();
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
@@ -178,7 +178,7 @@ impl Options {
     }
 
     /// An empty variable is an error: whoever has set it expects encryption.
-    fn passphrase(&self) -> Result<Option<Passphrase>, Failure> {
+    fn passphrase(&self) -> Result<Option<Passphrase>> {
         let bytes = match (&self.key_file, std::env::var_os(KEY_VARIABLE)) {
             (Some(path), _) => read_key_file(path)
                 .map_err(|source| Failure::Input { name: path.display().to_string(), source })?,

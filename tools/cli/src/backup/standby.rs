@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use super::job::Job;
 use super::report::{Report, Standby, rfc_3339};
 use crate::connection::AuthInterceptor;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::output::print_item;
 
 /// The pause after a look that has found nothing. Each lists three folders of the store.
@@ -26,7 +26,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 type Cluster = GrpcCluster<AuthInterceptor>;
 
 impl Job {
-    pub fn follow(&self, scratch: &Path) -> Result<Report, Failure> {
+    pub fn follow(&self, scratch: &Path) -> Result<Report> {
         let cluster = self.connect()?;
         let mut follower = self.follower(&cluster, scratch);
         let ended = self.follow_until(&mut follower, &cluster, IDLE_PAUSE, |_| Ok(false));
@@ -36,7 +36,7 @@ impl Job {
         }
     }
 
-    pub fn promote(&self, is_forced: bool, scratch: &Path) -> Result<Report, Failure> {
+    pub fn promote(&self, is_forced: bool, scratch: &Path) -> Result<Report> {
         let (cluster, begun_ms) =
             (self.connect()?, Timestamp::now().as_millisecond().unsigned_abs());
         let mut follower = self.follower(&cluster, scratch);
@@ -76,7 +76,7 @@ impl Job {
         cluster: &Cluster,
         idle_pause: Duration,
         is_done: impl Fn(&Follower<'_>) -> flin_backup::Result<bool>,
-    ) -> Result<(), Failure> {
+    ) -> Result<()> {
         let mut shown = None;
         let mut show = |state: Standby| match shown.replace(state.clone()) {
             Some(before) if before == state => Ok(()),
@@ -118,7 +118,7 @@ impl Job {
     }
 }
 
-fn promoted(follower: &mut Follower<'_>) -> Result<Report, Failure> {
+fn promoted(follower: &mut Follower<'_>) -> Result<Report> {
     let moment = follower.promote()?;
     let (source, data_time) = (Some(moment.cluster_id), Some(rfc_3339(moment.time_ms)));
     Ok(Report::Standby(Standby { promoted: true, source, data_time, ..state(follower, None) }))

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 
+use super::Stream;
 use super::consumer_group::ConsumerGroup;
-use super::{Stream, WriteResult};
+use crate::apply::context::WriteResult;
 use crate::collection::{Elements, Stored, load};
 use crate::limits::RUN_REPLY_BYTES;
 use crate::refusal::Refusal;
@@ -35,7 +36,7 @@ impl Stream<'_> {
         }
         let exists = self.state.is_some();
         let Some(mut group) = ConsumerGroup::open(self, name)? else {
-            return Ok(match write {
+            return match write {
                 ConsumerGroupWrite::Acknowledge { .. } => Ok(Reply::Int(0)),
                 ConsumerGroupWrite::Delete if exists => Ok(Reply::Int(0)),
                 ConsumerGroupWrite::Set { .. }
@@ -44,31 +45,31 @@ impl Stream<'_> {
                 | ConsumerGroupWrite::DeleteConsumer { .. }
                     if !exists =>
                 {
-                    Err(Refusal::NoStream)
+                    Err(Refusal::NoStream.into())
                 }
-                _ => Err(Refusal::NoGroup),
-            });
+                _ => Err(Refusal::NoGroup.into()),
+            };
         };
         if let ConsumerGroupWrite::Delete = write {
             group.delete()?;
-            return Ok(Ok(Reply::Int(1)));
+            return Ok(Reply::Int(1));
         }
         let reply = group.change(write)?;
         group.save()?;
-        Ok(Ok(reply))
+        Ok(reply)
     }
 
     fn create_group(&mut self, name: &[u8], since: StartPosition, create: bool) -> WriteResult {
         if self.state.is_none() && !create {
-            return Ok(Err(Refusal::NoStream));
+            return Err(Refusal::NoStream.into());
         }
         if self.elements.get(&group(name))?.is_some() {
-            return Ok(Err(Refusal::GroupExists));
+            return Err(Refusal::GroupExists.into());
         }
         let new = Group { last: self.last_before(since), ..Group::default() };
         self.elements.insert_new(group(name), new.encode());
         self.state.get_or_insert_default().groups += 1;
-        Ok(Ok(Reply::Ok))
+        Ok(Reply::Ok)
     }
 
     /// The id after which a group begins to read.

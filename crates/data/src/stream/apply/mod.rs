@@ -6,13 +6,12 @@ mod limits;
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use flin_batch::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, Batch};
 
 use crate::apply::collection::Collection;
-use crate::apply::context::ApplyContext;
+use crate::apply::context::{ApplyContext, WriteResult, reply_of};
 use crate::collection::{Elements, Stored, load};
 use crate::keys::Kind;
 use crate::limits::COMMAND_BYTES_MAX;
@@ -35,9 +34,6 @@ const PRODUCER_RETENTION_MS: u64 = 24 * 60 * 60 * 1_000;
 /// The most producers that a stream remembers.
 const PRODUCERS_MAX: usize = 1_000;
 
-/// The reply, or why nothing was done; the outer error is that of the engine.
-type WriteResult = Result<std::result::Result<Reply, Refusal>>;
-
 struct Stream<'o> {
     elements: Collection<'o>,
     /// `None`: there is no stream.
@@ -53,11 +49,8 @@ pub(crate) fn apply(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
     write: StreamWrite,
-) -> Result<Reply> {
-    let result = update(context, key, |stream| stream.change(write))?;
-    let reply = result.unwrap_or(Err(Refusal::WrongType)).unwrap_or_else(Reply::Refused);
-    context.count_value_bytes(reply.value_bytes());
-    Ok(reply)
+) -> WriteResult {
+    Ok(update(context, key, |stream| reply_of(stream.change(write)))?.ok_or(Refusal::WrongType)?)
 }
 
 /// Removes some entries beyond the limits of the stream at `key`, and returns how many.
@@ -117,17 +110,17 @@ pub(crate) fn has_entry_before(
 impl Stream<'_> {
     fn change(&mut self, write: StreamWrite) -> WriteResult {
         match write {
-            StreamWrite::Add { if_present: true, .. } if self.state.is_none() => Ok(Ok(Reply::Nil)),
+            StreamWrite::Add { if_present: true, .. } if self.state.is_none() => Ok(Reply::Nil),
             StreamWrite::Add { id, fields, trim, .. } => {
-                let result = self.add(id, fields, trim)?;
+                let reply = reply_of(self.add(id, fields, trim))?;
                 self.enforce_limits()?;
-                Ok(result)
+                Ok(reply)
             }
             StreamWrite::Append { if_present: true, .. }
             | StreamWrite::AppendBatch { if_present: true, .. }
                 if self.state.is_none() =>
             {
-                Ok(Err(Refusal::NoTopic))
+                Err(Refusal::NoTopic.into())
             }
             StreamWrite::Append { entries, producer, .. } => self.append(entries, producer),
             StreamWrite::AppendBatch { batch, producer, .. } => self.append_batch(batch, producer),
@@ -136,18 +129,18 @@ impl Stream<'_> {
                 let given = state.limits.iter_mut().zip(limits);
                 given.for_each(|(limit, given)| *limit = given.unwrap_or(*limit));
                 self.enforce_limits()?;
-                Ok(Ok(Reply::Ok))
+                Ok(Reply::Ok)
             }
-            StreamWrite::Trim(trim) => Ok(Ok(Reply::of_count(self.trim(trim)?))),
+            StreamWrite::Trim(trim) => Ok(Reply::of_count(self.trim(trim)?)),
             StreamWrite::Delete { ids } => {
                 if self.count_batches_of(&ids)? > BATCHES_SPLIT_MAX {
-                    return Ok(Err(Refusal::BatchTooLarge));
+                    return Err(Refusal::BatchTooLarge.into());
                 }
                 let mut deleted = 0;
                 for id in ids {
                     deleted += usize::from(self.delete(id)?);
                 }
-                Ok(Ok(Reply::of_size(deleted)))
+                Ok(Reply::of_size(deleted))
             }
             StreamWrite::SetLastId { id, added, deleted } => self.set_last_id(id, added, deleted),
             StreamWrite::Group { name, write } => self.change_group(name, write),
@@ -157,19 +150,19 @@ impl Stream<'_> {
     fn add(&mut self, id: NewEntryId, fields: Vec<Bytes>, trim: Option<Trim>) -> WriteResult {
         let mut state = self.state.unwrap_or_default();
         let Some(following) = state.last.next() else {
-            return Ok(Err(Refusal::EntryIdsExhausted));
+            return Err(Refusal::EntryIdsExhausted.into());
         };
         let id = match id {
             NewEntryId::Now => following.max(EntryId { ms: self.now_ms, sequence: 0 }),
             NewEntryId::In(ms) if ms == state.last.ms && following.ms > ms => {
-                return Ok(Err(Refusal::EntryIdTooSmall));
+                return Err(Refusal::EntryIdTooSmall.into());
             }
             NewEntryId::In(ms) if ms == state.last.ms => following,
             NewEntryId::In(ms) => EntryId { ms, sequence: 0 },
             NewEntryId::Exactly(id) => id,
         };
         if id <= state.last {
-            return Ok(Err(Refusal::EntryIdTooSmall));
+            return Err(Refusal::EntryIdTooSmall.into());
         }
         (state.last, state.added, state.entries) = (id, state.added + 1, state.entries + 1);
         self.state = Some(state);
@@ -177,21 +170,21 @@ impl Stream<'_> {
         if let Some(trim) = trim {
             self.trim(trim)?;
         }
-        Ok(Ok(Reply::of(id)))
+        Ok(Reply::of(id))
     }
 
     fn set_last_id(&mut self, id: EntryId, added: Option<u64>, deleted: EntryId) -> WriteResult {
-        let Some(state) = &mut self.state else { return Ok(Err(Refusal::NoSuchKey)) };
+        let Some(state) = &mut self.state else { return Err(Refusal::NoSuchKey.into()) };
         if id < state.deleted {
-            return Ok(Err(Refusal::LastIdBeforeDeleted));
+            return Err(Refusal::LastIdBeforeDeleted.into());
         }
         if let Some(next) = id.next()
             && first_ids(&self.elements, next.max(state.first))?.is_some()
         {
-            return Ok(Err(Refusal::LastIdBeforeEntry));
+            return Err(Refusal::LastIdBeforeEntry.into());
         }
         match added {
-            Some(added) if added < state.entries => return Ok(Err(Refusal::TooFewEntriesAdded)),
+            Some(added) if added < state.entries => return Err(Refusal::TooFewEntriesAdded.into()),
             Some(added) => state.added_offset = added.wrapping_sub(state.added) as i64,
             None => {}
         }
@@ -200,7 +193,7 @@ impl Stream<'_> {
         if deleted != EntryId::default() {
             state.deleted = deleted;
         }
-        Ok(Ok(Reply::Ok))
+        Ok(Reply::Ok)
     }
 
     /// Adds an element with one entry or a batch, and counts its bytes.
@@ -216,41 +209,34 @@ impl Stream<'_> {
         entries: Vec<(Bytes, Vec<Bytes>)>,
         producer: Option<Producer>,
     ) -> WriteResult {
-        if let Some(result) = self.check_repeated(producer.filter(|_| !entries.is_empty()))? {
-            return Ok(result);
+        if self.is_repeated(producer.filter(|_| !entries.is_empty()))? {
+            return Ok(Reply::Nil);
         }
         let mut ids = Vec::with_capacity(entries.len());
         for (key, fields) in entries {
-            match self.add(NewEntryId::Now, fields, None)? {
-                Ok(id) => ids.push(id),
-                refused => return Ok(refused),
-            }
+            ids.push(self.add(NewEntryId::Now, fields, None)?);
             self.compact(key)?;
         }
         self.enforce_limits()?;
-        Ok(Ok(Reply::Array(ids)))
+        Ok(Reply::Array(ids))
     }
 
     fn append_batch(&mut self, batch: Batch, producer: Option<Producer>) -> WriteResult {
-        if let Some(result) = self.check_repeated(producer)? {
-            return Ok(result);
+        if self.is_repeated(producer)? {
+            return Ok(Reply::Nil);
         }
         let mut state = self.state.unwrap_or_default();
         if state.is_compacted() {
             // Compaction removes single entries, so they are stored one by one.
             let entries = unpack(&batch)?.into_iter().map(flin_batch::Entry::into_parts).collect();
-            let appended = self.append(entries, None)?;
-            return Ok(appended.map(|ids| match ids {
-                Reply::Array(ids) => {
-                    let ends = [ids.first(), ids.last()];
-                    Reply::Array(ends.into_iter().flatten().cloned().collect())
-                }
-                other => other,
-            }));
+            let ids = self.append(entries, None)?.into_array().unwrap_or_default();
+            return Ok(Reply::Array(
+                [ids.first(), ids.last()].into_iter().flatten().cloned().collect(),
+            ));
         }
         let count = u64::from(batch.count().get());
         let Some((first, last)) = ids_after(state.last, self.now_ms, count) else {
-            return Ok(Err(Refusal::EntryIdsExhausted));
+            return Err(Refusal::EntryIdsExhausted.into());
         };
         let number = state.added + 1;
         (state.last, state.last_batched) = (last, last);
@@ -258,21 +244,16 @@ impl Stream<'_> {
         self.state = Some(state);
         self.store(last, StoredEntries::Batch(number, batch));
         self.enforce_limits()?;
-        Ok(Ok(Reply::Array(vec![Reply::of(first), Reply::of(last)])))
+        Ok(Reply::Array(vec![Reply::of(first), Reply::of(last)]))
     }
 
-    /// Records the producer's sequence number. Returns the result of the write if it must not be done: it is a repetition, or out of
-    /// order.
-    fn check_repeated(
-        &mut self,
-        producer: Option<Producer>,
-    ) -> Result<Option<std::result::Result<Reply, Refusal>>> {
-        let Some(producer) = producer else { return Ok(None) };
-        Ok(match self.record_sequence(producer)? {
-            Ordering::Greater => None,
-            Ordering::Equal => Some(Ok(Reply::Nil)),
-            Ordering::Less => Some(Err(Refusal::SequenceTooSmall)),
-        })
+    /// Records the producer's sequence number, and returns whether the write was done before. One that is out of order is refused.
+    fn is_repeated(&mut self, producer: Option<Producer>) -> WriteResult<bool> {
+        let Some(producer) = producer else { return Ok(false) };
+        match self.record_sequence(producer)? {
+            Ordering::Less => Err(Refusal::SequenceTooSmall.into()),
+            order => Ok(order.is_eq()),
+        }
     }
 
     /// In a compacted stream, makes the last added entry the one of `key`, and deletes the one before it.
@@ -378,12 +359,7 @@ impl Stream<'_> {
 
     /// Removes the producers that were silent for too long, and makes room for one more.
     fn evict_producers(&mut self) -> Result<()> {
-        let prefix = producer(b"");
-        let mut found = Vec::new();
-        self.elements.visit_prefix(&prefix, &prefix, &mut |element, value| {
-            found.push((Bytes::copy_from_slice(element), Bytes::copy_from_slice(value)));
-            ControlFlow::Continue(())
-        })?;
+        let found = self.elements.with_prefix(&producer(b""))?;
         let mut producers = Vec::with_capacity(found.len());
         for (element, value) in found {
             let seen_ms = ProducerState::decode(value.clone())?.seen_ms;

@@ -9,7 +9,6 @@ mod write;
 pub use read::StreamRead;
 pub use write::{ConsumerGroupWrite, Producer, STREAM_LIMITS, StreamWrite};
 
-use std::fmt;
 use std::str::FromStr;
 
 use crate::codec::{ZeroIsNone, wire};
@@ -20,7 +19,10 @@ pub const ENTRIES_MAX: u32 = 100_000;
 
 /// The id of an entry. Entries are ordered by it.
 #[wire]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display,
+)]
+#[display("{ms}-{sequence}")]
 pub struct EntryId {
     /// When the entry was added, in milliseconds since 1970, unless the producer chose another id.
     pub ms: u64,
@@ -140,12 +142,6 @@ impl EntryId {
             None => EntryId { ms: number(text)?, sequence },
             Some((ms, sequence)) => EntryId { ms: number(ms)?, sequence: number(sequence)? },
         })
-    }
-}
-
-impl fmt::Display for EntryId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.ms, self.sequence)
     }
 }
 
