@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use flin_data::operation::Refusal;
 use flin_resp::{ProtocolError, Value};
 
 use crate::Command;
@@ -38,17 +39,12 @@ pub fn protocol(error: &ProtocolError) -> Value {
 
 /// The error reply to a request whose first argument names no command.
 pub fn unknown_command(arguments: &[Bytes]) -> Value {
-    let quoted = |bytes: &Bytes| {
-        let shown = &bytes[..bytes.len().min(QUOTED_BYTES_MAX)];
-        format!("'{}'", String::from_utf8_lossy(shown))
-    };
     let mut words = String::new();
     for argument in &arguments[1..] {
         if words.len() >= QUOTED_BYTES_MAX {
             break;
         }
-        words.push_str(&quoted(argument));
-        words.push(' ');
+        words += &format!("{} ", quoted(argument));
     }
     let name = quoted(&arguments[0]);
     Value::error(format!("ERR unknown command {name}, with args beginning with: {words}"))
@@ -62,27 +58,25 @@ pub fn wrong_arity(command: &Command, container: Option<&Command>) -> Value {
 
 /// The error reply to a `name` that is no subcommand of `container`.
 pub fn unknown_subcommand(container: &Command, name: &Bytes) -> Value {
-    let shown = &name[..name.len().min(QUOTED_BYTES_MAX)];
-    Value::error(format!(
-        "ERR unknown subcommand '{}'. Try {} HELP.",
-        String::from_utf8_lossy(shown),
-        container.name.to_uppercase()
-    ))
+    let (name, container) = (quoted(name), container.name.to_uppercase());
+    Value::error(format!("ERR unknown subcommand {name}. Try {container} HELP."))
+}
+
+fn quoted(bytes: &[u8]) -> String {
+    format!("'{}'", String::from_utf8_lossy(&bytes[..bytes.len().min(QUOTED_BYTES_MAX)]))
 }
 
 /// The error reply to arguments that the subcommand `name` of `container` does not take.
 pub fn subcommand_syntax(container: &str, name: &Bytes) -> Value {
+    let (name, container) = (String::from_utf8_lossy(name), container.to_uppercase());
     Value::error(format!(
-        "ERR unknown subcommand or wrong number of arguments for '{}'. Try {} HELP.",
-        String::from_utf8_lossy(name),
-        container.to_uppercase()
+        "ERR unknown subcommand or wrong number of arguments for '{name}'. Try {container} HELP."
     ))
 }
 
-/// The error reply to a setting that is none of the `known` ones.
-pub fn unknown_setting(name: &[u8], known: &[&str]) -> Value {
-    let (name, known) = (String::from_utf8_lossy(name), known.join(", "));
-    Value::error(format!("ERR unknown setting '{name}', there are {known}"))
+/// The error reply to a refused operation, where the name of its command does not matter.
+pub(crate) fn refused(refusal: Refusal) -> Value {
+    Value::error(refusal.error_for(""))
 }
 
 /// Says which numbers `name` takes, without an error code. `unit` may be empty.

@@ -1,7 +1,8 @@
 //! How the reply to an operation is written in RESP.
 
 use bytes::Bytes;
-use flin_data::operation::{Kind, Reply};
+use flin_data::database::Database;
+use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal, Reply};
 use flin_resp::Value;
 
 /// As it is.
@@ -13,7 +14,7 @@ pub(crate) fn plain(reply: Reply) -> Value {
         Reply::Bytes(bytes) => Value::Bulk(bytes),
         Reply::Array(replies) => Value::Array(values(replies)),
         Reply::Type(kind) => Value::Simple(kind.map_or("none", Kind::as_str).into()),
-        Reply::Keys(page) => Value::Array(page.keys.into_iter().map(Value::Bulk).collect()),
+        Reply::Keys(page) => bulks(page.keys),
         Reply::Pairs(page) => {
             let pair = |(key, value)| [Value::Bulk(key), Value::Bulk(value)];
             Value::Array(page.pairs.into_iter().flat_map(pair).collect())
@@ -34,10 +35,8 @@ pub(crate) fn ok_or_null(reply: Reply) -> Value {
 
 /// The first of several; null if there is none.
 pub(crate) fn first(reply: Reply) -> Value {
-    match reply {
-        Reply::Array(replies) => replies.into_iter().next().map_or(Value::Null, plain),
-        reply => plain(reply),
-    }
+    let Reply::Array(replies) = reply else { return plain(reply) };
+    replies.into_iter().next().map_or(Value::Null, plain)
 }
 
 /// An array; a null array if there is no key.
@@ -57,58 +56,58 @@ pub(crate) fn entries(reply: Reply) -> Value {
 
 /// Elements without an order.
 pub(crate) fn set(reply: Reply) -> Value {
-    match reply {
-        Reply::Array(replies) => Value::Set(values(replies)),
-        reply => plain(reply),
-    }
+    let Reply::Array(replies) = reply else { return plain(reply) };
+    Value::Set(values(replies))
 }
 
 /// Names and values in turn, as a map.
 pub(crate) fn map(reply: Reply) -> Value {
-    match reply {
-        Reply::Array(replies) => Value::Map(in_pairs(values(replies))),
-        reply => plain(reply),
-    }
+    let Reply::Array(replies) = reply else { return plain(reply) };
+    Value::Map(in_pairs(values(replies)))
 }
 
 /// Names and values in turn, as pairs in their order.
 pub(crate) fn pairs(reply: Reply) -> Value {
-    match reply {
-        Reply::Array(replies) => Value::Pairs(in_pairs(values(replies))),
-        reply => plain(reply),
-    }
+    let Reply::Array(replies) = reply else { return plain(reply) };
+    Value::Pairs(in_pairs(values(replies)))
 }
 
 /// The values of fields with these `names`.
 pub(crate) fn fields(reply: Reply, names: &[&'static str]) -> Value {
-    match reply {
-        Reply::Array(replies) => Value::map(names.iter().copied().zip(values(replies))),
-        reply => plain(reply),
-    }
+    let Reply::Array(replies) = reply else { return plain(reply) };
+    Value::map(names.iter().copied().zip(values(replies)))
 }
 
 /// Rows, each with the values of fields with these `names`.
 pub(crate) fn table(reply: Reply, names: &[&'static str]) -> Value {
-    match reply {
-        Reply::Array(rows) => {
-            Value::Array(rows.into_iter().map(|row| fields(row, names)).collect())
-        }
-        reply => plain(reply),
-    }
+    let Reply::Array(rows) = reply else { return plain(reply) };
+    Value::Array(rows.into_iter().map(|row| fields(row, names)).collect())
 }
 
 /// A cursor and the elements that it has passed.
 pub(crate) fn page(reply: Reply) -> Value {
-    match reply {
-        Reply::Keys(page) => scan_page(page.next.unwrap_or(0), page.keys),
-        reply => plain(reply),
-    }
+    let Reply::Keys(page) = reply else { return plain(reply) };
+    scan_page(page.next.unwrap_or(0), page.keys)
 }
 
 /// The reply of SCAN and its kin.
 pub(crate) fn scan_page(cursor: u64, elements: Vec<Bytes>) -> Value {
-    let elements = elements.into_iter().map(Value::Bulk).collect();
-    Value::Array(vec![Value::bulk(cursor.to_string()), Value::Array(elements)])
+    Value::Array(vec![Value::bulk(cursor.to_string()), bulks(elements)])
+}
+
+/// An array of bulk strings.
+pub(crate) fn bulks(strings: Vec<Bytes>) -> Value {
+    Value::Array(strings.into_iter().map(Value::Bulk).collect())
+}
+
+/// A stored `key` as the client has named it.
+pub(crate) fn key_name(key: &Bytes) -> Value {
+    Value::Bulk(Database::split(key).1)
+}
+
+/// Refuses a reply, or a result on the way to one, that has grown to so many `bytes`.
+pub(crate) fn check_size(bytes: usize) -> Result<(), Refusal> {
+    if bytes > REPLY_BYTES_MAX { Err(Refusal::ReplyTooLarge) } else { Ok(()) }
 }
 
 fn values(replies: Vec<Reply>) -> Vec<Value> {

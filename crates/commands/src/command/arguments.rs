@@ -1,9 +1,10 @@
 //! The arguments of a request, and those that several commands have.
 
 use std::ops::RangeInclusive;
+use std::str::FromStr;
 
 use bytes::Bytes;
-use flin_data::operation::Expiry;
+use flin_data::operation::{Expiry, TtlUnit};
 use flin_resp::Value;
 
 use crate::errors::{self, NOT_AN_INTEGER, NOT_POSITIVE, SYNTAX, out_of_range};
@@ -68,6 +69,11 @@ impl<'a> Args<'a> {
         is_next
     }
 
+    /// Takes the next argument, which has to be one of two `words`, and returns what it stands for.
+    pub(crate) fn one_of<T>(&mut self, words: [(&str, T); 2]) -> Result<T, Value> {
+        words.into_iter().find_map(|(word, value)| self.flag(word).then_some(value)).ok_or(SYNTAX)
+    }
+
     /// The arguments that are left. They are not taken.
     pub fn rest(&self) -> &'a [Bytes] {
         self.rest
@@ -116,8 +122,12 @@ pub fn integer(argument: &Bytes) -> Result<i64, Value> {
         [b'1'..=b'9', ..] => true,
         _ => false,
     };
-    let number = std::str::from_utf8(argument).ok().and_then(|text| text.parse().ok());
-    number.filter(|_| is_plain).ok_or(NOT_AN_INTEGER)
+    from_text(argument).filter(|_| is_plain).ok_or(NOT_AN_INTEGER)
+}
+
+/// A number in any form that Rust parses.
+pub(crate) fn from_text<T: FromStr>(argument: &[u8]) -> Option<T> {
+    str::from_utf8(argument).ok()?.parse().ok()
 }
 
 /// A number of elements, from 0 on. One that is too large for the type stands for all.
@@ -155,21 +165,29 @@ pub fn named_natural(name: &str, unit: &str, argument: &Bytes) -> Result<u32, Va
     Ok(u32::try_from(number).unwrap_or(u32::MAX))
 }
 
-/// A number of milliseconds, given in seconds if `seconds`; any sign.
-pub(crate) fn milliseconds(argument: &Bytes, seconds: bool, command: &str) -> Result<i64, Value> {
-    let number = integer(argument)?;
-    let scale = if seconds { 1_000 } else { 1 };
-    number.checked_mul(scale).ok_or_else(|| errors::invalid_expire(command))
+/// The position of the setting `name` among the `known` ones.
+pub(crate) fn setting_position(name: &[u8], known: &[&str]) -> Result<usize, Value> {
+    known.iter().position(|it| name.eq_ignore_ascii_case(it.as_bytes())).ok_or_else(|| {
+        let (name, known) = (String::from_utf8_lossy(name), known.join(", "));
+        Value::error(format!("ERR unknown setting '{name}', there are {known}"))
+    })
+}
+
+/// A number of milliseconds, given in `unit`; any sign.
+pub(crate) fn milliseconds(argument: &Bytes, unit: TtlUnit, command: &str) -> Result<i64, Value> {
+    let scale = if unit == TtlUnit::Seconds { 1_000 } else { 1 };
+    integer(argument)?.checked_mul(scale).ok_or_else(|| errors::invalid_expire(command))
 }
 
 /// Like [`milliseconds`], but only more than zero.
-pub(crate) fn positive_milliseconds(
-    argument: &Bytes,
-    seconds: bool,
-    command: &str,
-) -> Result<i64, Value> {
-    let ms = milliseconds(argument, seconds, command)?;
+pub(crate) fn positive_ms(argument: &Bytes, unit: TtlUnit, command: &str) -> Result<i64, Value> {
+    let ms = milliseconds(argument, unit, command)?;
     if ms > 0 { Ok(ms) } else { Err(errors::invalid_expire(command)) }
+}
+
+/// The unit of the option `EX`, `EXAT`, `PX` or `PXAT`.
+pub(crate) fn unit_of(option: &str) -> TtlUnit {
+    if option.starts_with("EX") { TtlUnit::Seconds } else { TtlUnit::Milliseconds }
 }
 
 /// One of several options that exclude each other. As in Redis it may be repeated, and its last value is parsed only after all
@@ -194,7 +212,7 @@ impl<'a> Choice<'a> {
         let Some(time) = self.value else {
             return Ok(if self.name == "KEEPTTL" { Expiry::Keep } else { Expiry::None });
         };
-        let ms = positive_milliseconds(time, self.name.starts_with("EX"), command)?;
+        let ms = positive_ms(time, unit_of(&self.name), command)?;
         Ok(if self.name.ends_with("AT") { Expiry::At(ms) } else { Expiry::In(ms) })
     }
 }

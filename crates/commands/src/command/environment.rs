@@ -77,18 +77,12 @@ pub enum Mode {
 }
 
 /// Why the body of a transaction ends without a result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::From)]
 pub enum Interrupt {
     /// One of its operations has failed.
     Aborted(Abort),
     /// It takes long, and runs again where it holds up no others.
     Slow,
-}
-
-impl From<Abort> for Interrupt {
-    fn from(abort: Abort) -> Self {
-        Interrupt::Aborted(abort)
-    }
 }
 
 /// Where a transaction runs, and so who waits for it.

@@ -47,10 +47,8 @@ fn large_pop(write: &Write) -> Option<(u32, Read)> {
             Some((*count, Read::List { key: key.clone(), read: ListRead::Length }))
         }
         Write::Members { key, kind, write: MembersWrite::Pop { count, .. } } if is_large(count) => {
-            Some((
-                *count,
-                Read::Members { key: key.clone(), kind: *kind, read: MembersRead::Count },
-            ))
+            let read = MembersRead::Count;
+            Some((*count, Read::Members { key: key.clone(), kind: *kind, read }))
         }
         Write::SortedSet { key, write: SortedSetWrite::Pop { count, .. } } if is_large(count) => {
             let read = SortedSetRead::Count { range: SortedRange::ALL };

@@ -9,8 +9,9 @@ pub(crate) mod syntax;
 pub(crate) mod tx;
 
 use bytes::Bytes;
+use strum::IntoStaticStr;
 
-use self::arguments::Args;
+use self::arguments::{Args, from_text};
 use self::syntax::Argument;
 use self::tx::{Result, Tx};
 
@@ -44,7 +45,8 @@ pub struct Command {
 }
 
 /// A property of a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Flag {
     /// May change data.
     Write,
@@ -63,26 +65,17 @@ pub enum Flag {
     /// Served before the cluster is ready.
     Loading,
     /// Allowed before authentication.
+    #[strum(serialize = "no_auth")]
     NoAuth,
     /// Executed at once even after MULTI.
+    #[strum(serialize = "no_multi")]
     NoMulti,
 }
 
 impl Flag {
     /// Its name in the reply to `COMMAND`.
     pub fn name(self) -> &'static str {
-        match self {
-            Flag::Write => "write",
-            Flag::ReadOnly => "readonly",
-            Flag::DenyOom => "denyoom",
-            Flag::Admin => "admin",
-            Flag::Blocking => "blocking",
-            Flag::MovableKeys => "movablekeys",
-            Flag::Fast => "fast",
-            Flag::Loading => "loading",
-            Flag::NoAuth => "no_auth",
-            Flag::NoMulti => "no_multi",
-        }
+        self.into()
     }
 }
 
@@ -132,7 +125,8 @@ pub enum Scope {
 }
 
 /// A chapter of the documentation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Group {
     /// Values as such.
     String,
@@ -143,6 +137,7 @@ pub enum Group {
     /// Lists.
     List,
     /// Sorted sets.
+    #[strum(serialize = "sorted-set")]
     SortedSet,
     /// Geospatial indexes.
     Geo,
@@ -175,26 +170,7 @@ pub enum Group {
 impl Group {
     /// Its name in the reply to `COMMAND DOCS`.
     pub fn name(self) -> &'static str {
-        match self {
-            Group::String => "string",
-            Group::Hash => "hash",
-            Group::Set => "set",
-            Group::List => "list",
-            Group::SortedSet => "sorted-set",
-            Group::Geo => "geo",
-            Group::Bitmap => "bitmap",
-            Group::HyperLogLog => "hyperloglog",
-            Group::Scripting => "scripting",
-            Group::PubSub => "pubsub",
-            Group::Queue => "queue",
-            Group::Stream => "stream",
-            Group::Topic => "topic",
-            Group::Generic => "generic",
-            Group::Transactions => "transactions",
-            Group::Connection => "connection",
-            Group::Server => "server",
-            Group::Cluster => "cluster",
-        }
+        self.into()
     }
 }
 
@@ -236,7 +212,7 @@ impl Command {
     /// Where [`Command::keys`] are.
     #[inline]
     pub fn key_positions(&self, arguments: &[Bytes]) -> impl Iterator<Item = usize> + use<> {
-        let count_at = |at: usize| str::from_utf8(arguments.get(at)?).ok()?.parse::<usize>().ok();
+        let count_at = |at: usize| from_text::<usize>(arguments.get(at)?);
         let (range, step) = match self.keys {
             Keys::Counted { at, .. } => {
                 let count = count_at(at).filter(|count| *count < arguments.len() - at).unwrap_or(0);

@@ -82,62 +82,44 @@ pub type Limits = [Option<u64>; STREAM_LIMITS.len()];
 /// What is done with a topic.
 #[expect(missing_docs, reason = "the table describes the commands")]
 pub enum TopicAction {
-    Create {
-        shards: u32,
-        limits: Limits,
-    },
+    Create { shards: u32, limits: Limits },
     SetLimits(Limits),
     GetLimits,
     Describe,
     ListShards,
-    Publish {
-        key: Bytes,
-        fields: Vec<Bytes>,
-        producer: Option<Producer>,
-    },
-    PublishBatch {
-        batch: Batch,
-        producer: Option<Producer>,
-    },
+    Publish { key: Bytes, fields: Vec<Bytes>, producer: Option<Producer> },
+    PublishBatch { batch: Batch, producer: Option<Producer> },
     Delete,
-    /// Without a `session_ms` the member has the default.
-    Join {
-        group: Bytes,
-        member: Bytes,
-        session_ms: Option<u64>,
-        start: StartPosition,
-    },
-    Commit {
-        group: Bytes,
-        positions: Vec<Position>,
-    },
-    Seek {
-        group: Bytes,
-        start: StartPosition,
-    },
+    Join(GroupMember),
+    Commit { group: Bytes, positions: Vec<Position> },
+    Seek { group: Bytes, start: StartPosition },
     ListGroups,
     DescribeGroup(Bytes),
 }
 
-/// What is done with whole databases.
+/// A member of a group, as it joins.
+pub struct GroupMember {
+    /// The name of the group.
+    pub group: Bytes,
+    /// The name of the member.
+    pub member: Bytes,
+    /// How long it may send nothing before its shards go to others.
+    pub session_ms: u64,
+    /// Where a new group starts to read.
+    pub start: StartPosition,
+}
+
+/// What is done with whole databases. `Flush(None)` empties all of them. `Names` is `Keys` in order,
+/// without the shards of queues.
 #[expect(missing_docs, reason = "the table describes the commands")]
 pub enum DatabaseAction {
     Count(Database),
-    Export {
-        database: Database,
-        cursor: Bytes,
-    },
-    /// `None`: all databases.
+    Export { database: Database, cursor: Bytes },
     Flush(Option<Database>),
     Keys(Filter),
-    /// The same in order, without the shards of queues.
     Names(Filter),
     RandomKey(Filter),
-    Scan {
-        filter: Filter,
-        cursor: u64,
-        count: u32,
-    },
+    Scan { filter: Filter, cursor: u64, count: u32 },
 }
 
 /// Which keys are wanted.
@@ -155,7 +137,13 @@ impl Procedure {
     pub fn into_operation(self) -> Option<Operation> {
         match self {
             Procedure::Operations(mut all) if all.len() == 1 => all.pop(),
-            Procedure::Queue(key, action) => action.on_first_shard(key),
+            Procedure::Queue(key, action) if action.fits_one_shard() => match action {
+                QueueAction::Write(write) | QueueAction::Take(write, _) => {
+                    Some(Operation::Write(Write::Queue { key, write }))
+                }
+                QueueAction::Read(read) => Some(Operation::Read(Read::Queue { key, read })),
+                QueueAction::Settle(_) | QueueAction::Delete => None,
+            },
             _ => None,
         }
     }
@@ -192,18 +180,6 @@ impl QueueAction {
             }
             QueueAction::Read(_) => true,
             QueueAction::Settle(_) | QueueAction::Delete => false,
-        }
-    }
-
-    /// That operation, on the first shard.
-    fn on_first_shard(self, key: Bytes) -> Option<Operation> {
-        match self {
-            _ if !self.fits_one_shard() => None,
-            QueueAction::Write(write) | QueueAction::Take(write, _) => {
-                Some(Operation::Write(Write::Queue { key, write }))
-            }
-            QueueAction::Read(read) => Some(Operation::Read(Read::Queue { key, read })),
-            QueueAction::Settle(_) | QueueAction::Delete => None,
         }
     }
 }

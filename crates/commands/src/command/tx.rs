@@ -27,6 +27,7 @@ use super::procedure::{Operation, Procedure, Source, Wait};
 use super::{Command, Group};
 use crate::errors;
 use crate::lookups::Lookups;
+use crate::reply::key_name;
 
 /// A lease fires a thousand timers. If it finds no message while more are due, it is repeated up to so many times in all.
 const LEASE_ATTEMPTS_MAX: usize = 16;
@@ -43,7 +44,8 @@ pub type Effect = Box<dyn FnOnce() + Send + Sync>;
 /// One run of a request.
 pub struct Tx<'a, 't> {
     rows: Rows<'a, 't>,
-    partitions: u16,
+    /// The number of partitions of the cluster.
+    pub(crate) partitions: u16,
     /// The selected database. The keys among a command's arguments are already those in it, except
     /// for scripts.
     pub(crate) database: Database,
@@ -79,10 +81,13 @@ pub struct Outcome {
 }
 
 /// Why a function ends early.
+#[derive(derive_more::From)]
 pub enum Stop {
     /// With this reply. What it has written stays.
+    #[from]
     Reply(Value),
     /// The same, with the error for a refused operation.
+    #[from]
     Refused(Refusal),
     /// With this reply to the whole request, of which nothing takes effect.
     Rollback(Value),
@@ -91,21 +96,10 @@ pub enum Stop {
     /// It has to run again as [`Scheduling::Bulk`].
     Bulk,
     /// It has to run again, or elsewhere.
+    #[from(Abort)]
     Interrupted(Interrupt),
     /// It is a dry run, and needs this procedure, or else rows.
     Dry(Option<Box<Procedure>>),
-}
-
-impl From<Value> for Stop {
-    fn from(reply: Value) -> Self {
-        Stop::Reply(reply)
-    }
-}
-
-impl From<Refusal> for Stop {
-    fn from(refusal: Refusal) -> Self {
-        Stop::Refused(refusal)
-    }
 }
 
 impl From<UnexpectedReply> for Stop {
@@ -117,12 +111,6 @@ impl From<UnexpectedReply> for Stop {
     }
 }
 
-impl From<Abort> for Stop {
-    fn from(abort: Abort) -> Self {
-        Stop::Interrupted(abort.into())
-    }
-}
-
 impl Stop {
     /// The reply of the command `name`, unless more than that command ends.
     pub(crate) fn into_reply(self, name: &str) -> Result {
@@ -130,6 +118,14 @@ impl Stop {
             Stop::Reply(reply) => Ok(reply),
             Stop::Refused(refusal) => Ok(Value::error(refusal.error_for(name))),
             stop => Err(stop),
+        }
+    }
+
+    /// If an earlier step `has_changed` something, a refusal undoes the whole request.
+    pub(crate) fn after_steps(self, has_changed: bool) -> Stop {
+        match self {
+            Stop::Refused(refusal) if has_changed => Stop::Rollback(errors::refused(refusal)),
+            stop => stop,
         }
     }
 }
@@ -218,11 +214,6 @@ impl<'a, 't> Tx<'a, 't> {
         }
     }
 
-    /// The number of partitions of the cluster.
-    pub(crate) fn partitions(&self) -> u16 {
-        self.partitions
-    }
-
     /// Executes a read of keys of one partition.
     pub(crate) fn read(&mut self, read: Read) -> Result<Reply> {
         self.execute(Operation::Read(read))
@@ -245,10 +236,18 @@ impl<'a, 't> Tx<'a, 't> {
 
     /// Executes a later write of a command. If it is refused, the earlier ones do not stay.
     pub(crate) fn write_or_roll_back(&mut self, write: Write) -> Result<Reply> {
-        self.write(write).map_err(|stop| match stop {
-            Stop::Refused(refusal) => Stop::Rollback(Value::error(refusal.error_for(""))),
-            stop => stop,
-        })
+        self.write(write).map_err(|stop| stop.after_steps(true))
+    }
+
+    /// Executes a `read` of one key. Unless the transaction has used that key, it does not conflict with later changes.
+    pub(crate) fn read_committed(&mut self, read: Read) -> Result<Reply> {
+        let (key, transaction) = (&read.keys()[0], self.transaction()?);
+        let partition = partition_of_key(key, transaction.partitions());
+        let reply = match transaction.has_used(key) {
+            true => transaction.read(read)?,
+            false => transaction.read_committed(partition, read)?,
+        };
+        Ok(reply.accepted()?)
     }
 
     /// Executes operations that do not depend on each other. Any partition may refuse its write,
@@ -320,7 +319,7 @@ impl<'a, 't> Tx<'a, 't> {
         wait.sources.iter().try_for_each(|source| source.operation.check())?;
         let Rows::Dry(_) = self.rows else { return self.take_now(wait.sources, wait.uses_all) };
 
-        let names = Vec::from_iter(wait.sources.iter().map(name_of));
+        let names = Vec::from_iter(wait.sources.iter().map(|source| key_name(&source.key)));
         let found = names.into_iter().zip(self.defer(Procedure::Wait(wait))?);
         Ok(found.filter(|(_, reply)| *reply != Reply::Nil).collect())
     }
@@ -335,7 +334,7 @@ impl<'a, 't> Tx<'a, 't> {
         for source in sources {
             let reply = self.execute(source.operation.clone())?;
             if source.is_something(&reply) {
-                found.push((name_of(&source), reply));
+                found.push((key_name(&source.key), reply));
                 if !uses_all {
                     break;
                 }
@@ -415,11 +414,6 @@ impl<'a, 't> Tx<'a, 't> {
     pub(crate) fn after_commit(&mut self, effect: impl FnOnce() + Send + Sync + 'static) {
         self.outcome.effects.push(Box::new(effect));
     }
-}
-
-/// The key as the client has named it.
-fn name_of(source: &Source) -> Value {
-    Value::Bulk(Database::split(&source.key).1)
 }
 
 /// Has the effect and the reply of [`ListWrite::Move`], for lists of two partitions.

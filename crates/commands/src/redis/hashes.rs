@@ -11,7 +11,7 @@ use flin_resp::Value;
 
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
 use super::steps::rename_events;
-use crate::arguments::{integer, item_count, milliseconds};
+use crate::arguments::{integer, item_count, milliseconds, unit_of};
 use crate::errors::{SYNTAX, constant};
 use crate::reply::{first, map, page, pairs, plain};
 use crate::{Args, Command, Result, Tx};
@@ -20,8 +20,8 @@ use crate::{Args, Command, Result, Tx};
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
-        command("hdel", -3, &[Write, Fast], Hash).runs(hdel).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Removes fields and returns how many existed; removes the hash with its last field."),
-        command("hexists", 3, &[ReadOnly, Fast], Hash).runs(hexists).over(ONE_KEY, Scope::Key).says("key field", "Returns 1 if a hash has this field, else 0."),
+        command("hdel", -3, &[Write, Fast], Hash).runs(|tx, args| remove(tx, args, Kind::Hash)).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Removes fields and returns how many existed; removes the hash with its last field."),
+        command("hexists", 3, &[ReadOnly, Fast], Hash).runs(|tx, args| has(tx, args, Kind::Hash).map(first)).over(ONE_KEY, Scope::Key).says("key field", "Returns 1 if a hash has this field, else 0."),
         command("hexpire", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Seconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "Gives fields a time to live. Returns for each 1, 2 if it was removed at once, 0 if the condition does not hold, -2 if it is absent."),
         command("hexpireat", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Seconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIRE`, with a point in time."),
         command("hexpiretime", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Seconds, true)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HTTL`, as Unix time."),
@@ -32,7 +32,7 @@ pub(super) const COMMANDS: &[Command] = {
         command("hincrby", 4, &[Write, DenyOom, Fast], Hash).runs(hincrby).over(ONE_KEY, Scope::Key).says("key field increment", "Adds to a counter in a hash; an absent field counts from zero."),
         command("hincrbyfloat", 4, &[Write, DenyOom, Fast], Hash).runs(hincrbyfloat).over(ONE_KEY, Scope::Key).says("key field increment", "Adds a decimal number to a counter in a hash."),
         command("hkeys", 2, &[ReadOnly], Hash).runs(|tx, args| all(tx, args, MemberPart::Member)).over(ONE_KEY, Scope::Key).says("key", "Returns every field."),
-        command("hlen", 2, &[ReadOnly, Fast], Hash).runs(hlen).over(ONE_KEY, Scope::Key).says("key", "Counts the fields."),
+        command("hlen", 2, &[ReadOnly, Fast], Hash).runs(|tx, args| count(tx, args, Kind::Hash)).over(ONE_KEY, Scope::Key).says("key", "Counts the fields."),
         command("hmget", -3, &[ReadOnly, Fast], Hash).runs(hmget).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Returns the values of several fields."),
         command("hmset", -4, &[Write, DenyOom, Fast], Hash).runs(hmset).over(ONE_KEY, Scope::Key).says("key field value [field value ...]", "The same as `HSET`, but returns OK."),
         command("hpersist", -5, &[Write, Fast], Hash).runs(hpersist).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Removes the expiries of fields."),
@@ -40,7 +40,7 @@ pub(super) const COMMANDS: &[Command] = {
         command("hpexpireat", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Milliseconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIREAT`, in milliseconds."),
         command("hpexpiretime", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Milliseconds, true)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HEXPIRETIME`, in milliseconds."),
         command("hpttl", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Milliseconds, false)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HTTL`, in milliseconds."),
-        command("hrandfield", -2, &[ReadOnly], Hash).runs(hrandfield).over(ONE_KEY, Scope::Key).says("key [count [WITHVALUES]]", "Returns random fields; with a negative count a field may be repeated."),
+        command("hrandfield", -2, &[ReadOnly], Hash).runs(|tx, args| random(tx, args, Kind::Hash)).over(ONE_KEY, Scope::Key).says("key [count [WITHVALUES]]", "Returns random fields; with a negative count a field may be repeated."),
         command("hscan", -3, &[ReadOnly], Hash).runs(|tx, args| scan(tx, args, Kind::Hash)).over(ONE_KEY, Scope::Key).says("key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Iterates over the fields; a field that exists throughout is returned at least once."),
         command("hset", -4, &[Write, DenyOom, Fast], Hash).runs(hset).over(ONE_KEY, Scope::Key).says("key field value [field value ...]", "Sets fields and returns how many are new."),
         command("hsetex", -6, &[Write, DenyOom, Fast], Hash).runs(hsetex).over(ONE_KEY, Scope::Key).says("key [NX|XX] [FNX|FXX] [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | KEEPTTL] FIELDS numfields field value [field value ...]", "Sets fields with one expiry, all or none; returns 1 or 0. `NX` and `XX` concern the key, `FNX` and `FXX` every field."),
@@ -81,8 +81,9 @@ fn hincrbyfloat(tx: &mut Tx, args: &mut Args) -> Result {
     tx.write_hash(key, MembersWrite::IncrementFloat { member, by }).map(plain)
 }
 
-fn hdel(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.write_hash(args.value()?, MembersWrite::Remove { members: args.rest().to_vec() }).map(plain)
+pub(super) fn remove(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
+    let (key, write) = (args.parse()?, MembersWrite::Remove { members: args.rest().to_vec() });
+    tx.write(Write::Members { key, kind, write }).map(plain)
 }
 
 fn hget(tx: &mut Tx, args: &mut Args) -> Result {
@@ -93,16 +94,17 @@ fn hmget(tx: &mut Tx, args: &mut Args) -> Result {
     tx.read_hash(args.value()?, MembersRead::GetMany { members: args.rest().to_vec() }).map(plain)
 }
 
-fn hexists(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_hash(args.value()?, MembersRead::Has { members: args.rest().to_vec() }).map(first)
+pub(super) fn has(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result<Reply> {
+    let (key, read) = (args.parse()?, MembersRead::Has { members: args.rest().to_vec() });
+    tx.read(Read::Members { key, kind, read })
 }
 
 fn hstrlen(tx: &mut Tx, args: &mut Args) -> Result {
     tx.read_hash(args.value()?, MembersRead::Length { member: args.parse()? }).map(plain)
 }
 
-fn hlen(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_hash(args.value()?, MembersRead::Count).map(plain)
+pub(super) fn count(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
+    tx.read(Read::Members { key: args.parse()?, kind, read: MembersRead::Count }).map(plain)
 }
 
 fn all(tx: &mut Tx, args: &mut Args, part: MemberPart) -> Result {
@@ -110,14 +112,16 @@ fn all(tx: &mut Tx, args: &mut Args, part: MemberPart) -> Result {
     tx.read_hash(args.value()?, MembersRead::All { part }).map(format)
 }
 
-fn hrandfield(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, dice) = (args.value()?, rand::random());
-    let mut random = |count, part| tx.read_hash(key, MembersRead::Random { count, dice, part });
+pub(super) fn random(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
+    let (key, dice) = (args.parse()?, rand::random());
+    let pick = |count, part| {
+        tx.read(Read::Members { key, kind, read: MembersRead::Random { count, dice, part } })
+    };
     match args.rest() {
-        [] => random(1, MemberPart::Member).map(first),
-        [count] => random(integer(count)?, MemberPart::Member).map(plain),
-        [count, option] if option.eq_ignore_ascii_case(b"withvalues") => {
-            random(integer(count)?, MemberPart::Both).map(pairs)
+        [] => pick(1, MemberPart::Member).map(first),
+        [count] => pick(integer(count)?, MemberPart::Member).map(plain),
+        [count, option] if kind == Kind::Hash && option.eq_ignore_ascii_case(b"withvalues") => {
+            pick(integer(count)?, MemberPart::Both).map(pairs)
         }
         _ => Ok(SYNTAX),
     }
@@ -271,13 +275,8 @@ impl<'a> Update<'a> {
                 }
                 _ if args.rest().is_empty() => return Err(constant("ERR missing expire time")),
                 _ => {
-                    let unit = if name.starts_with('E') {
-                        TtlUnit::Seconds
-                    } else {
-                        TtlUnit::Milliseconds
-                    };
                     let time = if name.ends_with("AT") { ExpireTime::At } else { ExpireTime::In };
-                    update.at = Some(time(expiry_ms(args, unit)?));
+                    update.at = Some(time(expiry_ms(args, unit_of(&name))?));
                 }
             }
         }
@@ -338,7 +337,7 @@ fn expire(key: &Bytes, members: Vec<Bytes>, at: ExpireTime) -> Write {
 
 /// Takes the time of an expiry, which may be zero.
 fn expiry_ms(args: &mut Args, unit: TtlUnit) -> Result<i64, Value> {
-    match milliseconds(args.value()?, unit == TtlUnit::Seconds, args.name)? {
+    match milliseconds(args.value()?, unit, args.name)? {
         ..0 => Err(constant("ERR invalid expire time, must be >= 0")),
         ms => Ok(ms),
     }

@@ -4,10 +4,9 @@ use bytes::Bytes;
 use flin_data::operation::{End, ListRead, ListWrite, Read, Reply, WaitFor, Write};
 use flin_resp::Value;
 
-use super::pops::{self, MultiPop};
-use crate::arguments::{FromArgs, integer, natural};
+use super::pops::{self, PopEnd};
+use crate::arguments::{integer, natural};
 use crate::errors::{self, SYNTAX};
-use crate::procedure::Source;
 use crate::reply::{array_or_null_array, first, plain};
 use crate::{Args, Command, Result, Tx};
 
@@ -16,7 +15,7 @@ pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
         command("blmove", 6, &[Write, DenyOom, Blocking], List).runs(blmove).over(TWO_KEYS, Scope::Partition).says("source destination LEFT|RIGHT LEFT|RIGHT timeout", "The same as `LMOVE`, but waits for a value up to this many seconds; 0 waits without limit."),
-        command("blmpop", -5, &[Write, Blocking], List).runs(blmpop).over(Keys::Counted { at: 2, destination: false }, Scope::Key).says("timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "The same as `LMPOP`, but waits for a value up to this many seconds; 0 waits without limit."),
+        command("blmpop", -5, &[Write, Blocking], List).runs(pops::blocking_multi_pop::<End>).over(Keys::Counted { at: 2, destination: false }, Scope::Key).says("timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]", "The same as `LMPOP`, but waits for a value up to this many seconds; 0 waits without limit."),
         command("blpop", -3, &[Write, Blocking], List).runs(|tx, args| blocking_pop(tx, args, End::Front)).over(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key).says("key [key ...] timeout", "Removes and returns the first value of the first list that is not empty, or waits for one up to this many seconds; 0 waits without limit."),
         command("brpop", -3, &[Write, Blocking], List).runs(|tx, args| blocking_pop(tx, args, End::Back)).over(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key).says("key [key ...] timeout", "The same as `BLPOP` for the last value."),
         command("brpoplpush", 4, &[Write, DenyOom, Blocking], List).runs(blmove).over(TWO_KEYS, Scope::Partition).says("source destination timeout", "The same as `BLMOVE source destination RIGHT LEFT timeout`."),
@@ -24,7 +23,7 @@ pub(super) const COMMANDS: &[Command] = {
         command("linsert", 5, &[Write, DenyOom], List).runs(linsert).over(ONE_KEY, Scope::Key).says("key BEFORE|AFTER pivot value", "Inserts a value next to another one and returns the length; -1 if the other is absent."),
         command("llen", 2, &[ReadOnly, Fast], List).runs(llen).over(ONE_KEY, Scope::Key).says("key", "Returns the number of values."),
         command("lmove", 5, &[Write, DenyOom], List).runs(lmove).over(TWO_KEYS, Scope::Partition).says("source destination LEFT|RIGHT LEFT|RIGHT", "Moves a value from one end of a list to one end of another, atomically."),
-        command("lmpop", -4, &[Write], List).runs(lmpop).over(Keys::Counted { at: 1, destination: false }, Scope::Partition).says("numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Removes and returns values of the first list that is not empty."),
+        command("lmpop", -4, &[Write], List).runs(pops::multi_pop::<End>).over(Keys::Counted { at: 1, destination: false }, Scope::Partition).says("numkeys key [key ...] LEFT|RIGHT [COUNT count]", "Removes and returns values of the first list that is not empty."),
         command("lpop", -2, &[Write, Fast], List).runs(|tx, args| pop(tx, args, End::Front)).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns the first value, or several."),
         command("lpos", -3, &[ReadOnly], List).runs(lpos).over(ONE_KEY, Scope::Key).says("key value [RANK rank] [COUNT count] [MAXLEN length]", "Returns the index of a value, or several; a negative rank searches from the end."),
         command("lpush", -3, &[Write, DenyOom, Fast], List).runs(|tx, args| push(tx, args, End::Front, false)).over(ONE_KEY, Scope::Key).says("key value [value ...]", "Adds values at the front and returns the length."),
@@ -47,11 +46,10 @@ fn push(tx: &mut Tx, args: &mut Args, end: End, if_present: bool) -> Result {
 
 fn pop(tx: &mut Tx, args: &mut Args, end: End) -> Result {
     let key = args.parse()?;
+    let pop = |count| tx.write(end.pop(key, count));
     match args.rest() {
-        [] => tx.write_list(key, ListWrite::Pop { count: 1, end }).map(first),
-        [count] => tx
-            .write_list(key, ListWrite::Pop { count: natural(count)?, end })
-            .map(array_or_null_array),
+        [] => pop(1).map(first),
+        [count] => pop(natural(count)?).map(array_or_null_array),
         _ => Ok(args.wrong_arity()),
     }
 }
@@ -62,12 +60,7 @@ fn lindex(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn linsert(tx: &mut Tx, args: &mut Args) -> Result {
-    let key = args.parse()?;
-    let before = args.flag("before");
-    if !before && !args.flag("after") {
-        return Ok(SYNTAX);
-    }
-
+    let (key, before) = (args.parse()?, args.one_of([("before", true), ("after", false)])?);
     let (pivot, value) = args.parse()?;
     tx.write_list(key, ListWrite::Insert { pivot, value, before }).map(plain)
 }
@@ -78,11 +71,6 @@ fn llen(tx: &mut Tx, args: &mut Args) -> Result {
 
 fn lmove(tx: &mut Tx, args: &mut Args) -> Result {
     tx.write_list(args.parse()?, move_to(args)?).map(plain)
-}
-
-fn lmpop(tx: &mut Tx, args: &mut Args) -> Result {
-    let found = pops::first_now(tx, multi_pop(args)?)?;
-    Ok(pops::with_name(found, plain))
 }
 
 fn lpos(tx: &mut Tx, args: &mut Args) -> Result {
@@ -123,22 +111,14 @@ fn ltrim(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn blocking_pop(tx: &mut Tx, args: &mut Args, end: End) -> Result {
-    let seconds = args.last()?;
-    let found =
-        pops::first_within(tx, sources(args.rest(), ListWrite::Pop { count: 1, end }), seconds)?;
-    Ok(pops::with_name(found, first))
+    Ok(pops::with_name(pops::blocking_pop(tx, args, end)?, first))
 }
 
 fn blmove(tx: &mut Tx, args: &mut Args) -> Result {
-    let (seconds, key) = (args.last()?, args.parse()?);
-    let found = pops::first_within(tx, sources(&[key], move_to(args)?), seconds)?;
-    Ok(found.map_or(Value::Null, |(_, value)| plain(value)))
-}
-
-fn blmpop(tx: &mut Tx, args: &mut Args) -> Result {
-    let seconds = args.value()?;
-    let found = pops::first_within(tx, multi_pop(args)?, seconds)?;
-    Ok(pops::with_name(found, plain))
+    let (seconds, key, write) = (args.last()?, args.parse()?, move_to(args)?);
+    let move_from = |key| Write::List { key, write: write.clone() };
+    let sources = pops::sources(&[key], End::AWAITED, move_from);
+    Ok(pops::first_within(tx, sources, seconds)?.map_or(Value::Null, |(_, value)| plain(value)))
 }
 
 impl Tx<'_, '_> {
@@ -151,32 +131,26 @@ impl Tx<'_, '_> {
     }
 }
 
-/// `LEFT|RIGHT`
-impl FromArgs for End {
-    fn take(args: &mut Args<'_>) -> Result<Self, Value> {
-        match args.option().as_deref() {
-            Some("LEFT") => Ok(End::Front),
-            Some("RIGHT") => Ok(End::Back),
-            _ => Err(SYNTAX),
-        }
+impl PopEnd for End {
+    const NAMES: [(&str, End); 2] = [("left", End::Front), ("right", End::Back)];
+    const AWAITED: WaitFor = WaitFor::Value;
+
+    fn pop(self, key: Bytes, count: u32) -> Write {
+        Write::List { key, write: ListWrite::Pop { count, end: self } }
     }
-}
 
-fn sources(keys: &[Bytes], write: ListWrite) -> Vec<Source> {
-    pops::sources(keys, WaitFor::Value, |key| Write::List { key, write: write.clone() })
-}
-
-/// `numkeys key [key ...] LEFT|RIGHT [COUNT count]`
-fn multi_pop(args: &mut Args) -> Result<Vec<Source>, Value> {
-    let MultiPop { keys, end, count } = MultiPop::parse(args)?;
-    Ok(sources(keys, ListWrite::Pop { count, end }))
+    fn elements(popped: Reply) -> Value {
+        plain(popped)
+    }
 }
 
 /// `destination [LEFT|RIGHT LEFT|RIGHT]`
 fn move_to(args: &mut Args) -> Result<ListWrite, Value> {
     let to = args.parse()?;
-    let (from, into) = if args.rest().is_empty() { (End::Back, End::Front) } else { args.parse()? };
-    Ok(ListWrite::Move { from, to, into })
+    if args.rest().is_empty() {
+        return Ok(ListWrite::Move { from: End::Back, to, into: End::Front });
+    }
+    Ok(ListWrite::Move { from: args.one_of(End::NAMES)?, to, into: args.one_of(End::NAMES)? })
 }
 
 fn nonzero_rank(rank: i64) -> Result<i64, Value> {

@@ -65,11 +65,8 @@ impl Tx<'_, '_> {
         self.write(Write::Delete { keys: vec![key.clone()] })?;
         self.write_or_roll_back(Write::String { key: key.clone(), write })?;
         for (offset, value) in string.into_parts() {
-            self.write_or_roll_back(Write::SetRange {
-                key: key.clone(),
-                offset: offset as i64,
-                value,
-            })?;
+            let offset = offset as i64;
+            self.write_or_roll_back(Write::SetRange { key: key.clone(), offset, value })?;
         }
         Ok(())
     }

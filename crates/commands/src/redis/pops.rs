@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_data::operation::{Reply, WaitFor, Write};
 use flin_resp::Value;
 
-use crate::arguments::{FromArgs, integer};
+use crate::arguments::{from_text, natural};
 use crate::errors::{self, SYNTAX};
 use crate::procedure::{Source, Wait};
 use crate::{Args, Operation, Result, Tx};
@@ -14,36 +14,60 @@ use crate::{Args, Operation, Result, Tx};
 /// The name of a key, and what was popped from it; `None` if all keys were empty.
 pub(super) type Popped = Option<(Value, Reply)>;
 
+/// An end of a list or a sorted set.
+pub(super) trait PopEnd: Copy {
+    /// How commands name both ends.
+    const NAMES: [(&str, Self); 2];
+    /// What a client waits for while there is nothing to pop.
+    const AWAITED: WaitFor;
+
+    /// The write that pops `count` elements of `key` from this end.
+    fn pop(self, key: Bytes, count: u32) -> Write;
+
+    /// Those elements in the reply of LMPOP or ZMPOP.
+    fn elements(popped: Reply) -> Value;
+}
+
+/// LMPOP and ZMPOP
+pub(super) fn multi_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args) -> Result {
+    let sources = counted_sources::<E>(args)?;
+    if sources.len() > 1 {
+        tx.begin()?;
+    }
+    Ok(with_name(tx.take_now(sources, false)?.pop(), E::elements))
+}
+
+/// BLMPOP and BZMPOP
+pub(super) fn blocking_multi_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args) -> Result {
+    let (seconds, sources) = (args.value()?, counted_sources::<E>(args)?);
+    Ok(with_name(first_within(tx, sources, seconds)?, E::elements))
+}
+
+/// `key [key ...] timeout`
+pub(super) fn blocking_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args, end: E) -> Result<Popped> {
+    let seconds = args.last()?;
+    first_within(tx, sources(args.rest(), E::AWAITED, |key| end.pop(key, 1)), seconds)
+}
+
 /// `numkeys key [key ...] end [COUNT count]`
-pub(super) struct MultiPop<'a, E> {
-    pub(super) keys: &'a [Bytes],
-    pub(super) end: E,
-    pub(super) count: u32,
+fn counted_sources<E: PopEnd>(args: &mut Args) -> Result<Vec<Source>, Value> {
+    let key_count = positive("numkeys", args.value()?)? as usize;
+    let (keys, end) = (args.values(key_count).ok_or(SYNTAX)?, args.one_of(E::NAMES)?);
+    let count = if args.flag("count") { positive("count", args.value()?)? } else { 1 };
+
+    args.end()?;
+    Ok(sources(keys, E::AWAITED, |key| end.pop(key, count)))
 }
 
-impl<'a, E: FromArgs> MultiPop<'a, E> {
-    pub(super) fn parse(args: &mut Args<'a>) -> Result<Self, Value> {
-        let key_count = usize::try_from(positive("numkeys", args.value()?)?).unwrap_or(usize::MAX);
-        let (keys, end) = (args.values(key_count).ok_or(SYNTAX)?, args.parse()?);
-        let count = if args.flag("count") { positive("count", args.value()?)? } else { 1 };
-
-        args.end()?;
-        Ok(MultiPop { keys, end, count: u32::try_from(count).unwrap_or(u32::MAX) })
-    }
-}
-
-fn positive(name: &str, argument: &Bytes) -> Result<u64, Value> {
-    match integer(argument) {
-        Ok(number @ 1..) => Ok(number.unsigned_abs()),
-        _ => Err(Value::error(format!("ERR {name} should be greater than 0"))),
-    }
+fn positive(name: &str, argument: &Bytes) -> Result<u32, Value> {
+    let number = natural(argument).ok().filter(|number| *number > 0);
+    number.ok_or_else(|| Value::error(format!("ERR {name} should be greater than 0")))
 }
 
 /// Seconds with a fraction; 0 means no timeout.
 fn timeout(seconds: &Bytes) -> Result<Option<Duration>, Value> {
     const NO_NUMBER: Value = errors::constant("ERR timeout is not a float or out of range");
-    let seconds = std::str::from_utf8(seconds).ok().and_then(|text| text.parse::<f64>().ok());
-    let seconds = seconds.filter(|seconds| seconds.is_finite()).ok_or(NO_NUMBER)?;
+    let seconds = from_text::<f64>(seconds).filter(|it| it.is_finite()).ok_or(NO_NUMBER)?;
     if seconds < 0.0 {
         return Err(errors::constant("ERR timeout is negative"));
     }
@@ -66,15 +90,7 @@ pub(super) fn sources(
     keys.iter().map(source).collect()
 }
 
-/// Pops from the first source that is not empty.
-pub(super) fn first_now(tx: &mut Tx, sources: Vec<Source>) -> Result<Popped> {
-    if sources.len() > 1 {
-        tx.begin()?;
-    }
-    Ok(tx.take_now(sources, false)?.pop())
-}
-
-/// The same, but waits up to so many `seconds` for one.
+/// Pops from the first source that is not empty, and waits up to so many `seconds` for one.
 pub(super) fn first_within(tx: &mut Tx, sources: Vec<Source>, seconds: &Bytes) -> Result<Popped> {
     Ok(tx.wait(Wait { sources, timeout: timeout(seconds)?, uses_all: false })?.pop())
 }

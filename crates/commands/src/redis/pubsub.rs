@@ -10,6 +10,14 @@ use crate::{Args, Command, Result, Tx, errors};
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
+    const PUBSUB: &[Command] = &[
+        command("channels", -2, &[], PubSub).says("[pattern]", "Returns the channels that have subscribers."),
+        command("help", 2, &[], PubSub).says("", "Returns the subcommands."),
+        command("numpat", 2, &[], PubSub).says("", "Returns the number of patterns that have subscribers."),
+        command("numsub", -2, &[], PubSub).says("[channel ...]", "Returns the numbers of subscribers of channels."),
+        command("shardchannels", -2, &[], PubSub).says("[pattern]", "Returns the shard channels that have subscribers."),
+        command("shardnumsub", -2, &[], PubSub).says("[shardchannel ...]", "Returns the numbers of subscribers of shard channels."),
+    ];
     &[
         command("psubscribe", -2, &[Loading], PubSub).runs(refuse).says("pattern [pattern ...]", "Subscribes to the channels that match patterns."),
         command("publish", 3, &[Fast], PubSub).runs(|tx, args| publish(tx, args, false)).says("channel message", "Sends a message to the subscribers on all nodes, and returns their number."),
@@ -20,19 +28,6 @@ pub(super) const COMMANDS: &[Command] = {
         command("subscribe", -2, &[Loading], PubSub).runs(refuse).says("channel [channel ...]", "Subscribes to channels."),
         command("sunsubscribe", -1, &[], PubSub).runs(refuse).over(ALL_KEYS, Scope::Partition).says("[shardchannel ...]", "Unsubscribes from shard channels, or from all."),
         command("unsubscribe", -1, &[Loading], PubSub).runs(refuse).says("[channel ...]", "Unsubscribes from channels, or from all."),
-    ]
-};
-
-#[rustfmt::skip]
-const PUBSUB: &[Command] = {
-    use crate::command::row::*;
-    &[
-        command("channels", -2, &[], PubSub).says("[pattern]", "Returns the channels that have subscribers."),
-        command("help", 2, &[], PubSub).says("", "Returns the subcommands."),
-        command("numpat", 2, &[], PubSub).says("", "Returns the number of patterns that have subscribers."),
-        command("numsub", -2, &[], PubSub).says("[channel ...]", "Returns the numbers of subscribers of channels."),
-        command("shardchannels", -2, &[], PubSub).says("[pattern]", "Returns the shard channels that have subscribers."),
-        command("shardnumsub", -2, &[], PubSub).says("[shardchannel ...]", "Returns the numbers of subscribers of shard channels."),
     ]
 };
 

@@ -11,7 +11,7 @@ use flin_data::operation::{
 use flin_resp::Value;
 
 use super::databases::list_names;
-use crate::arguments::{NOT_NEGATIVE, named_natural, number_in};
+use crate::arguments::{NOT_NEGATIVE, named_natural, number_in, setting_position};
 use crate::errors::{self, SYNTAX};
 use crate::procedure::QueueAction;
 use crate::reply::{fields, first, plain};
@@ -25,14 +25,14 @@ pub(super) const COMMANDS: &[Command] = {
         command("q.ack", -3, &[Write, Fast], Queue).runs(q_ack).over(ONE_KEY, Scope::Key).says("key receipt [receipt ...]", "Removes processed messages; returns how many of the receipts were valid."),
         command("q.config", -2, &[Write, Fast], Queue).runs(q_config).over(ONE_KEY, Scope::Key).says("key [name value ...]", "Returns the settings of a queue, or changes some."),
         command("q.dead", -2, &[ReadOnly], Queue).runs(q_dead).over(ONE_KEY, Scope::Key).says("key [COUNT count]", "Returns dead messages, which were delivered too often, with their reasons."),
-        command("q.delete", 2, &[Write], Queue).runs(q_delete).over(ONE_KEY, Scope::Key).says("key", "Deletes a queue with its messages and settings; returns 1 if it existed, else 0."),
+        command("q.delete", 2, &[Write], Queue).runs(|tx, args| on_shards(tx, args, QueueAction::Delete)).over(ONE_KEY, Scope::Key).says("key", "Deletes a queue with its messages and settings; returns 1 if it existed, else 0."),
         command("q.extend", -4, &[Write, Fast], Queue).runs(q_extend).over(ONE_KEY, Scope::Key).says("key ms receipt [receipt ...]", "Makes leases end this many milliseconds from now; returns how many of the receipts were valid."),
         command("q.len", 2, &[ReadOnly, Fast], Queue).runs(q_len).over(ONE_KEY, Scope::Key).says("key", "Counts the messages that are ready, leased, delayed and dead; all are 0 if the key does not exist."),
         command("q.list", -1, &[ReadOnly], Queue).runs(|tx, args| list_names(tx, args, Kind::Queue)).over(Keys::None, Scope::Cluster).says("[pattern]", "Returns the names of all queues, or of the matching ones, in order and without their shards. Like `KEYS`, it visits every key."),
         command("q.nack", -3, &[Write, Fast], Queue).runs(q_nack).over(ONE_KEY, Scope::Key).says("key <receipt | [DELAY ms] [REASON words] RECEIPTS receipt [receipt ...]>", "Returns messages to the queue, to be taken again, and returns how many of the receipts were valid."),
         command("q.peek", -2, &[ReadOnly, Fast], Queue).runs(q_peek).over(ONE_KEY, Scope::Key).says("key [COUNT count]", "Returns the messages that would be taken next, without a lease."),
         command("q.pop", -2, &[Write, Fast, Blocking], Queue).runs(|tx, args| take(tx, args, Some(0))).over(ONE_KEY, Scope::Key).says("key [COUNT count] [WAIT ms]", "Removes messages and returns them; they are lost if the reply is."),
-        command("q.purge", 2, &[Write], Queue).runs(q_purge).over(ONE_KEY, Scope::Key).says("key", "Removes all messages and returns their number; the settings stay."),
+        command("q.purge", 2, &[Write], Queue).runs(|tx, args| on_shards(tx, args, QueueAction::Write(QueueWrite::Purge))).over(ONE_KEY, Scope::Key).says("key", "Removes all messages and returns their number; the settings stay."),
         command("q.push", -3, &[Write, DenyOom, Fast], Queue).runs(q_push).over(ONE_KEY, Scope::Key).says("key <payload | [DELAY ms] [PRIORITY 0-9] [TTL ms] [GROUP name] [HEADER name value ...] <VALUES payload [payload ...] | ID words VALUES payload>>", "Adds messages and returns their ids; a message with a known `ID` is not added again. The messages of a `GROUP` are leased one at a time, in order. Fails with `QUEUEFULL` if no message fits. If only some fit, the array has that error in place of the id of each of the others: check every element."),
         command("q.redrive", -2, &[Write], Queue).runs(q_redrive).over(ONE_KEY, Scope::Key).says("key [COUNT count] [REASON words]", "Makes dead messages ready again and returns how many: at most 1,000 at a time. With `REASON`, only those of the 10,000 oldest whose reason contains this text."),
         command("q.remove", -3, &[Write], Queue).runs(q_remove).over(ONE_KEY, Scope::Key).says("key id [id ...]", "Removes up to 1,000 messages that are ready, delayed or dead, and returns how many there were. Leased ones stay."),
@@ -117,11 +117,8 @@ fn q_nack(tx: &mut Tx, args: &mut Args) -> Result {
         }
     }
 
-    settle(tx, key, args, |receipts| QueueWrite::Return {
-        receipts,
-        delay_ms,
-        reason: reason.clone(),
-    })
+    let write = |receipts| QueueWrite::Return { receipts, delay_ms, reason: reason.clone() };
+    settle(tx, key, args, write)
 }
 
 /// Acknowledges, extends or returns leased messages, at the shards that their receipts name.
@@ -146,17 +143,14 @@ fn settle(
 fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, names) = (args.parse()?, QueueSetting::ALL.map(QueueSetting::as_str));
     if args.rest().is_empty() {
-        let all = on_queue(tx, key, QueueAction::Read(QueueRead::Settings))?
-            .parse::<QueueSettings>()?
-            .all();
+        let settings = on_queue(tx, key, QueueAction::Read(QueueRead::Settings))?;
+        let all = settings.parse::<QueueSettings>()?.all();
         return Ok(fields(Reply::Array(all.map(|(_, value)| Reply::of(value)).into()), &names));
     }
 
     let (pairs, []) = args.rest().as_chunks::<2>() else { return Ok(SYNTAX) };
     let setting = |[name, value]: &[Bytes; 2]| {
-        let known = names.iter().position(|known| name.eq_ignore_ascii_case(known.as_bytes()));
-        let setting =
-            QueueSetting::ALL[known.ok_or_else(|| errors::unknown_setting(name, &names))?];
+        let setting = QueueSetting::ALL[setting_position(name, &names)?];
         let (unit, allowed) = setting.unit_and_range();
         Ok((setting, number_in(setting.as_str(), unit, value, allowed)?))
     };
@@ -179,12 +173,9 @@ fn q_len(tx: &mut Tx, args: &mut Args) -> Result {
     Ok(fields(lengths, &["ready", "leased", "delayed", "dead"]))
 }
 
-fn q_purge(tx: &mut Tx, args: &mut Args) -> Result {
-    on_queue(tx, args.parse()?, QueueAction::Write(QueueWrite::Purge)).map(plain)
-}
-
-fn q_delete(tx: &mut Tx, args: &mut Args) -> Result {
-    on_queue(tx, args.parse()?, QueueAction::Delete).map(plain)
+/// The commands that have no argument but the queue.
+fn on_shards(tx: &mut Tx, args: &mut Args, action: QueueAction) -> Result {
+    on_queue(tx, args.parse()?, action).map(plain)
 }
 
 fn q_remove(tx: &mut Tx, args: &mut Args) -> Result {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use flin_resp::Value;
 
 use crate::Args;
+use crate::arguments::from_text;
 use crate::errors::{self, SYNTAX};
 
 /// The default of COUNT, as in Redis.
@@ -21,13 +22,10 @@ impl ScanOptions {
         match name {
             // `MATCH *` matches everything: without a pattern nothing is compared.
             "MATCH" => self.pattern = Some(args.parse::<Bytes>()?).filter(|pattern| pattern != "*"),
-            "COUNT" => {
-                let count = args.parse::<i64>()?;
-                if count < 1 {
-                    return Err(SYNTAX);
-                }
-                self.count = u32::try_from(count).unwrap_or(u32::MAX);
-            }
+            "COUNT" => match args.parse::<i64>()? {
+                count @ 1.. => self.count = u32::try_from(count).unwrap_or(u32::MAX),
+                _ => return Err(SYNTAX),
+            },
             _ => return Err(SYNTAX),
         }
         Ok(())
@@ -35,6 +33,5 @@ impl ScanOptions {
 }
 
 pub(super) fn parse_cursor(digits: &Bytes) -> Result<u64, Value> {
-    let cursor = std::str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
-    cursor.ok_or(errors::constant("ERR invalid cursor"))
+    from_text(digits).ok_or(errors::constant("ERR invalid cursor"))
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use flin_data::operation::{
-    Kind, MemberPart, MembersRead, MembersWrite, REPLY_BYTES_MAX, Read, Refusal, Reply, Write,
+    Kind, MemberPart, MembersRead, MembersWrite, Read, Refusal, Reply, Write,
 };
 use flin_resp::Value;
 
-use super::hashes::scan;
+use super::hashes::{count, has, random, remove, scan};
 use crate::arguments::{integer, natural};
 use crate::errors::{SYNTAX, constant};
-use crate::reply::{first, plain, set};
+use crate::reply::{check_size, first, plain, set};
 use crate::{Args, Command, Result, Stop, Tx};
 
 #[rustfmt::skip]
@@ -19,19 +19,19 @@ pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
         command("sadd", -3, &[Write, DenyOom, Fast], Set).runs(sadd).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Adds members and returns how many are new."),
-        command("scard", 2, &[ReadOnly, Fast], Set).runs(scard).over(ONE_KEY, Scope::Key).says("key", "Counts the members."),
+        command("scard", 2, &[ReadOnly, Fast], Set).runs(|tx, args| count(tx, args, Kind::Set)).over(ONE_KEY, Scope::Key).says("key", "Counts the members."),
         command("sdiff", -2, &[ReadOnly], Set).runs(|tx, args| combine(tx, args, difference)).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Returns the members of the first set that no other has."),
         command("sdiffstore", -3, &[Write, DenyOom], Set).runs(|tx, args| store(tx, args, difference)).over(ALL_KEYS, Scope::Partition).says("destination key [key ...]", "Stores the result of `SDIFF` and returns its size."),
         command("sinter", -2, &[ReadOnly], Set).runs(|tx, args| combine(tx, args, intersection)).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Returns the members that all sets have."),
         command("sintercard", -3, &[ReadOnly, MovableKeys], Set).runs(sintercard).over(Keys::Counted { at: 1, destination: false }, Scope::Partition).says("numkeys key [key ...] [LIMIT limit]", "Counts the members that all sets have."),
         command("sinterstore", -3, &[Write, DenyOom], Set).runs(|tx, args| store(tx, args, intersection)).over(ALL_KEYS, Scope::Partition).says("destination key [key ...]", "Stores the result of `SINTER` and returns its size."),
-        command("sismember", 3, &[ReadOnly, Fast], Set).runs(sismember).over(ONE_KEY, Scope::Key).says("key member", "Returns 1 if a set has this member, else 0."),
+        command("sismember", 3, &[ReadOnly, Fast], Set).runs(|tx, args| has(tx, args, Kind::Set).map(first)).over(ONE_KEY, Scope::Key).says("key member", "Returns 1 if a set has this member, else 0."),
         command("smembers", 2, &[ReadOnly], Set).runs(smembers).over(ONE_KEY, Scope::Key).says("key", "Returns every member."),
-        command("smismember", -3, &[ReadOnly, Fast], Set).runs(smismember).over(ONE_KEY, Scope::Key).says("key member [member ...]", "The same as `SISMEMBER` for several members."),
+        command("smismember", -3, &[ReadOnly, Fast], Set).runs(|tx, args| has(tx, args, Kind::Set).map(plain)).over(ONE_KEY, Scope::Key).says("key member [member ...]", "The same as `SISMEMBER` for several members."),
         command("smove", 4, &[Write, Fast], Set).runs(smove).over(TWO_KEYS, Scope::Partition).says("source destination member", "Moves a member to another set; returns 1 or 0."),
         command("spop", -2, &[Write, Fast], Set).runs(spop).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns random members."),
-        command("srandmember", -2, &[ReadOnly], Set).runs(srandmember).over(ONE_KEY, Scope::Key).says("key [count]", "Returns random members; with a negative count a member may be repeated."),
-        command("srem", -3, &[Write, Fast], Set).runs(srem).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Removes members and returns how many existed; removes the set with its last member."),
+        command("srandmember", -2, &[ReadOnly], Set).runs(|tx, args| random(tx, args, Kind::Set)).over(ONE_KEY, Scope::Key).says("key [count]", "Returns random members; with a negative count a member may be repeated."),
+        command("srem", -3, &[Write, Fast], Set).runs(|tx, args| remove(tx, args, Kind::Set)).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Removes members and returns how many existed; removes the set with its last member."),
         command("sscan", -3, &[ReadOnly], Set).runs(|tx, args| scan(tx, args, Kind::Set)).over(ONE_KEY, Scope::Key).says("key cursor [MATCH pattern] [COUNT count]", "Iterates over the members; a member that exists throughout is returned at least once."),
         command("sunion", -2, &[ReadOnly], Set).runs(|tx, args| combine(tx, args, union)).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Returns the members that any of the sets has."),
         command("sunionstore", -3, &[Write, DenyOom], Set).runs(|tx, args| store(tx, args, union)).over(ALL_KEYS, Scope::Partition).says("destination key [key ...]", "Stores the result of `SUNION` and returns its size."),
@@ -52,22 +52,6 @@ fn sadd(tx: &mut Tx, args: &mut Args) -> Result {
     tx.write_set(key, MembersWrite::Put { members, if_absent: false }).map(plain)
 }
 
-fn srem(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.write_set(args.value()?, MembersWrite::Remove { members: args.rest().to_vec() }).map(plain)
-}
-
-fn scard(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_set(args.value()?, MembersRead::Count).map(plain)
-}
-
-fn sismember(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_set(args.value()?, MembersRead::Has { members: args.rest().to_vec() }).map(first)
-}
-
-fn smismember(tx: &mut Tx, args: &mut Args) -> Result {
-    tx.read_set(args.value()?, MembersRead::Has { members: args.rest().to_vec() }).map(plain)
-}
-
 fn smembers(tx: &mut Tx, args: &mut Args) -> Result {
     tx.read_set(args.value()?, MembersRead::All { part: MemberPart::Member }).map(set)
 }
@@ -77,16 +61,6 @@ fn spop(tx: &mut Tx, args: &mut Args) -> Result {
     match args.rest() {
         [] => tx.write_set(key, MembersWrite::Pop { count: 1, dice }).map(first),
         [count] => tx.write_set(key, MembersWrite::Pop { count: natural(count)?, dice }).map(set),
-        _ => Ok(SYNTAX),
-    }
-}
-
-fn srandmember(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, dice) = (args.value()?, rand::random());
-    let random = |count| MembersRead::Random { count, dice, part: MemberPart::Member };
-    match args.rest() {
-        [] => tx.read_set(key, random(1)).map(first),
-        [count] => tx.read_set(key, random(integer(count)?)).map(plain),
         _ => Ok(SYNTAX),
     }
 }
@@ -140,7 +114,7 @@ fn sintercard(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 impl Tx<'_, '_> {
-    pub(super) fn read_set(&mut self, key: &Bytes, read: MembersRead) -> Result<Reply> {
+    fn read_set(&mut self, key: &Bytes, read: MembersRead) -> Result<Reply> {
         self.read(Read::Members { key: key.clone(), kind: Kind::Set, read })
     }
 
@@ -150,6 +124,18 @@ impl Tx<'_, '_> {
 
     pub(super) fn set_size(&mut self, key: &Bytes) -> Result<usize> {
         Ok(self.read_set(key, MembersRead::Count)?.to_integer().unwrap_or(0) as usize)
+    }
+
+    pub(super) fn set_members(&mut self, key: &Bytes) -> Result<impl Iterator<Item = Bytes>> {
+        let reply = self.read_set(key, MembersRead::All { part: MemberPart::Member })?;
+        let member = |reply| if let Reply::Bytes(member) = reply { Some(member) } else { None };
+        Ok(reply.into_array().unwrap_or_default().into_iter().filter_map(member))
+    }
+
+    /// For each of `members`, whether the set has it.
+    pub(super) fn set_has(&mut self, key: &Bytes, members: Vec<Bytes>) -> Result<Vec<bool>> {
+        let replies = self.read_set(key, MembersRead::Has { members })?.into_array();
+        Ok(replies.unwrap_or_default().into_iter().map(|has| has == Reply::Int(1)).collect())
     }
 }
 
@@ -192,9 +178,7 @@ fn union(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
             let length = member.len();
             bytes += if members.insert(member) { length } else { 0 };
         }
-        if bytes > REPLY_BYTES_MAX {
-            return Err(Refusal::ReplyTooLarge.into());
-        }
+        check_size(bytes)?;
     }
     Ok(members)
 }
@@ -209,18 +193,14 @@ fn common(tx: &mut Tx, key: &Bytes, candidates: &Members) -> Result<Members> {
         }
     }
 
-    let has = MembersRead::Has { members: candidates.iter().cloned().collect() };
-    let replies = tx.read_set(key, has)?.into_array().unwrap_or_default();
-    let found = candidates.iter().zip(replies).filter(|(_, reply)| *reply == Reply::Int(1));
-    Ok(found.map(|(member, _)| member.clone()).collect())
+    let found = candidates.iter().zip(tx.set_has(key, candidates.iter().cloned().collect())?);
+    Ok(found.filter(|(_, has)| *has).map(|(member, _)| member.clone()).collect())
 }
 
 fn all(tx: &mut Tx, key: &Bytes) -> Result<Members> {
     let size = tx.set_size(key)?;
     tx.expect_elements(size)?;
-    let reply = tx.read_set(key, MembersRead::All { part: MemberPart::Member })?;
-    let member = |reply| if let Reply::Bytes(member) = reply { Some(member) } else { None };
-    Ok(reply.into_array().unwrap_or_default().into_iter().filter_map(member).collect())
+    Ok(tx.set_members(key)?.collect())
 }
 
 fn add(tx: &mut Tx, key: &Bytes, members: Members) -> Result<Reply> {

@@ -11,11 +11,12 @@ use flin_resp::Value;
 use super::databases::list_names;
 use super::streams::arguments::{id, position};
 use super::streams::reads::t_read;
-use crate::arguments::{NOT_NEGATIVE, named_natural, natural, number_in};
+use crate::arguments::{NOT_NEGATIVE, named_natural, natural, number_in, setting_position};
 use crate::errors::{self, SYNTAX};
-use crate::procedure::{Limits, TopicAction};
+use crate::procedure::{GroupMember, Limits, TopicAction};
 use crate::reply::plain;
 use crate::shards::in_transaction::on_topic;
+use crate::shards::topics::SESSION_MS;
 use crate::{Args, Command, Result, Tx};
 
 #[rustfmt::skip]
@@ -49,8 +50,7 @@ fn on_shards(tx: &mut Tx, args: &mut Args, action: TopicAction) -> Result {
 
 fn t_create(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, shards) = (args.parse()?, natural_or(args.value()?, Refusal::ShardsOutOfRange)?);
-    let action = TopicAction::Create { shards, limits: limits(args.rest())? };
-    on_topic(tx, key, action)
+    on_topic(tx, key, TopicAction::Create { shards, limits: limits(args.rest())? })
 }
 
 fn t_config(tx: &mut Tx, args: &mut Args) -> Result {
@@ -70,8 +70,7 @@ fn t_publish(tx: &mut Tx, args: &mut Args) -> Result {
         return Ok(SYNTAX);
     }
 
-    let action = TopicAction::Publish { key, fields: args.rest().to_vec(), producer };
-    on_topic(tx, topic, action)
+    on_topic(tx, topic, TopicAction::Publish { key, fields: args.rest().to_vec(), producer })
 }
 
 fn t_batch(tx: &mut Tx, args: &mut Args) -> Result {
@@ -80,32 +79,27 @@ fn t_batch(tx: &mut Tx, args: &mut Args) -> Result {
     args.end()?;
 
     let batch = Batch::open(frame).map_err(|error| Value::error(format!("ERR {error}")))?;
-    let action = TopicAction::PublishBatch { batch, producer };
-    on_topic(tx, key, action)
+    on_topic(tx, key, TopicAction::PublishBatch { batch, producer })
 }
 
 fn t_join(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, group, member) = args.parse()?;
     let (pairs, []) = args.rest().as_chunks::<2>() else { return Ok(SYNTAX) };
-    let (mut session_ms, mut start) = (None, StartPosition::After(EntryId::default()));
+    let (mut session_ms, mut start) = (SESSION_MS, StartPosition::After(EntryId::default()));
     for [name, value] in pairs {
         match &name.to_ascii_uppercase()[..] {
-            b"SESSION" => {
-                session_ms = Some(u64::from(natural_or(value, Refusal::SessionOutOfRange)?))
-            }
+            b"SESSION" => session_ms = natural_or(value, Refusal::SessionOutOfRange)?.into(),
             b"START" => start = position(value)?,
             _ => return Ok(SYNTAX),
         }
     }
 
-    let action = TopicAction::Join { group, member, session_ms, start };
-    on_topic(tx, key, action)
+    on_topic(tx, key, TopicAction::Join(GroupMember { group, member, session_ms, start }))
 }
 
 fn t_seek(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, group) = args.parse()?;
-    let action = TopicAction::Seek { group, start: position(args.value()?)? };
-    on_topic(tx, key, action)
+    on_topic(tx, key, TopicAction::Seek { group, start: position(args.value()?)? })
 }
 
 fn t_group(tx: &mut Tx, args: &mut Args) -> Result {
@@ -152,8 +146,7 @@ fn limits(arguments: &[Bytes]) -> Result<Limits, Value> {
     let (pairs, []) = arguments.as_chunks::<2>() else { return Err(SYNTAX) };
     let mut limits = Limits::default();
     for [name, value] in pairs {
-        let known = STREAM_LIMITS.iter().position(|it| name.eq_ignore_ascii_case(it.as_bytes()));
-        let known = known.ok_or_else(|| errors::unknown_setting(name, &STREAM_LIMITS))?;
+        let known = setting_position(name, &STREAM_LIMITS)?;
         limits[known] = Some(match STREAM_LIMITS[known] {
             name @ "max-length" => number(name, "entries", value)?,
             name @ "retention-ms" => number(name, "milliseconds", value)?,

@@ -4,8 +4,6 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Refusal, Reply, Write};
-use flin_data::slot::partition_of_key;
-use flin_resp::Value;
 use flin_storage::ids::Timestamp;
 
 use super::Store;
@@ -51,12 +49,7 @@ impl Store for InTransaction<'_, '_, '_> {
     }
 
     fn step_failed(error: Stop, has_changed: bool) -> Stop {
-        match error {
-            Stop::Refused(refusal) if has_changed => {
-                Stop::Rollback(Value::error(refusal.error_for("")))
-            }
-            stop => stop,
-        }
+        error.after_steps(has_changed)
     }
 
     fn all_done<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
@@ -68,10 +61,8 @@ impl Store for InTransaction<'_, '_, '_> {
                 Err(stop) => return Err(stop),
             }
         }
-        match refusal {
-            None => Ok(done),
-            Some(stop) => Err(Self::step_failed(stop, !done.is_empty())),
-        }
+        let has_changed = !done.is_empty();
+        refusal.map_or(Ok(done), |stop| Err(stop.after_steps(has_changed)))
     }
 
     fn now(&self) -> Timestamp {
@@ -106,15 +97,6 @@ impl Store for InTransaction<'_, '_, '_> {
 
     async fn read_committed(&self, read: Read) -> Result<Reply> {
         read.check()?;
-        let mut tx = self.tx.borrow_mut();
-        let (key, transaction) = (&read.keys()[0], tx.transaction()?);
-        let reply = match transaction.has_used(key) {
-            true => transaction.read(read)?,
-            false => {
-                let partition = partition_of_key(key, transaction.partitions());
-                transaction.read_committed(partition, read)?
-            }
-        };
-        Ok(reply.accepted()?)
+        self.tx.borrow_mut().read_committed(read)
     }
 }

@@ -319,9 +319,7 @@ impl<S: Store> Queues<S> {
             QueueRead::Settings
             | QueueRead::Inspect(_)
             | QueueRead::Grouped
-            | QueueRead::Existing { .. } => {
-                return self.read_shard(queue, 0, read).await;
-            }
+            | QueueRead::Existing { .. } => return self.read_shard(queue, 0, read).await,
             QueueRead::Lengths => {
                 let all =
                     (0..shards).map(|shard| self.read_shard(queue, shard, QueueRead::Lengths));

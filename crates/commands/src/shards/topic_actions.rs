@@ -6,9 +6,9 @@ use flin_data::operation::{Reply, STREAM_LIMITS, TopicGroupWrite, TopicRead};
 use flin_resp::Value;
 
 use super::store::Store;
-use super::topics::{Entry, Group, GroupMember, SESSION_MS, Topics};
+use super::topics::{Entry, Group, Topics};
 use crate::command::procedure::TopicAction as Action;
-use crate::reply::{plain, table};
+use crate::reply::{key_name, plain, table};
 
 impl<S: Store> Topics<S> {
     /// Does `action`, and returns the reply of its command.
@@ -22,7 +22,7 @@ impl<S: Store> Topics<S> {
             Action::Describe => self.describe(name).await?.map_or(Value::Null, |topic| {
                 let shards = topic.shards.into_iter().map(|(stream, summary)| {
                     Value::map([
-                        ("stream", stream_name(&stream)),
+                        ("stream", key_name(&stream)),
                         ("length", count(summary.entries)),
                         ("bytes", count(summary.bytes)),
                         ("last-id", Value::bulk(summary.last_id.to_string())),
@@ -32,13 +32,13 @@ impl<S: Store> Topics<S> {
             }),
             Action::ListShards => {
                 let (streams, _) = self.streams(name).await?;
-                Value::Array(streams.iter().map(stream_name).collect())
+                Value::Array(streams.iter().map(key_name).collect())
             }
             Action::Publish { key, fields, producer } => {
                 let places = self.publish(name, vec![Entry { key, fields }], producer).await?;
                 let place = places.into_iter().next().map(|place| {
                     let id = place.id.map_or(Value::Null, Value::Bulk);
-                    Value::Array(vec![stream_name(&place.stream), id])
+                    Value::Array(vec![key_name(&place.stream), id])
                 });
                 place.unwrap_or(Value::Null)
             }
@@ -47,9 +47,7 @@ impl<S: Store> Topics<S> {
                 place.ids.map_or(Value::NullArray, |ids| Value::Array(ids.map(Value::Bulk).into()))
             }
             Action::Delete => flag(self.delete(name).await?),
-            Action::Join { group, member, session_ms, start } => {
-                let session_ms = session_ms.unwrap_or(SESSION_MS);
-                let member = GroupMember { group, member, session_ms, start };
+            Action::Join(member) => {
                 let mut shards = self.join(name, member).await?;
                 for shard in &mut shards {
                     shard.stream = Database::split(&shard.stream).1;
@@ -70,10 +68,6 @@ impl<S: Store> Topics<S> {
             }
         })
     }
-}
-
-fn stream_name(key: &Bytes) -> Value {
-    Value::Bulk(Database::split(key).1)
 }
 
 fn flag(is_done: bool) -> Value {

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use flin_batch::Batch;
-use flin_data::ReplyForm;
 use flin_data::operation::{
     AssignedShard, EntryId, GroupDescription, Position, Producer, Read, Refusal, Reply, SHARDS_MAX,
     STREAM_LIMITS, Start, StartPosition, StreamRead, StreamSummary, StreamWrite, TopicGroupWrite,
@@ -15,6 +14,7 @@ use futures::future::{join_all, try_join_all};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::store::Store;
+pub use crate::command::procedure::GroupMember;
 use crate::command::procedure::Limits;
 
 /// How far ahead of the node's clock a group may be set, because that of its client may be.
@@ -61,18 +61,6 @@ impl Destination {
     fn stream(&self, shard: u32) -> Bytes {
         self.shards.map_or_else(|| self.key.clone(), |_| shard_key(&self.key, shard))
     }
-}
-
-/// A member of a group, as it joins.
-pub struct GroupMember {
-    /// The name of the group.
-    pub group: Bytes,
-    /// The name of the member.
-    pub member: Bytes,
-    /// How long it may send nothing before its shards go to others.
-    pub session_ms: u64,
-    /// Where a new group starts to read.
-    pub start: StartPosition,
 }
 
 /// An entry to be added.
@@ -140,11 +128,9 @@ impl<S: Store> Topics<S> {
         // The shards exist from now on, so that publishing never has to create one while the topic is being deleted.
         let complete = |shard| async move {
             let key = shard_key(name, shard);
-            match self.read_stream::<Option<StreamSummary>>(&key, StreamRead::Summary).await? {
+            match self.summary(&key).await? {
                 Some(_) => Ok(Reply::Ok),
-                None => {
-                    self.store.write(Write::Stream { key, write: StreamWrite::Limit(limits) }).await
-                }
+                None => self.write_stream(key, StreamWrite::Limit(limits)).await,
             }
         };
         let is_new = created == Reply::Int(1);
@@ -158,16 +144,14 @@ impl<S: Store> Topics<S> {
         if !is_topic && !self.exists(name).await? {
             return Err(Refusal::NoTopic.into());
         }
-        let limit =
-            |key| self.store.write(Write::Stream { key, write: StreamWrite::Limit(limits) });
+        let limit = |key| self.write_stream(key, StreamWrite::Limit(limits));
         S::all_done(join_all(streams.into_iter().map(limit)).await).map(drop)
     }
 
     /// The topic or stream of this name, if there is one.
     pub async fn describe(&self, name: &Bytes) -> Result<Option<Topic>, S::Error> {
         let (streams, has_groups) = self.streams(name).await?;
-        let summaries = streams.iter().map(|key| self.read_stream(key, StreamRead::Summary));
-        let summaries: Vec<Option<StreamSummary>> = try_join_all(summaries).await?;
+        let summaries = try_join_all(streams.iter().map(|key| self.summary(key))).await?;
         if !has_groups && summaries == [None] {
             return Ok(None);
         }
@@ -237,7 +221,7 @@ impl<S: Store> Topics<S> {
         }
         let write = StreamWrite::AppendBatch { batch, producer, if_present: to.if_present };
         let stream = to.stream(0);
-        let reply = self.store.write(Write::Stream { key: stream.clone(), write }).await?;
+        let reply = self.write_stream(stream.clone(), write).await?;
         let ids = reply.parse::<Option<Vec<Bytes>>>()?.and_then(|ids| ids.try_into().ok());
         Ok(PublishedBatch { stream, ids })
     }
@@ -262,12 +246,10 @@ impl<S: Store> Topics<S> {
             let (key, producer, if_present) = (to.stream(shard), producer.clone(), to.if_present);
             places.push((key.clone(), positions));
             let write = StreamWrite::Append { entries, producer, if_present };
-            writes.push(self.store.write(Write::Stream { key, write }));
+            writes.push(self.write_stream(key, write));
         }
-        let mut placed = Vec::new();
-        for ((stream, places), reply) in
-            places.into_iter().zip(S::all_done(join_all(writes).await)?)
-        {
+        let (replies, mut placed) = (S::all_done(join_all(writes).await)?, Vec::new());
+        for ((stream, places), reply) in places.into_iter().zip(replies) {
             let mut ids = reply.parse::<Option<Vec<Bytes>>>()?.unwrap_or_default().into_iter();
             for at in places {
                 placed.push((at, Published { stream: stream.clone(), id: ids.next() }));
@@ -435,12 +417,13 @@ impl<S: Store> Topics<S> {
         })
     }
 
-    async fn read_stream<T: ReplyForm>(
-        &self,
-        key: &Bytes,
-        read: StreamRead,
-    ) -> Result<T, S::Error> {
-        Ok(self.store.read(Read::Stream { key: key.clone(), read }).await?.parse()?)
+    async fn summary(&self, key: &Bytes) -> Result<Option<StreamSummary>, S::Error> {
+        let read = Read::Stream { key: key.clone(), read: StreamRead::Summary };
+        Ok(self.store.read(read).await?.parse()?)
+    }
+
+    async fn write_stream(&self, key: Bytes, write: StreamWrite) -> Result<Reply, S::Error> {
+        self.store.write(Write::Stream { key, write }).await
     }
 
     async fn exists(&self, key: &Bytes) -> Result<bool, S::Error> {

@@ -9,6 +9,7 @@ use flin_data::operation::Kind;
 use flin_resp::Value;
 use futures::future::try_join_all;
 
+use self::listing::Listing;
 pub use self::listing::names;
 use self::partitions::InTransaction;
 pub use self::partitions::Partitions;
@@ -16,6 +17,7 @@ use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
 use crate::arguments::integer;
 use crate::errors::constant;
 use crate::procedure::{DatabaseAction, Filter};
+use crate::reply::bulks;
 use crate::{Args, Command, Mode, Procedure, Result, Tx};
 
 #[rustfmt::skip]
@@ -105,6 +107,7 @@ fn visit(tx: &mut Tx, args: &Args, action: DatabaseAction) -> Result {
 impl DatabaseAction {
     /// Does it on `partitions`. The client's node has its own ways to flush and to export.
     pub async fn run<P: Partitions>(&self, partitions: &P) -> Result<Value, P::Error> {
+        let listing = |filter| Listing { partitions, filter };
         match self {
             Self::Count(database) => {
                 let count = |partition| partitions.count(partition, *database);
@@ -115,18 +118,12 @@ impl DatabaseAction {
                 Ok(constant("ERR EXPORT is not allowed in transactions and scripts"))
             }
             Self::Flush(database) => remove_keys(partitions, *database).await.map(|()| Value::OK),
-            Self::Keys(filter) => listing::keys(partitions, filter).await.map(reply_of_names),
-            Self::Names(filter) => names(partitions, filter).await.map(reply_of_names),
-            Self::RandomKey(filter) => listing::random_key(partitions, filter).await,
-            Self::Scan { filter, cursor, count } => {
-                listing::scan(partitions, filter, *cursor, *count).await
-            }
+            Self::Keys(filter) => listing(filter).keys().await.map(bulks),
+            Self::Names(filter) => names(partitions, filter).await.map(bulks),
+            Self::RandomKey(filter) => listing(filter).random_key().await,
+            Self::Scan { filter, cursor, count } => listing(filter).scan(*cursor, *count).await,
         }
     }
-}
-
-fn reply_of_names(names: Vec<Bytes>) -> Value {
-    Value::Array(names.into_iter().map(Value::Bulk).collect())
 }
 
 /// Empties one database, or all those of clients, key by key.
@@ -140,9 +137,8 @@ async fn remove_keys<P: Partitions>(
             while let Some(position) = next {
                 let page = partitions.page(partition, &filter, position, FLUSH_STEP_KEYS).await?;
                 if !page.keys.is_empty() {
-                    partitions
-                        .remove(page.keys.iter().map(|name| database.key(name)).collect())
-                        .await?;
+                    let keys = page.keys.iter().map(|name| database.key(name)).collect();
+                    partitions.remove(keys).await?;
                 }
                 next = page.next;
             }

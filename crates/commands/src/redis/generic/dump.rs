@@ -10,6 +10,7 @@ use flin_resp::{PAYLOAD_BYTES_MAX, Value};
 use crate::arguments::integer;
 use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::{call, kind_of, rename_events};
+use crate::reply::check_size;
 use crate::{Args, Result, Stop, Tx};
 
 /// So many bytes of a payload count as one element.
@@ -41,9 +42,7 @@ pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
 /// It is compressed if it has mostly zeros, or would not fit otherwise.
 fn dump_long_string(tx: &mut Tx, key: &Bytes, length: usize) -> Result {
     let string = tx.build_string(length, |tx, range| tx.string_part(key, &range))?;
-    if string.stored_bytes() > REPLY_BYTES_MAX {
-        return Err(Refusal::ReplyTooLarge.into());
-    }
+    check_size(string.stored_bytes())?;
 
     let payload = if length > REPLY_BYTES_MAX || string.stored_bytes() < length / 2 {
         string.into_payload()
@@ -77,9 +76,7 @@ impl ValueSource for Dump<'_, '_, '_> {
 
     fn emit(&mut self, element: Element) -> Result<()> {
         self.bytes += element.bytes();
-        if self.bytes > REPLY_BYTES_MAX {
-            return Err(Refusal::ReplyTooLarge.into());
-        }
+        check_size(self.bytes)?;
         self.encoder.push(element);
         Ok(())
     }

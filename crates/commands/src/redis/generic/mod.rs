@@ -5,9 +5,7 @@ mod dump;
 mod sort;
 
 use bytes::Bytes;
-use flin_data::operation::{
-    DatabaseRead, ExpireCondition, ExpireTime, Read, Reply, TtlUnit, Write,
-};
+use flin_data::operation::{DatabaseRead, ExpireCondition, ExpireTime, Read, TtlUnit, Write};
 use flin_resp::Value;
 
 use super::steps::kind_of;
@@ -19,6 +17,16 @@ use crate::{Args, Command, Operation, Result, Tx};
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
+    const MEMORY: &[Command] = &[
+        command("help", 2, &[Loading], Server).says("", "Returns the subcommands."),
+        command("usage", -3, &[ReadOnly], Server).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key [SAMPLES count]", "Returns the bytes of a key and its value before compression."),
+    ];
+    const OBJECT: &[Command] = &[
+        command("encoding", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns the encoding that Redis has for large values of this type."),
+        command("help", 2, &[Loading], Generic).says("", "Returns the subcommands."),
+        command("idletime", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns for at least how many seconds no Redis command has named the key, on any node. Keys share 262,144 clocks, which restart with a node, so it can be much too low. gRPC is not recorded."),
+        command("refcount", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns 1: values are never shared."),
+    ];
     &[
         command("copy", -3, &[Write, DenyOom], Generic).runs(copy::copy).over(TWO_KEYS, Scope::Partition).says("source destination [DB db] [REPLACE]", "Copies a value with its expiry, but no queue or topic; returns 1 or 0."),
         command("del", -2, &[Write], Generic).runs(del).over(ALL_KEYS, Scope::PartitionEach).says("key [key ...]", "Removes keys and returns how many there were."),
@@ -47,26 +55,6 @@ pub(super) const COMMANDS: &[Command] = {
     ]
 };
 
-#[rustfmt::skip]
-const MEMORY: &[Command] = {
-    use crate::command::row::*;
-    &[
-        command("help", 2, &[Loading], Server).says("", "Returns the subcommands."),
-        command("usage", -3, &[ReadOnly], Server).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key [SAMPLES count]", "Returns the bytes of a key and its value before compression."),
-    ]
-};
-
-#[rustfmt::skip]
-const OBJECT: &[Command] = {
-    use crate::command::row::*;
-    &[
-        command("encoding", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns the encoding that Redis has for large values of this type."),
-        command("help", 2, &[Loading], Generic).says("", "Returns the subcommands."),
-        command("idletime", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns for at least how many seconds no Redis command has named the key, on any node. Keys share 262,144 clocks, which restart with a node, so it can be much too low. gRPC is not recorded."),
-        command("refcount", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns 1: values are never shared."),
-    ]
-};
-
 fn del(tx: &mut Tx, args: &mut Args) -> Result {
     count(tx, args.rest(), |keys| Operation::Write(Write::Delete { keys }))
 }
@@ -79,13 +67,12 @@ fn exists(tx: &mut Tx, args: &mut Args) -> Result {
 fn count(tx: &mut Tx, keys: &[Bytes], operation: fn(Vec<Bytes>) -> Operation) -> Result {
     let parts = tx.by_partition(keys.iter().cloned(), |key| key);
     let replies = tx.execute_each(parts.into_iter().map(operation).collect())?;
-    let counts = replies.iter().map(|reply| if let Reply::Int(count) = reply { *count } else { 0 });
-    Ok(Value::Integer(counts.sum()))
+    Ok(Value::Integer(replies.iter().filter_map(|reply| reply.to_integer().ok()).sum()))
 }
 
 fn expire(tx: &mut Tx, args: &mut Args, unit: TtlUnit, at: fn(i64) -> ExpireTime) -> Result {
     let (key, time, condition) = (args.parse()?, args.value()?, expire_condition(args)?);
-    let at = at(milliseconds(time, unit == TtlUnit::Seconds, args.name)?);
+    let at = at(milliseconds(time, unit, args.name)?);
     tx.write(Write::Expire { key, at, condition }).map(plain)
 }
 

@@ -4,12 +4,13 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use flin_data::database::Database;
-use flin_data::operation::{Kind, REPLY_BYTES_MAX, Refusal, VALUE_BYTES_MAX};
+use flin_data::operation::{Kind, Refusal, VALUE_BYTES_MAX};
 use flin_resp::Value;
 
-use crate::arguments::integer;
+use crate::arguments::{from_text, integer};
 use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::{call, kind_of, rename_events, strings};
+use crate::reply::check_size;
 use crate::{Args, Result, Stop, Tx};
 
 /// The options of a request; their keys are without the prefix of their database.
@@ -125,10 +126,7 @@ impl Sort {
 }
 
 fn number(text: &[u8]) -> Result<f64, Value> {
-    let number: Option<f64> = match text {
-        [] => Some(0.0),
-        text => str::from_utf8(text.trim_ascii_start()).ok().and_then(|text| text.parse().ok()),
-    };
+    let number = if text.is_empty() { Some(0_f64) } else { from_text(text.trim_ascii_start()) };
     number
         .filter(|number| !number.is_nan())
         .ok_or(constant("ERR One or more scores can't be converted into double"))
@@ -143,7 +141,8 @@ fn look_up(
 ) -> Result<Option<Bytes>> {
     let value = value_of(tx, pattern, element)?;
     *bytes += size_of::<Value>() + value.as_ref().map_or(0, Bytes::len);
-    if *bytes > REPLY_BYTES_MAX { Err(Refusal::ReplyTooLarge.into()) } else { Ok(value) }
+    check_size(*bytes)?;
+    Ok(value)
 }
 
 /// What a pattern names: `#` the element, `key*` a string, `key*->field` a field of a hash.

@@ -1,7 +1,7 @@
 //! GEOSEARCH, GEORADIUS and their variants, which find the members in an area.
 
 use bytes::Bytes;
-use flin_data::operation::{REPLY_BYTES_MAX, Refusal, Score, SortedSetRead, scored_members};
+use flin_data::operation::{Score, SortedSetRead, scored_members};
 use flin_resp::Value;
 use flin_storage::merge::Direction;
 
@@ -9,6 +9,7 @@ use super::point::Point;
 use super::shape::Shape;
 use super::values::{distance_reply, length, point, point_reply, unit_meters};
 use crate::errors::{self, SYNTAX};
+use crate::reply::check_size;
 use crate::{Args, Result, Tx};
 
 struct Search {
@@ -67,7 +68,6 @@ pub(super) fn geosearch(tx: &mut Tx, args: &mut Args, stores: bool) -> Result {
     let (shape, unit_meters) = area.ok_or_else(|| missing("BYRADIUS and BYBOX"))?;
     output.check("GEOSEARCHSTORE")?;
 
-    tx.begin()?;
     Search { key, center, shape, unit_meters, output }.run(tx)
 }
 
@@ -93,12 +93,12 @@ pub(super) fn georadius(
     }
     output.check("STORE option in GEORADIUS")?;
 
-    tx.begin()?;
     Search { key, center, shape, unit_meters, output }.run(tx)
 }
 
 impl Search {
     fn run(&self, tx: &mut Tx) -> Result {
+        tx.begin()?;
         let output = &self.output;
         let mut matches =
             if tx.sorted_set_size(&self.key)? == 0 { Vec::new() } else { self.matches(tx)? };
@@ -135,9 +135,7 @@ impl Search {
                     return Ok(matches);
                 }
             }
-            if bytes > REPLY_BYTES_MAX {
-                return Err(Refusal::ReplyTooLarge.into());
-            }
+            check_size(bytes)?;
         }
         Ok(matches)
     }

@@ -48,11 +48,8 @@ impl Catalog {
         if self.libraries.contains_key(&library.name) {
             return Err(Value::error(format!("ERR Library '{}' already exists", library.name)));
         }
-        if let Some(taken) = library
-            .functions
-            .iter()
-            .find(|function| self.function(function.name.as_bytes()).is_some())
-        {
+        let is_taken = |function: &&Function| self.function(function.name.as_bytes()).is_some();
+        if let Some(taken) = library.functions.iter().find(is_taken) {
             return Err(Value::error(format!("ERR Function {} already exists", taken.name)));
         }
         if self.source_bytes + library.source.len() > SOURCE_BYTES_MAX {
@@ -140,9 +137,7 @@ pub(super) fn update(
     for name in old.libraries.keys().filter(|name| !new.libraries.contains_key(*name)) {
         LIBRARIES.call(tx, "hdel", &[name.as_bytes()])?;
     }
-    for library in
-        new.libraries().filter(|library| old.with_source(&library.name, &library.source).is_none())
-    {
+    for library in new.libraries().filter(|it| old.with_source(&it.name, &it.source).is_none()) {
         LIBRARIES.call(tx, "hset", &[library.name.as_bytes(), &library.source])?;
     }
     LIBRARIES.call(tx, "hset", &[VERSION, &rand::random::<[u8; 16]>()]).map(drop)

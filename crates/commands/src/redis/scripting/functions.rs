@@ -57,10 +57,8 @@ pub(super) fn function(tx: &mut Tx, args: &mut Args) -> Result {
 
 fn load(tx: &mut Tx, options: &[Bytes], source: &Bytes) -> Result {
     if let Some(unknown) = options.iter().find(|option| !option.eq_ignore_ascii_case(b"replace")) {
-        return Ok(Value::error(format!(
-            "ERR Unknown option given: {}",
-            String::from_utf8_lossy(unknown)
-        )));
+        let unknown = String::from_utf8_lossy(unknown);
+        return Ok(Value::error(format!("ERR Unknown option given: {unknown}")));
     }
     let library = flin_script::compile_library(source)?;
     let name = library.name.clone();
@@ -86,15 +84,12 @@ fn list(catalog: &Catalog, options: &[Bytes]) -> Result<Value, Value> {
         match option.to_ascii_lowercase().as_slice() {
             b"withcode" if !with_code => with_code = true,
             b"libraryname" if pattern.is_none() => {
-                pattern = Some(
-                    options.next().ok_or(constant("ERR library name argument was not given"))?,
-                )
+                let missing = constant("ERR library name argument was not given");
+                pattern = Some(options.next().ok_or(missing)?);
             }
             _ => {
-                return Err(Value::error(format!(
-                    "ERR Unknown argument {}",
-                    String::from_utf8_lossy(option)
-                )));
+                let unknown = String::from_utf8_lossy(option);
+                return Err(Value::error(format!("ERR Unknown argument {unknown}")));
             }
         }
     }
@@ -121,13 +116,11 @@ fn describe_library(library: &Library, with_code: bool) -> Value {
 }
 
 fn describe_function(function: &Function) -> Value {
+    let flags = function.flags.names().map(|name| Value::Simple(name.into()));
     Value::map([
         ("name", Value::bulk(function.name.clone())),
         ("description", function.description.clone().map_or(Value::Null, Value::Bulk)),
-        (
-            "flags",
-            Value::Set(function.flags.names().map(|name| Value::Simple(name.into())).collect()),
-        ),
+        ("flags", Value::Set(flags.collect())),
     ])
 }
 

@@ -3,8 +3,6 @@
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{Kind, MembersRead, Read, Reply};
-use flin_data::slot::partition_of_key;
-use flin_resp::Value;
 
 use crate::{Result, Stop, Tx};
 
@@ -31,16 +29,10 @@ impl SystemKey {
 
     /// Reads its hash, but does not make its partition a participant of the transaction.
     pub(super) fn read(self, tx: &mut Tx, read: MembersRead) -> Result<Reply> {
-        let (key, transaction) = (self.stored(), tx.transaction()?);
-        let (is_used, partition) =
-            (transaction.has_used(&key), partition_of_key(&key, transaction.partitions()));
-        let read = Read::Members { key, kind: Kind::Hash, read };
-        if !is_used {
-            return Ok(transaction.read_committed(partition, read)?.accepted()?);
-        }
-
-        let reply = transaction.read(read)?.accepted();
-        reply.map_err(|refusal| Stop::Rollback(Value::error(refusal.error_for(""))))
+        let key = self.stored();
+        let is_used = tx.transaction()?.has_used(&key);
+        let reply = tx.read_committed(Read::Members { key, kind: Kind::Hash, read });
+        reply.map_err(|stop| stop.after_steps(is_used))
     }
 
     fn stored(self) -> Bytes {

@@ -3,15 +3,14 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use flin_data::operation::{
-    Kind, MemberPart, MembersRead, REPLY_BYTES_MAX, Read, Refusal, Reply, Score, SortedSetRead,
-    scored_members,
-};
+use flin_data::operation::{Kind, Score, SortedSetRead, scored_members};
 use flin_resp::Value;
 
 use super::scores::{list, parse_score};
 use crate::errors::{self, SYNTAX};
 use crate::redis::sets::count_limit;
+use crate::redis::steps::kind_of;
+use crate::reply::check_size;
 use crate::{Args, Result, Tx};
 
 /// Looking up one member costs about as much as reading so many in order.
@@ -153,9 +152,7 @@ impl<'a> Combination<'a> {
                     result.insert(member, score);
                 }
             }
-            if bytes > REPLY_BYTES_MAX {
-                return Err(Refusal::ReplyTooLarge.into());
-            }
+            check_size(bytes)?;
         }
         Ok(result)
     }
@@ -163,7 +160,7 @@ impl<'a> Combination<'a> {
 
 impl<'a> Input<'a> {
     fn open(tx: &mut Tx, key: &'a Bytes, weight: f64) -> Result<Self> {
-        let is_sorted = tx.read(Read::Type { key: key.clone() })? != Reply::Type(Some(Kind::Set));
+        let is_sorted = kind_of(tx, key)? != Some(Kind::Set);
         let size = if is_sorted { tx.sorted_set_size(key)? } else { tx.set_size(key)? };
         Ok(Input { key, weight, is_sorted, size })
     }
@@ -174,10 +171,7 @@ impl<'a> Input<'a> {
             let members = scored_members(tx.read_sorted_set(self.key, SortedSetRead::ALL)?);
             return Ok(members.into_iter().map(|(member, score)| (member, score.get())).collect());
         }
-        let members = tx.read_set(self.key, MembersRead::All { part: MemberPart::Member })?;
-        let scored =
-            |reply| if let Reply::Bytes(member) = reply { Some((member, 1.0)) } else { None };
-        Ok(members.into_array().unwrap_or_default().into_iter().filter_map(scored).collect())
+        Ok(tx.set_members(self.key)?.map(|member| (member, 1.0)).collect())
     }
 
     /// Its scores of the members in `wanted`, and perhaps of others.
@@ -190,17 +184,11 @@ impl<'a> Input<'a> {
         let scores: Vec<_> = if self.is_sorted {
             tx.scores(self.key, members)?.collect()
         } else {
-            let found = tx
-                .read_set(self.key, MembersRead::Has { members })?
-                .into_array()
-                .unwrap_or_default();
-            found.iter().map(|has| Score::new(1.0).filter(|_| *has == Reply::Int(1))).collect()
+            let found = tx.set_has(self.key, members)?;
+            found.into_iter().map(|has| Score::new(1.0).filter(|_| has)).collect()
         };
-        Ok(wanted
-            .keys()
-            .zip(scores)
-            .filter_map(|(member, score)| Some((member.clone(), score?.get())))
-            .collect())
+        let scores = wanted.keys().zip(scores);
+        Ok(scores.filter_map(|(member, score)| Some((member.clone(), score?.get()))).collect())
     }
 }
 

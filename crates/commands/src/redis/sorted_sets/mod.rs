@@ -15,12 +15,11 @@ use flin_storage::merge::Direction::{self, Ascending, Descending};
 use self::combine::Operator::{Difference, Intersection, Union};
 use self::combine::{combine, store, zintercard};
 use self::ranges::{By, zcard, zcount, zrange, zrangestore, zremrange};
-use self::scores::{changed, list, nested, one_with_score, parse_score, parts, score};
-use super::pops::{self, MultiPop};
+use self::scores::{changed, list, one_with_score, pair, parse_score, parts, score};
+use super::pops::{self, PopEnd};
 use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
-use crate::arguments::{FromArgs, natural};
+use crate::arguments::natural;
 use crate::errors::{SYNTAX, constant};
-use crate::procedure::Source;
 use crate::reply::{first, plain, scan_page};
 use crate::{Args, Command, Result, Tx};
 
@@ -30,7 +29,7 @@ pub(super) const COMMANDS: &[Command] = {
     const INPUTS: Keys = Keys::Counted { at: 1, destination: false };
     const DESTINATION_AND_INPUTS: Keys = Keys::Counted { at: 2, destination: true };
     &[
-        command("bzmpop", -5, &[Write, Blocking, MovableKeys], SortedSet).runs(bzmpop).over(Keys::Counted { at: 2, destination: false }, Scope::Key).says("timeout numkeys key [key ...] MIN|MAX [COUNT count]", "The same as `ZMPOP`, but waits for a member up to this many seconds; 0 waits without limit."),
+        command("bzmpop", -5, &[Write, Blocking, MovableKeys], SortedSet).runs(pops::blocking_multi_pop::<Direction>).over(Keys::Counted { at: 2, destination: false }, Scope::Key).says("timeout numkeys key [key ...] MIN|MAX [COUNT count]", "The same as `ZMPOP`, but waits for a member up to this many seconds; 0 waits without limit."),
         command("bzpopmax", -3, &[Write, Blocking, Fast], SortedSet).runs(|tx, args| blocking_pop(tx, args, Descending)).over(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key).says("key [key ...] timeout", "The same as `BZPOPMIN` for the highest score."),
         command("bzpopmin", -3, &[Write, Blocking, Fast], SortedSet).runs(|tx, args| blocking_pop(tx, args, Ascending)).over(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key).says("key [key ...] timeout", "Pops the member with the lowest score from the first sorted set that is not empty, or waits for one up to this many seconds; 0 waits without limit."),
         command("zadd", -4, &[Write, DenyOom, Fast], SortedSet).runs(|tx, args| zadd(tx, args, false)).over(ONE_KEY, Scope::Key).says("key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]", "Sets the scores of members and returns how many are new."),
@@ -43,7 +42,7 @@ pub(super) const COMMANDS: &[Command] = {
         command("zintercard", -3, &[ReadOnly, MovableKeys], SortedSet).runs(zintercard).over(INPUTS, Scope::Partition).says("numkeys key [key ...] [LIMIT limit]", "Returns the size of an intersection."),
         command("zinterstore", -4, &[Write, DenyOom, MovableKeys], SortedSet).runs(|tx, args| store(tx, args, Intersection)).over(DESTINATION_AND_INPUTS, Scope::Partition).says("destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]", "Stores the result of `ZINTER`."),
         command("zlexcount", 4, &[ReadOnly, Fast], SortedSet).runs(|tx, args| zcount(tx, args, By::Lex)).over(ONE_KEY, Scope::Key).says("key min max", "Counts the members in a lexicographic range; all scores must be equal."),
-        command("zmpop", -4, &[Write, MovableKeys], SortedSet).runs(zmpop).over(INPUTS, Scope::Partition).says("numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first sorted set that is not empty."),
+        command("zmpop", -4, &[Write, MovableKeys], SortedSet).runs(pops::multi_pop::<Direction>).over(INPUTS, Scope::Partition).says("numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first sorted set that is not empty."),
         command("zmscore", -3, &[ReadOnly, Fast], SortedSet).runs(zmscore).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Returns the scores of members."),
         command("zpopmax", -2, &[Write, Fast], SortedSet).runs(|tx, args| pop(tx, args, Descending)).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns the member with the highest score, or several."),
         command("zpopmin", -2, &[Write, Fast], SortedSet).runs(|tx, args| pop(tx, args, Ascending)).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns the member with the lowest score, or several."),
@@ -164,8 +163,8 @@ fn zscan(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn pop(tx: &mut Tx, args: &mut Args, direction: Direction) -> Result {
-    let key = args.value()?;
-    let mut pop = |count| tx.write_sorted_set(key, SortedSetWrite::Pop { count, direction });
+    let key = args.parse()?;
+    let pop = |count| tx.write(direction.pop(key, count));
     match args.rest() {
         [] => pop(1).map(one_with_score),
         [count] => Ok(list(scored_members(pop(natural(count)?)?), true)),
@@ -173,45 +172,26 @@ fn pop(tx: &mut Tx, args: &mut Args, direction: Direction) -> Result {
     }
 }
 
-fn zmpop(tx: &mut Tx, args: &mut Args) -> Result {
-    let found = pops::first_now(tx, multi_pop(args)?)?;
-    Ok(pops::with_name(found, nested))
-}
-
 fn blocking_pop(tx: &mut Tx, args: &mut Args, direction: Direction) -> Result {
-    let seconds = args.last()?;
-    match pops::first_within(tx, sources(args.rest(), 1, direction), seconds)? {
+    match pops::blocking_pop(tx, args, direction)? {
         Some((name, popped)) => Ok(Value::Array([name].into_iter().chain(parts(popped)).collect())),
         None => Ok(Value::NullArray),
     }
 }
 
-fn bzmpop(tx: &mut Tx, args: &mut Args) -> Result {
-    let seconds = args.value()?;
-    let found = pops::first_within(tx, multi_pop(args)?, seconds)?;
-    Ok(pops::with_name(found, nested))
-}
+impl PopEnd for Direction {
+    const NAMES: [(&str, Direction); 2] = [("min", Ascending), ("max", Descending)];
+    const AWAITED: WaitFor = WaitFor::Member;
 
-/// `MIN|MAX`
-impl FromArgs for Direction {
-    fn take(args: &mut Args<'_>) -> Result<Self, Value> {
-        match args.option().as_deref() {
-            Some("MIN") => Ok(Ascending),
-            Some("MAX") => Ok(Descending),
-            _ => Err(SYNTAX),
-        }
+    fn pop(self, key: Bytes, count: u32) -> Write {
+        Write::SortedSet { key, write: SortedSetWrite::Pop { count, direction: self } }
     }
-}
 
-fn sources(keys: &[Bytes], count: u32, direction: Direction) -> Vec<Source> {
-    let pop = |key| Write::SortedSet { key, write: SortedSetWrite::Pop { count, direction } };
-    pops::sources(keys, WaitFor::Member, pop)
-}
-
-/// `numkeys key [key ...] MIN|MAX [COUNT count]`
-fn multi_pop(args: &mut Args) -> Result<Vec<Source>, Value> {
-    let MultiPop { keys, end, count } = MultiPop::parse(args)?;
-    Ok(sources(keys, count, end))
+    /// An array for each member and its score in both protocols.
+    fn elements(popped: Reply) -> Value {
+        let pairs = scored_members(popped).into_iter().map(pair);
+        Value::Array(pairs.map(|(member, score)| Value::Array(vec![member, score])).collect())
+    }
 }
 
 /// Refuses options of ZADD that exclude each other.

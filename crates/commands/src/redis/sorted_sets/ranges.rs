@@ -97,7 +97,13 @@ fn parse(
         By::Lex | By::Score => {}
     }
 
-    let range = by.directed_range(start, stop, direction)?;
+    let range = match direction {
+        Direction::Ascending => by.range(start, stop)?,
+        Direction::Descending => match by.range(stop, start)? {
+            SortedRange::Rank(stop, start) => SortedRange::Rank(-1 - stop, -1 - start),
+            range => range,
+        },
+    };
     let [offset, limit] = [offset, limit].map(|number| u64::try_from(number).unwrap_or(u64::MAX));
     Ok((SortedSetRead::Range { range, direction, offset, limit }, with_scores))
 }
@@ -114,21 +120,6 @@ impl By {
                 lex_boundary(min, Before, After)?,
                 lex_boundary(max, After, Before)?,
             ),
-        })
-    }
-
-    fn directed_range(
-        self,
-        start: &Bytes,
-        stop: &Bytes,
-        direction: Direction,
-    ) -> Result<SortedRange, Value> {
-        if direction == Direction::Ascending {
-            return self.range(start, stop);
-        }
-        Ok(match self.range(stop, start)? {
-            SortedRange::Rank(stop, start) => SortedRange::Rank(-1 - stop, -1 - start),
-            range => range,
         })
     }
 }

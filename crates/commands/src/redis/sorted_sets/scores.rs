@@ -1,9 +1,10 @@
 //! Scores in requests and replies.
 
 use bytes::Bytes;
-use flin_data::operation::{Reply, Score, scored_members};
+use flin_data::operation::{Reply, Score};
 use flin_resp::Value;
 
+use crate::arguments::from_text;
 use crate::errors;
 use crate::reply::plain;
 
@@ -24,7 +25,7 @@ pub(super) fn lenient_score(argument: &[u8]) -> Option<Score> {
 }
 
 fn parse(text: &[u8]) -> Option<Score> {
-    Score::new(str::from_utf8(text).ok()?.parse().ok()?)
+    Score::new(from_text(text)?)
 }
 
 /// The number of members that were added or updated.
@@ -51,12 +52,6 @@ pub(super) fn parts(reply: Reply) -> Vec<Value> {
     }
 }
 
-/// An array for each member and its score in both protocols.
-pub(super) fn nested(reply: Reply) -> Value {
-    let pairs = scored_members(reply).into_iter().map(pair);
-    Value::Array(pairs.map(|(member, score)| Value::Array(vec![member, score])).collect())
-}
-
 pub(super) fn list(members: Vec<(Bytes, Score)>, with_scores: bool) -> Value {
     let pairs = members.into_iter().map(pair);
     if with_scores {
@@ -66,6 +61,6 @@ pub(super) fn list(members: Vec<(Bytes, Score)>, with_scores: bool) -> Value {
     }
 }
 
-fn pair((member, score): (Bytes, Score)) -> (Value, Value) {
+pub(super) fn pair((member, score): (Bytes, Score)) -> (Value, Value) {
     (Value::Bulk(member), Value::Double(score.get()))
 }

@@ -7,7 +7,7 @@ use flin_data::operation::{
 use flin_resp::Value;
 
 use crate::arguments::integer;
-use crate::errors::constant;
+use crate::errors::{constant, refused};
 use crate::{Result, Tx};
 
 impl Tx<'_, '_> {
@@ -70,7 +70,7 @@ fn bound(argument: &[u8], sequence: u64) -> Result<(EntryId, bool), Value> {
 
 /// `sequence` completes an id that is only a time.
 fn completed_id(argument: &[u8], sequence: u64) -> Result<EntryId, Value> {
-    EntryId::parse(argument, sequence).map_err(|refusal| Value::error(refusal.error_for("")))
+    EntryId::parse(argument, sequence).map_err(refused)
 }
 
 /// A number of entries; a negative one counts as 0.

@@ -20,6 +20,20 @@ use crate::{Args, Command, Result, Tx};
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
+    const XGROUP: &[Command] = &[
+        command("create", -5, &[Write, DenyOom], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group id|$ [MKSTREAM] [ENTRIESREAD count]", "Creates a group that reads the entries after this id."),
+        command("createconsumer", 5, &[Write, DenyOom], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group consumer", "Creates a consumer; returns 1, or 0 if it exists."),
+        command("delconsumer", 5, &[Write], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group consumer", "Removes a consumer and returns the number of its pending entries."),
+        command("destroy", 4, &[Write], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group", "Removes a group; returns 1 if it existed, else 0."),
+        command("help", 2, &[Loading], Stream).says("", "Returns the subcommands."),
+        command("setid", -5, &[Write], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group id|$ [ENTRIESREAD count]", "Sets the position of a group to this id; `-` is the beginning."),
+    ];
+    const XINFO: &[Command] = &[
+        command("consumers", 4, &[ReadOnly], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group", "Describes the consumers of a group."),
+        command("groups", 3, &[ReadOnly], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Describes the groups."),
+        command("help", 2, &[Loading], Stream).says("", "Returns the subcommands."),
+        command("stream", -3, &[ReadOnly], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key [FULL [COUNT count]]", "Describes the stream; `FULL` adds its entries, groups and consumers."),
+    ];
     &[
         command("xack", -4, &[Write, Fast], Stream).runs(consumer_groups::xack).over(ONE_KEY, Scope::Key).says("key group id [id ...]", "Acknowledges entries; returns how many of them were pending."),
         command("xackdel", -6, &[Write, Fast], Stream).runs(removal::xackdel).over(ONE_KEY, Scope::Key).says("key group [KEEPREF|DELREF|ACKED] IDS numids id [id ...]", "Acknowledges entries and removes them as `XDELEX` does; returns -1 for one that was not pending."),
@@ -38,30 +52,6 @@ pub(super) const COMMANDS: &[Command] = {
         command("xrevrange", -4, &[ReadOnly], Stream).runs(|tx, args| range(tx, args, true)).over(ONE_KEY, Scope::Key).says("key end start [COUNT count]", "The same as `XRANGE` in reverse order."),
         command("xsetid", -3, &[Write, DenyOom, Fast], Stream).runs(xsetid).over(ONE_KEY, Scope::Key).says("key id [ENTRIESADDED count] [MAXDELETEDID id]", "Sets the id after which new entries follow."),
         command("xtrim", -4, &[Write], Stream).runs(xtrim).over(ONE_KEY, Scope::Key).says("key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]", "Removes the oldest entries, and returns how many. At most 100,000 go at a time, unless few stay."),
-    ]
-};
-
-#[rustfmt::skip]
-const XGROUP: &[Command] = {
-    use crate::command::row::*;
-    &[
-        command("create", -5, &[Write, DenyOom], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group id|$ [MKSTREAM] [ENTRIESREAD count]", "Creates a group that reads the entries after this id."),
-        command("createconsumer", 5, &[Write, DenyOom], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group consumer", "Creates a consumer; returns 1, or 0 if it exists."),
-        command("delconsumer", 5, &[Write], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group consumer", "Removes a consumer and returns the number of its pending entries."),
-        command("destroy", 4, &[Write], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group", "Removes a group; returns 1 if it existed, else 0."),
-        command("help", 2, &[Loading], Stream).says("", "Returns the subcommands."),
-        command("setid", -5, &[Write], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group id|$ [ENTRIESREAD count]", "Sets the position of a group to this id; `-` is the beginning."),
-    ]
-};
-
-#[rustfmt::skip]
-const XINFO: &[Command] = {
-    use crate::command::row::*;
-    &[
-        command("consumers", 4, &[ReadOnly], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key group", "Describes the consumers of a group."),
-        command("groups", 3, &[ReadOnly], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Describes the groups."),
-        command("help", 2, &[Loading], Stream).says("", "Returns the subcommands."),
-        command("stream", -3, &[ReadOnly], Stream).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key [FULL [COUNT count]]", "Describes the stream; `FULL` adds its entries, groups and consumers."),
     ]
 };
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flin_data::operation::{Expiry, LongDouble, Read, Refusal, Reply, TtlUnit};
 use flin_resp::Value;
 
-use crate::arguments::{Choice, integer};
+use crate::arguments::{Choice, from_text, integer};
 use crate::errors::{SYNTAX, constant};
 use crate::redis::steps::{get_string, rename_events, set_string};
 use crate::{Args, Result, Tx};
@@ -16,6 +16,9 @@ enum Increment {
     Integer(i64, [i64; 2]),
     Float(LongDouble, [f64; 2]),
 }
+
+/// The values of LBOUND and UBOUND.
+type Bounds<'a> = [Option<&'a Bytes>; 2];
 
 /// The new value unless the old one stays, and the reply.
 type Sum = (Option<Bytes>, [Value; 2]);
@@ -39,8 +42,8 @@ pub(super) fn increx(tx: &mut Tx, args: &mut Args) -> Result {
     }
 
     let increment = match by.value {
-        Some(step) if by.name == "BYFLOAT" => parse_floats(step, least, most)?,
-        step => parse_integers(step, least, most)?,
+        Some(step) if by.name == "BYFLOAT" => parse_floats(step, [least, most])?,
+        step => parse_integers(step, [least, most])?,
     };
     if keeps_expiry && expiry.value.is_none() {
         return Ok(constant("ERR ENX flag requires an expiration"));
@@ -69,11 +72,7 @@ pub(super) fn increx(tx: &mut Tx, args: &mut Args) -> Result {
     Ok(Value::Array(reply.into()))
 }
 
-fn parse_integers(
-    by: Option<&Bytes>,
-    least: Option<&Bytes>,
-    most: Option<&Bytes>,
-) -> Result<Increment, Value> {
+fn parse_integers(by: Option<&Bytes>, [least, most]: Bounds) -> Result<Increment, Value> {
     let parse = |name, text: Option<&Bytes>, default| {
         let invalid = |_| Value::error(format!("ERR {name} is not an integer or out of range"));
         text.map_or(Ok(default), integer).map_err(invalid)
@@ -83,11 +82,7 @@ fn parse_integers(
     if least > most { Err(CROSSED_BOUNDS) } else { Ok(Increment::Integer(by, [least, most])) }
 }
 
-fn parse_floats(
-    by: &Bytes,
-    least: Option<&Bytes>,
-    most: Option<&Bytes>,
-) -> Result<Increment, Value> {
+fn parse_floats(by: &Bytes, [least, most]: Bounds) -> Result<Increment, Value> {
     let invalid = |name| Value::error(format!("ERR {name} is not a valid float"));
     let by = LongDouble::parse(by).ok_or_else(|| invalid("Increment"))?;
     if !by.is_finite() {
@@ -130,6 +125,5 @@ fn add_float(old: &Bytes, by: LongDouble, [least, most]: [f64; 2], saturates: bo
 }
 
 fn double(text: &Bytes) -> Result<f64, Refusal> {
-    let number = str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());
-    number.filter(|number| !number.is_nan()).ok_or(Refusal::NotAFloat)
+    from_text::<f64>(text).filter(|number| !number.is_nan()).ok_or(Refusal::NotAFloat)
 }

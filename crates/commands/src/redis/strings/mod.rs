@@ -4,16 +4,14 @@ mod bounded_counter;
 mod lcs;
 
 use bytes::Bytes;
-use flin_data::operation::{
-    Condition, Expiry, REPLY_BYTES_MAX, Read, Refusal, Reply, StringWrite, TtlUnit, Write,
-};
+use flin_data::operation::{Condition, Expiry, Read, Refusal, Reply, StringWrite, TtlUnit, Write};
 use flin_resp::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::steps::{get_string, set_string};
-use crate::arguments::{Choice, item_count, positive_milliseconds};
+use crate::arguments::{Choice, item_count, positive_ms};
 use crate::errors::{SYNTAX, constant};
-use crate::reply::{first, ok_or_null, one_or_zero, plain};
+use crate::reply::{check_size, first, ok_or_null, one_or_zero, plain};
 use crate::{Args, Command, Operation, Result, Stop, Tx};
 
 #[rustfmt::skip]
@@ -84,7 +82,7 @@ fn getset(tx: &mut Tx, args: &mut Args) -> Result {
 
 fn setex(tx: &mut Tx, args: &mut Args, unit: TtlUnit) -> Result {
     let key = args.parse()?;
-    let ms = positive_milliseconds(args.value()?, unit == TtlUnit::Seconds, args.name)?;
+    let ms = positive_ms(args.value()?, unit, args.name)?;
     tx.write(set_string(key, args.parse()?, Expiry::In(ms))).map(plain)
 }
 
@@ -208,9 +206,7 @@ fn mget(tx: &mut Tx, args: &mut Args) -> Result {
             values[position] = plain(reply);
             bytes += values[position].approximate_bytes();
         }
-        if bytes > REPLY_BYTES_MAX {
-            return Err(Refusal::ReplyTooLarge.into());
-        }
+        check_size(bytes)?;
     }
     Ok(Value::Array(values))
 }
