@@ -145,7 +145,7 @@ impl MemoryReservation {
     /// # Errors
     /// [`Exhausted`], and the reservation keeps its size.
     pub fn try_resize(&self, bytes: u64) -> Result<(), Exhausted> {
-        let ClientMemory { bytes_max, reserved, connections, refusals, .. } = &*self.memory;
+        let ClientMemory { bytes_max, reserved, connections, .. } = &*self.memory;
         let (before, after) = (self.counted(self.bytes()), self.counted(bytes));
         if after <= before {
             self.resize(bytes);
@@ -156,10 +156,7 @@ impl MemoryReservation {
             let next = all + (after - before);
             (next <= limit || all <= before + connections.load(Relaxed)).then_some(next)
         };
-        if reserved.fetch_update(Relaxed, Relaxed, grown).is_err() {
-            refusals.fetch_add(1, Relaxed);
-            return Err(Exhausted { bytes_max: *bytes_max });
-        }
+        reserved.fetch_update(Relaxed, Relaxed, grown).map_err(|_| self.refuse())?;
         self.bytes.store(bytes, Relaxed);
         Ok(())
     }
@@ -170,12 +167,13 @@ impl MemoryReservation {
     /// # Errors
     /// [`Exhausted`].
     pub fn check_room(&self) -> Result<(), Exhausted> {
-        let ClientMemory { bytes_max, refusals, .. } = &*self.memory;
-        if self.bytes() <= REPLIES_BYTES_MIN || self.memory.reserved_bytes() <= *bytes_max {
-            return Ok(());
-        }
-        refusals.fetch_add(1, Relaxed);
-        Err(Exhausted { bytes_max: *bytes_max })
+        let is_full = || self.memory.reserved_bytes() > self.memory.bytes_max;
+        if self.bytes() > REPLIES_BYTES_MIN && is_full() { Err(self.refuse()) } else { Ok(()) }
+    }
+
+    fn refuse(&self) -> Exhausted {
+        self.memory.refusals.fetch_add(1, Relaxed);
+        Exhausted { bytes_max: self.memory.bytes_max }
     }
 
     /// Resizes it to `bytes` that are in use already, whatever the limit.

@@ -3,7 +3,8 @@
 //! Each partition counts the transactions that have changed it. If all counts are those that were known before a read began,
 //! every transaction that it saw had committed by then, and so the other partitions showed it too.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::{Acquire, Release};
 
 use flin_data::operation::{Read, Reply};
 use flin_data::slot::PARTITIONS_MAX;
@@ -11,7 +12,7 @@ use flin_data::transaction::TransactionRead;
 use flin_groups::routing::requests::{Batch, Operations, Requests};
 use flin_storage::ids::PartitionId;
 
-use super::{Keyspace, OperationError, checked, only};
+use super::{Keyspace, Result, checked, only};
 
 /// How often reads are tried before a transaction has to do them.
 const ATTEMPTS: usize = 3;
@@ -26,37 +27,31 @@ impl Default for CommitCounts {
 }
 
 impl Keyspace<'_> {
-    /// The replies to one read in each of some partitions; `None` if transactions kept changing these.
-    pub(crate) async fn read_atomically(
-        &self,
-        reads: &[Read],
-    ) -> Result<Option<Vec<Reply>>, OperationError> {
-        let reads =
-            Vec::from_iter(reads.iter().map(|read| (self.partition_of(&read.keys()[0]), read)));
-        let count =
-            |partition: &PartitionId| &self.services.commit_counts.0[usize::from(partition.0)];
-        let batch = |(partition, read): &(PartitionId, &Read)| {
-            let reads = vec![Read::Transaction(TransactionRead::Commits), (*read).clone()];
+    /// Executes one read in each of some partitions. If transactions keep changing these, the reads become a transaction too.
+    pub(crate) async fn read_atomically(&self, reads: Vec<Read>) -> Result<Vec<Reply>> {
+        let partitions = Vec::from_iter(reads.iter().map(|it| self.partition_of(&it.keys()[0])));
+        let count = |it: &PartitionId| &self.services.commit_counts.0[usize::from(it.0)];
+        let batch = |(partition, read): (&PartitionId, &Read)| {
+            let reads = vec![Read::Transaction(TransactionRead::Commits), read.clone()];
             Batch { partition: *partition, operations: Operations::Reads(reads), route: self.route }
         };
         for _ in 0..ATTEMPTS {
-            let before: Vec<i64> = reads
-                .iter()
-                .map(|(partition, _)| count(partition).load(Ordering::Acquire))
-                .collect();
-            let results = self.services.router.run_all(reads.iter().map(batch).collect()).await;
+            let before = Vec::from_iter(partitions.iter().map(|it| count(it).load(Acquire)));
+            let batches = partitions.iter().zip(&reads).map(batch).collect();
+            let results = self.services.router.run_all(batches).await;
             let (mut after, mut replies) = (Vec::new(), Vec::new());
-            for ((partition, _), result) in reads.iter().zip(results) {
+            for (partition, result) in partitions.iter().zip(results) {
                 let found = checked(result, 2, false)?;
                 let commits = found[0].to_integer()?;
-                count(partition).store(commits, Ordering::Release);
+                count(partition).store(commits, Release);
                 after.push(commits);
                 replies.push(only(found)?);
             }
             if after == before {
-                return Ok(Some(replies));
+                return Ok(replies);
             }
         }
-        Ok(None)
+        let replies = self.run(Operations::Reads(reads)).await?;
+        replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect()
     }
 }

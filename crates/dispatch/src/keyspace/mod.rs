@@ -44,10 +44,14 @@ pub struct Keyspace<'a> {
     pub database: Option<Database>,
 }
 
+/// The result of operations.
+pub(crate) type Result<T, E = OperationError> = std::result::Result<T, E>;
+
 /// Why an operation has no reply.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::From)]
 pub enum OperationError {
     /// The state machine refused it: nothing was changed, and trying again does not help.
+    #[from]
     Refused(Refusal),
     /// The request failed on its way.
     Failed {
@@ -58,16 +62,14 @@ pub enum OperationError {
     },
 }
 
-impl From<Refusal> for OperationError {
-    fn from(refusal: Refusal) -> Self {
-        OperationError::Refused(refusal)
-    }
-}
-
 impl OperationError {
     /// The same error after an earlier step has changed something: it must not say that nothing was done.
     pub fn after_a_change(self) -> Self {
-        let words = format!("a part of the request may be done: {}", self.reason());
+        Self::unknown(format!("a part of the request may be done: {}", self.reason()))
+    }
+
+    /// A write that may have taken effect.
+    fn unknown(words: String) -> Self {
         OperationError::Failed { error: RequestError::Unknown(words), is_write: true }
     }
 
@@ -109,37 +111,35 @@ impl<'a> Keyspace<'a> {
     }
 
     /// Executes a write of keys.
-    pub async fn write(&self, write: Write) -> Result<Reply, OperationError> {
+    pub async fn write(&self, write: Write) -> Result<Reply> {
         write.check()?;
         only(self.run(Operations::Writes(vec![write])).await?)
     }
 
     /// Executes a read of keys.
-    pub async fn read(&self, read: Read) -> Result<Reply, OperationError> {
+    pub async fn read(&self, read: Read) -> Result<Reply> {
         read.check()?;
         only(self.run(Operations::Reads(vec![read])).await?)
     }
 
     /// Executes `operations` on keys at one moment. Their replies may be refusals.
-    pub async fn run(&self, operations: Operations) -> Result<Vec<Reply>, OperationError> {
+    pub async fn run(&self, operations: Operations) -> Result<Vec<Reply>> {
         self.run_each(vec![operations]).await.pop().ok_or_else(reply::unexpected)?
     }
 
     /// Executes several of those, independently of each other.
-    pub async fn run_each(&self, all: Vec<Operations>) -> Vec<Result<Vec<Reply>, OperationError>> {
+    pub async fn run_each(&self, all: Vec<Operations>) -> Vec<Result<Vec<Reply>>> {
         let shapes = Vec::from_iter(all.iter().map(|it| (it.count(), it.are_writes())));
-        let results = match self.run_typed(all.into_iter().map(TypedRequest::from).collect()).await
-        {
-            Ok(results) => results,
-            Err(refusal) => return vec![Err(refusal.into()); shapes.len()],
-        };
         let check = |(result, (count, is_write))| checked(result, count, is_write);
-        results.into_iter().zip(shapes).map(check).collect()
+        match self.run_typed(all.into_iter().map(TypedRequest::from).collect()).await {
+            Ok(results) => results.into_iter().zip(shapes).map(check).collect(),
+            Err(refusal) => vec![Err(refusal.into()); shapes.len()],
+        }
     }
 
     /// Applies writes of any partitions: those of one partition together, in their order. Returns
     /// the replies in the order of the writes, whose limits the caller has checked.
-    pub async fn write_all(&self, writes: Vec<Write>) -> Result<Vec<Reply>, OperationError> {
+    pub async fn write_all(&self, writes: Vec<Write>) -> Result<Vec<Reply>> {
         let mut replies = vec![Reply::Nil; writes.len()];
         let mut by_partition: BTreeMap<PartitionId, (Vec<usize>, Vec<Write>)> = BTreeMap::new();
         for (position, write) in writes.into_iter().enumerate() {
@@ -164,7 +164,7 @@ impl<'a> Keyspace<'a> {
         &self,
         conditions: Vec<(Read, Reply)>,
         writes: Vec<Write>,
-    ) -> Result<Option<Vec<Reply>>, OperationError> {
+    ) -> Result<Option<Vec<Reply>>> {
         let (count, has_conditions) = (writes.len(), !conditions.is_empty());
         let request = TypedRequest { conditions, operations: Operations::Writes(writes) };
         let mut result = self.run_typed(vec![request]).await?.remove(0);
@@ -172,12 +172,9 @@ impl<'a> Keyspace<'a> {
         if has_conditions && result.as_mut().is_ok_and(|replies| replies.pop().is_none()) {
             return Ok(None);
         }
-        match checked(result, count, true)? {
-            replies if replies.contains(&Refusal::Restoring.into()) => {
-                Err(Refusal::Restoring.into())
-            }
-            replies => Ok(Some(replies)),
-        }
+        let replies = checked(result, count, true)?;
+        let is_restoring = replies.contains(&Refusal::Restoring.into());
+        if is_restoring { Err(Refusal::Restoring.into()) } else { Ok(Some(replies)) }
     }
 
     /// Runs a command without a connection, and returns its reply in the form of RESP2. `None` if
@@ -192,11 +189,7 @@ impl<'a> Keyspace<'a> {
     }
 
     /// Executes a read that is no request on keys, such as a scan, or one that waits at the leader.
-    pub async fn read_partition(
-        &self,
-        partition: PartitionId,
-        read: Read,
-    ) -> Result<Reply, OperationError> {
+    pub async fn read_partition(&self, partition: PartitionId, read: Read) -> Result<Reply> {
         read.check()?;
         read.keys().iter().try_for_each(|key| self.check_database(key))?;
         let reads = Operations::Reads(vec![read]);
@@ -249,22 +242,17 @@ impl<'a> Keyspace<'a> {
 }
 
 /// The replies to `count` operations.
-fn checked(
-    result: Result<Vec<Reply>, RequestError>,
-    count: usize,
-    is_write: bool,
-) -> Result<Vec<Reply>, OperationError> {
-    match result {
-        Ok(replies) if replies.len() == count => Ok(replies),
-        Ok(replies) => {
-            let words = format!("{} replies came for {count} operations", replies.len());
-            Err(OperationError::Failed { error: RequestError::Unknown(words), is_write })
-        }
-        Err(error) => Err(OperationError::Failed { error, is_write }),
+fn checked(result: BatchResult, count: usize, is_write: bool) -> Result<Vec<Reply>> {
+    let failed = |error| OperationError::Failed { error, is_write };
+    let replies = result.map_err(failed)?;
+    if replies.len() != count {
+        let words = format!("{} replies came for {count} operations", replies.len());
+        return Err(failed(RequestError::Unknown(words)));
     }
+    Ok(replies)
 }
 
-fn only(mut replies: Vec<Reply>) -> Result<Reply, OperationError> {
+fn only(mut replies: Vec<Reply>) -> Result<Reply> {
     Ok(replies.pop().ok_or_else(reply::unexpected)?.accepted()?)
 }
 
@@ -272,7 +260,7 @@ fn only(mut replies: Vec<Reply>) -> Result<Reply, OperationError> {
 ///
 /// An error other than [`RequestError::Unknown`] promises that nothing was done, so it is only returned if that is true of
 /// every part. Otherwise a client that tries again would repeat what was done already.
-pub fn all_writes<T>(results: Vec<Result<T, OperationError>>) -> Result<Vec<T>, OperationError> {
+pub fn all_writes<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
     let total = results.len();
     let (mut done, mut errors) = (Vec::with_capacity(total), Vec::new());
     for result in results {
@@ -295,7 +283,7 @@ pub fn all_writes<T>(results: Vec<Result<T, OperationError>>) -> Result<Vec<T>, 
         total - done.len(),
         error.reason()
     );
-    Err(OperationError::Failed { error: RequestError::Unknown(words), is_write: true })
+    Err(OperationError::unknown(words))
 }
 
 #[cfg(test)]

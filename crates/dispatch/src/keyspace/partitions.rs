@@ -10,7 +10,7 @@ use flin_groups::routing::requests::Topology;
 use flin_storage::ids::PartitionId;
 
 use super::reply::unexpected;
-use super::{Keyspace, OperationError};
+use super::{Keyspace, OperationError, Result};
 
 pub(crate) struct VisiblePartitions<'a> {
     pub(crate) keyspace: Keyspace<'a>,
@@ -21,7 +21,7 @@ pub(crate) struct VisiblePartitions<'a> {
 
 impl Keyspace<'_> {
     /// The queues or topics of database 0 that `user` sees, in order.
-    pub async fn names(self, kind: Kind, user: &User) -> Result<Vec<Bytes>, OperationError> {
+    pub async fn names(self, kind: Kind, user: &User) -> Result<Vec<Bytes>> {
         let partitions = VisiblePartitions { keyspace: self, user: Some(user), only_led: None };
         let filter = Filter { database: Database::DEFAULT, pattern: None, kind: Some(kind) };
         names(&partitions, &filter).await
@@ -45,11 +45,7 @@ impl Partitions for VisiblePartitions<'_> {
             .collect()
     }
 
-    async fn count(
-        &self,
-        partition: PartitionId,
-        database: Database,
-    ) -> Result<i64, OperationError> {
+    async fn count(&self, partition: PartitionId, database: Database) -> Result<i64> {
         let reply = self.keyspace.read_partition(partition, Filter::count(database)).await?;
         reply.to_integer().map_err(|_| unexpected())
     }
@@ -60,14 +56,14 @@ impl Partitions for VisiblePartitions<'_> {
         filter: &Filter,
         position: u64,
         count: u32,
-    ) -> Result<KeyPage, OperationError> {
+    ) -> Result<KeyPage> {
         match self.keyspace.read_partition(partition, filter.read(position, count)).await? {
             Reply::Keys(page) => Ok(page),
             _ => Err(unexpected()),
         }
     }
 
-    async fn remove(&self, keys: Vec<Bytes>) -> Result<(), OperationError> {
+    async fn remove(&self, keys: Vec<Bytes>) -> Result<()> {
         self.keyspace.write(Write::Database(DatabaseWrite::Remove(keys))).await.map(drop)
     }
 }

@@ -2,14 +2,12 @@
 
 use flin_data::operation::Reply;
 use flin_data::{ReplyForm, UnexpectedReply};
-use flin_groups::routing::requests::RequestError;
 
-use super::OperationError;
+use super::{OperationError, Result};
 
 /// A reply that the operation cannot have: the node that sent it has another version, or a fault.
 pub fn unexpected() -> OperationError {
-    let error = RequestError::Unknown("a partition sent a reply of an unexpected form".into());
-    OperationError::Failed { error, is_write: true }
+    OperationError::unknown("a partition sent a reply of an unexpected form".into())
 }
 
 impl From<UnexpectedReply> for OperationError {
@@ -22,16 +20,16 @@ impl From<UnexpectedReply> for OperationError {
 }
 
 /// The result in a reply.
-pub fn parse<T: ReplyForm>(reply: Reply) -> Result<T, OperationError> {
+pub fn parse<T: ReplyForm>(reply: Reply) -> Result<T> {
     Ok(reply.parse()?)
 }
 
 /// A number that is not negative.
-pub fn number(reply: &Reply) -> Result<u64, OperationError> {
+pub fn number(reply: &Reply) -> Result<u64> {
     Ok(reply.to_integer()?.unsigned_abs())
 }
 
 /// The elements of an array.
-pub fn array(reply: Reply) -> Result<Vec<Reply>, OperationError> {
+pub fn array(reply: Reply) -> Result<Vec<Reply>> {
     Ok(reply.into_array()?)
 }

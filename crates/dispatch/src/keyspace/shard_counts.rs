@@ -26,8 +26,7 @@ impl ShardCounts {
 
     /// The number that was read last, however long ago.
     pub(super) fn stale(&self, queue: &Bytes) -> Option<u32> {
-        let known = lock(&self.0);
-        known.get(queue).map(|(shards, _)| *shards)
+        lock(&self.0).get(queue).map(|(shards, _)| *shards)
     }
 
     pub(super) fn note(&self, queue: &Bytes, shards: u32) {

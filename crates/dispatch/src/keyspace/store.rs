@@ -10,7 +10,7 @@ use flin_storage::ids::Timestamp;
 use tokio::time::timeout;
 
 use super::take::LAST_GRACE;
-use super::{Keyspace, OperationError, all_writes};
+use super::{Keyspace, OperationError, Result, all_writes};
 
 impl Keyspace<'_> {
     /// Its queues.
@@ -23,7 +23,7 @@ impl Keyspace<'_> {
         Topics { store: self, chosen: None }
     }
 
-    async fn count_shards(&self, queue: &Bytes) -> Result<u32, OperationError> {
+    async fn count_shards(&self, queue: &Bytes) -> Result<u32> {
         let read = Read::Queue { key: queue.clone(), read: QueueRead::Settings };
         let shards = Keyspace::read(self, read).await?.parse::<QueueSettings>()?.shards();
         self.services.shard_counts.note(queue, shards);
@@ -42,7 +42,7 @@ impl Store for Keyspace<'_> {
         if has_changed { error.after_a_change() } else { error }
     }
 
-    fn all_done<T>(results: Vec<Result<T, OperationError>>) -> Result<Vec<T>, OperationError> {
+    fn all_done<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
         all_writes(results)
     }
 
@@ -50,7 +50,7 @@ impl Store for Keyspace<'_> {
         self.services.clock.now()
     }
 
-    async fn write(&self, write: Write) -> Result<Reply, OperationError> {
+    async fn write(&self, write: Write) -> Result<Reply> {
         Keyspace::write(self, write).await
     }
 
@@ -58,19 +58,19 @@ impl Store for Keyspace<'_> {
         &self,
         conditions: Vec<(Read, Reply)>,
         writes: Vec<Write>,
-    ) -> Result<Option<Vec<Reply>>, OperationError> {
+    ) -> Result<Option<Vec<Reply>>> {
         Keyspace::write_if(self, conditions, writes).await
     }
 
-    async fn read(&self, read: Read) -> Result<Reply, OperationError> {
+    async fn read(&self, read: Read) -> Result<Reply> {
         Keyspace::read(self, read).await
     }
 
-    async fn read_all(&self, reads: Vec<Read>) -> Result<Vec<Reply>, OperationError> {
+    async fn read_all(&self, reads: Vec<Read>) -> Result<Vec<Reply>> {
         self.run(Operations::Reads(reads)).await
     }
 
-    async fn queue_shards(&self, queue: &Bytes) -> Result<u32, OperationError> {
+    async fn queue_shards(&self, queue: &Bytes) -> Result<u32> {
         if let Some(shards) = self.services.shard_counts.shards(queue) {
             return Ok(shards);
         }

@@ -13,7 +13,7 @@ use futures::future::FutureExt as _;
 use tokio::time::{sleep, timeout};
 
 use super::reply::array;
-use super::{Deadline, Keyspace, OperationError};
+use super::{Deadline, Keyspace, OperationError, Result};
 
 /// How long each of several shards is asked to wait at a time. While one client waits at all of them, each may wake this client
 /// and no other for a new message, though it has taken one elsewhere.
@@ -35,7 +35,7 @@ impl Keyspace<'_> {
         lease: QueueWrite,
         wait: Duration,
         gone: impl Future<Output = ()>,
-    ) -> Result<Reply, OperationError> {
+    ) -> Result<Reply> {
         let deadline = Deadline::after(&self.services.clock, wait);
         let (queues, mut gone) = (self.queues(), pin!(gone));
         let mut shards = self.queue_shards(queue).await?;
@@ -96,9 +96,8 @@ impl Keyspace<'_> {
         among: Range<u32>,
         time: Duration,
         time_limit: Option<Duration>,
-    ) -> Result<Option<u32>, OperationError> {
-        let shards: Vec<u32> = among.collect();
-        let sources = shards.iter().map(|shard| (queue_shard_key(queue, *shard), WaitFor::Message));
+    ) -> Result<Option<u32>> {
+        let sources = among.clone().map(|shard| (queue_shard_key(queue, shard), WaitFor::Message));
         let found = self.wait_for_any(None, sources, time);
         let found = match time_limit {
             None => found.await,
@@ -107,6 +106,6 @@ impl Keyspace<'_> {
                 Err(OperationError::Failed { error, is_write: false })
             }),
         };
-        Ok(found?.map(|position| shards[position]))
+        Ok(found?.map(|position| among.start + position as u32))
     }
 }

@@ -11,7 +11,7 @@ use flin_data::operation::{Read, Reply, WaitFor, WaiterId, WaiterRequest, Waiter
 use flin_groups::clock::Clock;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
-use super::{Keyspace, OperationError};
+use super::{Keyspace, Result};
 
 /// How long a leader is asked to wait at a time. A change that it does not notice is seen after this time at the latest.
 const SLICE: Duration = Duration::from_secs(2);
@@ -53,19 +53,15 @@ impl Keyspace<'_> {
         waiter: Option<WaiterId>,
         sources: impl IntoIterator<Item = (Bytes, WaitFor)>,
         time: Duration,
-    ) -> Result<Option<usize>, OperationError> {
+    ) -> Result<Option<usize>> {
         let ms = u32::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
         let look = |(position, (key, what)): (usize, (Bytes, WaitFor))| async move {
+            let (partition, step) = (self.partition_of(&key), WaiterStep::Wait { ms });
             let read = match waiter {
-                Some(id) => Read::Waiter(Box::new(WaiterRequest {
-                    key: key.clone(),
-                    id,
-                    what,
-                    step: WaiterStep::Wait { ms },
-                })),
-                None => Read::Await { key: key.clone(), what, ms },
+                Some(id) => Read::Waiter(Box::new(WaiterRequest { key, id, what, step })),
+                None => Read::Await { key, what, ms },
             };
-            (position, self.read_partition(self.partition_of(&key), read).await)
+            (position, self.read_partition(partition, read).await)
         };
         let mut looks: FuturesUnordered<_> = sources.into_iter().enumerate().map(look).collect();
         let mut outcome = Ok(None);

@@ -54,11 +54,8 @@ impl Part {
             let new = || Part::new(self.submission.clone(), self.topology.clone(), [].into());
             let partition =
                 request.location.partition.filter(|_| is_active(Bug::SplitPartsByPartition));
-            parts
-                .entry((request.location.group, partition))
-                .or_insert_with(new)
-                .requests
-                .push_back(request);
+            let part = parts.entry((request.location.group, partition)).or_insert_with(new);
+            part.requests.push_back(request);
         }
         parts.into_values()
     }
@@ -101,11 +98,11 @@ impl Part {
             let partition = location.partition.unwrap_or_default();
             if let Err(error) = Box::pin(search.pause(partition, &seen, &reason)).await {
                 // The next requests of the group would only wait as long again.
-                let requests = self.requests.iter();
+                let groups = self.requests.iter().map(|request| request.location.group);
                 let count = match error {
-                    RequestError::TryLater(_) => requests
-                        .take_while(|request| request.location.group == location.group)
-                        .count(),
+                    RequestError::TryLater(_) => {
+                        groups.take_while(|it| *it == location.group).count()
+                    }
                     _ => self.step_len(),
                 };
                 self.fail(count, &error);
@@ -164,7 +161,7 @@ impl Part {
         first.location.group.is_some()
             || (first.content.has_script()
                 && self.requests.iter().take(count).all(|request| request.location.keys > 0)
-                && self.submission.services.transactions.is_contended())
+                && self.submission.services.transactions.coordinator.is_contended())
     }
 
     /// Ends the first `count` requests in `error`. If that leaves the outcome open, the reads behind

@@ -106,6 +106,7 @@ impl Part {
             arguments: call.arguments.clone(),
             shard: call.shard,
         };
+        let encode_watched = |(key, mark)| peer::WatchedKey { key, mark };
         let encode_request = |request: &PartRequest| {
             let (watched, typed) = match &request.content {
                 Content::Call(_) => (&[][..], None),
@@ -117,11 +118,7 @@ impl Part {
                 is_exec: matches!(request.content, Content::Exec(_)),
                 is_resp3: request.protocol == Protocol::Resp3,
                 calls: request.content.calls().map(encode_call).collect(),
-                watched: watched
-                    .iter()
-                    .cloned()
-                    .map(|(key, mark)| peer::WatchedKey { key, mark })
-                    .collect(),
+                watched: watched.iter().cloned().map(encode_watched).collect(),
             }
         };
         let requests = || self.requests.iter().take(count);
@@ -131,12 +128,9 @@ impl Part {
             |call: &Call| call.command.group == Group::Scripting || call.keys().next().is_none();
         let needs_rights =
             requests().flat_map(|request| request.content.calls()).any(may_use_others);
+        let user = self.submission.user().filter(|_| needs_rights);
         peer::Part {
-            rights: self
-                .submission
-                .user()
-                .filter(|_| needs_rights)
-                .map_or_else(Vec::new, User::rights),
+            rights: user.map_or_else(Vec::new, User::rights),
             requests: requests().map(encode_request).collect(),
             has_flushed_scripts: needs_rights
                 && self.submission.services.scripting.was_just_flushed(),

@@ -13,6 +13,7 @@ use flin_storage::mutex::lock;
 
 use super::{OPTIMISTIC_REQUESTS_MAX, Part, StepError};
 use crate::part::request::{Bulk, Content, PartRequest};
+use crate::transaction::optimistic::WorkspaceJob;
 
 impl Part {
     /// Runs some of the first `count` requests. This node leads the partition of their first key.
@@ -112,21 +113,27 @@ impl Part {
         (0..count)
             .for_each(|position| self.each_key(position, &mut |_, key| keys.push(key.clone())));
         let job = Arc::new(Mutex::new(self.split_front(count)));
-
-        let (running, committed) = (job.clone(), job.clone());
-        let body = move |transaction: &mut Transaction<'_>, scheduling| {
-            lock(&running).run_in_workspace(transaction, scheduling)
-        };
-        // Not here afterwards: the node that has forwarded them may leave, which drops this future.
-        let notify = move |done: &usize| lock(&committed).committed(*done);
-        let services = self.submission.services.clone();
-        let result = services.transactions.run(keys, body, notify).await;
+        let result = self.submission.services.transactions.run(keys, job.clone()).await;
 
         self.take_back(&job, matches!(result, Err(RequestError::Unknown(_))));
         result
     }
 
-    /// The body of an optimistic transaction. Returns how many requests it has run.
+    /// Puts the requests of a `job` in front again. If it `may_still_commit`, it keeps them too,
+    /// because their effects follow the commit.
+    fn take_back(&mut self, job: &Mutex<Part>, may_still_commit: bool) {
+        let duplicates = || lock(job).requests.iter().map(PartRequest::duplicate).collect();
+        let mut front: VecDeque<_> = match may_still_commit {
+            // It may still be running, and keep its lock for long.
+            true => self.submission.services.router.blocking().run(duplicates),
+            false => mem::take(&mut lock(job).requests),
+        };
+        front.append(&mut self.requests);
+        self.requests = front;
+    }
+}
+
+impl WorkspaceJob for Part {
     fn run_in_workspace(
         &mut self,
         transaction: &mut Transaction<'_>,
@@ -159,18 +166,5 @@ impl Part {
             true => Err(Abort::Restart.into()),
             false => result.map(|()| done),
         }
-    }
-
-    /// Puts the requests of a `job` in front again. If it `may_still_commit`, it keeps them too,
-    /// because their effects follow the commit.
-    fn take_back(&mut self, job: &Mutex<Part>, may_still_commit: bool) {
-        let duplicates = || lock(job).requests.iter().map(PartRequest::duplicate).collect();
-        let mut front: VecDeque<_> = match may_still_commit {
-            // It may still be running, and keep its lock for long.
-            true => self.submission.services.router.blocking().run(duplicates),
-            false => mem::take(&mut lock(job).requests),
-        };
-        front.append(&mut self.requests);
-        self.requests = front;
     }
 }

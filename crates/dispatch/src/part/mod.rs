@@ -178,20 +178,15 @@ impl Part {
             self.submission.services.metrics.count_failure(error);
         }
 
-        let (slot, mode) = (request.location.slot, self.submission.mode);
+        let (slot, is_write) = (request.location.slot, !request.only_reads);
+        let (mode, topology) = (self.submission.mode, &self.topology);
         match (&request.content, error) {
             // A read has no effect that could be unknown, so it can always be sent again.
             (Content::Typed(_), RequestError::Unknown(words)) if request.only_reads => {
                 Answer::Typed(Err(RequestError::TryLater(words.clone())))
             }
             (Content::Typed(_), _) => Answer::Typed(Err(error.clone())),
-            _ => Answer::Value(errors::failed(
-                error,
-                !request.only_reads,
-                slot,
-                mode,
-                &self.topology,
-            )),
+            _ => Answer::Value(errors::failed(error, is_write, slot, mode, topology)),
         }
     }
 }
@@ -227,12 +222,10 @@ impl Job for Part {
         let request = &mut self.requests[position];
         let is_bulk = request.bulk == Bulk::Yes;
         let scheduling = if is_bulk { Scheduling::Bulk } else { Scheduling::Executor };
-        request.run(transaction, scheduling, &self.submission).map_err(
-            |interrupt| match interrupt {
-                Interrupt::Aborted(abort) => abort,
-                Interrupt::Slow => Abort::Declined,
-            },
-        )
+        request.run(transaction, scheduling, &self.submission).map_err(|why| match why {
+            Interrupt::Aborted(abort) => abort,
+            Interrupt::Slow => Abort::Declined,
+        })
     }
 
     fn refuse(&mut self, position: usize, error: RequestError) {

@@ -93,10 +93,8 @@ impl TypedRequest {
             Encoded::Writes(bytes) => Operations::Writes(Write::decode_all(bytes).ok()?),
             Encoded::Reads(bytes) => Operations::Reads(Read::decode_all(bytes).ok()?),
         };
-        Some(TypedRequest {
-            conditions: conditions.into_iter().zip(expected).collect(),
-            operations,
-        })
+        let conditions = conditions.into_iter().zip(expected).collect();
+        Some(TypedRequest { conditions, operations })
     }
 }
 

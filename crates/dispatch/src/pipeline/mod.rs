@@ -5,6 +5,7 @@
 //! everything before it.
 
 mod keys;
+mod reply;
 mod run;
 mod shards;
 
@@ -19,7 +20,7 @@ use flin_groups::routing::requests::{Requests, Topology};
 use flin_resp::{Protocol, Value};
 use futures::future::BoxFuture;
 
-pub use self::run::FinishedReply;
+pub use self::reply::PipelineReply;
 use crate::Services;
 use crate::part::Answer;
 use crate::part::request::{Content, PartRequest};
@@ -39,7 +40,7 @@ pub struct Pipeline {
     /// The cluster when the pipeline began.
     topology: Arc<Topology>,
     services: Arc<Services>,
-    replies: Vec<PendingReply>,
+    replies: Vec<PipelineReply>,
     /// The requests that go into parts.
     requests: VecDeque<PartRequest>,
     /// The places of those that need a shard, each with its dry run.
@@ -53,21 +54,10 @@ pub struct Pipeline {
     used: Vec<Bucket>,
 }
 
-struct PendingReply {
-    /// The command's position in the command table, for the counters.
-    command: Option<usize>,
-    protocol: Protocol,
-    /// Null until its request has run.
-    answer: Answer,
-}
-
 /// The last request of a pipeline, which begins after everything before it.
 enum LastRequest {
-    Procedure {
-        call: Call,
-        procedure: Procedure,
-        stale_reads: bool,
-    },
+    /// A command on keys, with what its dry run asks for.
+    Procedure { call: Call, procedure: Procedure, stale_reads: bool },
     /// `INFO`, with the sections of the node.
     Info(&'static Command, Bytes),
     /// A command of the node.
@@ -125,11 +115,8 @@ impl Pipeline {
 
     /// Appends a reply that is known already. `position` is that of its command in the command table.
     pub fn push_reply(&mut self, position: Option<usize>, protocol: Protocol, value: Value) {
-        self.replies.push(PendingReply {
-            command: position,
-            protocol,
-            answer: Answer::Value(value),
-        });
+        let (watched, answer) = (Vec::new(), Answer::Value(value));
+        self.replies.push(PipelineReply { command: position, watched, protocol, answer });
     }
 
     /// Appends a command on keys, which a follower may answer with older data if `stale_reads`.
@@ -146,10 +133,8 @@ impl Pipeline {
 
     /// Appends EXEC.
     pub fn push_exec(&mut self, position: Option<usize>, protocol: Protocol, exec: Exec) {
-        let reply = match exec.known_reply() {
-            Some(reply) => Some(reply),
-            None => self.add(Content::Exec(exec), protocol, false).err(),
-        };
+        let known = exec.known_reply();
+        let reply = known.or_else(|| self.add(Content::Exec(exec), protocol, false).err());
         self.push_reply(position, protocol, reply.unwrap_or(Value::Null));
     }
 

@@ -3,11 +3,10 @@
 use std::mem;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
 use flin_commands::Lookups;
-use flin_resp::{Protocol, Value};
+use flin_resp::Value;
 
-use super::{LastRequest, PendingReply, Pipeline};
+use super::{LastRequest, Pipeline, PipelineReply};
 use crate::Client;
 use crate::client_memory::MemoryReservation;
 use crate::keyspace::Keyspace;
@@ -16,16 +15,6 @@ use crate::procedure::{Context, statistics};
 use crate::transaction::submission::{Origin, Submission};
 use crate::usage::now_s;
 
-/// A reply that can be sent.
-pub struct FinishedReply {
-    /// The position that its request was appended with.
-    pub command: Option<usize>,
-    /// The versions of keys that the connection watches from now on.
-    pub watched: Vec<(Bytes, u64)>,
-    protocol: Protocol,
-    answer: Answer,
-}
-
 impl Pipeline {
     /// Executes everything, and takes out the replies in the order of the requests. `reservation`
     /// grows with them.
@@ -33,7 +22,7 @@ impl Pipeline {
         &mut self,
         reservation: &MemoryReservation,
         client: &dyn Client,
-    ) -> impl Iterator<Item = FinishedReply> + use<> {
+    ) -> impl Iterator<Item = PipelineReply> + use<> {
         self.services.usage.touch(mem::take(&mut self.used), now_s(&*self.services.clock));
 
         while !self.requests.is_empty() {
@@ -49,28 +38,19 @@ impl Pipeline {
             }
         }
 
-        let (last, mut watched) = (self.len().saturating_sub(1), Vec::new());
         if let Some(last_request) = self.last_request.take() {
+            let last = self.len() - 1;
             // Boxed, so that the usual pipeline does not pay for its size.
-            let value = Box::pin(self.run_last(*last_request, client, &mut watched)).await;
+            let value = Box::pin(self.run_last(*last_request, client)).await;
             // Its effects are there, so the reply is sent whatever the memory.
             reservation.resize(reservation.bytes() + value.approximate_bytes() as u64);
             self.replies[last].answer = Answer::Value(value);
         }
-
-        mem::take(&mut self.replies).into_iter().enumerate().map(move |(place, reply)| {
-            let PendingReply { command, protocol, answer } = reply;
-            let watched = if place == last { mem::take(&mut watched) } else { Vec::new() };
-            FinishedReply { command, watched, protocol, answer }
-        })
+        mem::take(&mut self.replies).into_iter()
     }
 
-    async fn run_last(
-        &mut self,
-        last_request: LastRequest,
-        client: &dyn Client,
-        watched: &mut Vec<(Bytes, u64)>,
-    ) -> Value {
+    async fn run_last(&mut self, last_request: LastRequest, client: &dyn Client) -> Value {
+        let watched = &mut self.replies.last_mut().expect("each request has a reply").watched;
         let context = |command, stale_reads| Context {
             command,
             keyspace: Keyspace::new(&self.services),
@@ -94,28 +74,5 @@ impl Pipeline {
                 reply
             }
         }
-    }
-}
-
-impl FinishedReply {
-    /// The reply, unless another node has encoded it.
-    #[inline]
-    pub fn value(&mut self) -> Option<&mut Value> {
-        if let Answer::Value(value) = &mut self.answer { Some(value) } else { None }
-    }
-
-    /// Its text, if it is an error.
-    #[inline]
-    pub fn error(&self) -> Option<&[u8]> {
-        match &self.answer {
-            Answer::Encoded(bytes) => bytes.strip_prefix(b"-"),
-            Answer::Value(Value::Error(text)) => Some(text.as_bytes()),
-            _ => None,
-        }
-    }
-
-    /// Appends it to `out`, in the protocol of its request.
-    pub fn encode(&self, out: &mut BytesMut) {
-        self.answer.encode(self.protocol, out);
     }
 }

@@ -13,7 +13,7 @@ use flin_data::slot::partition_of_key;
 use flin_storage::ids::FeatureLevel;
 
 use super::Pipeline;
-use crate::keyspace::{Keyspace, OperationError};
+use crate::keyspace::{Keyspace, Result};
 use crate::part::Answer;
 use crate::part::request::{Content, Location, PartRequest};
 
@@ -113,8 +113,8 @@ fn is_indifferent(request: &PartRequest) -> bool {
 async fn choose(
     keyspace: Keyspace<'_>,
     procedure: &Procedure,
-    counts: &mut BTreeMap<Bytes, Result<Option<u32>, OperationError>>,
-) -> Result<Option<u32>, OperationError> {
+    counts: &mut BTreeMap<Bytes, Result<Option<u32>>>,
+) -> Result<Option<u32>> {
     let key = match procedure {
         Procedure::Queue(_, QueueAction::Settle(writes)) => {
             return Ok(writes.keys().next().copied());

@@ -17,7 +17,7 @@ use futures::future::{FutureExt as _, join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::Context;
-use crate::keyspace::{Deadline, Keyspace, OperationError};
+use crate::keyspace::{Deadline, Keyspace, OperationError, Result};
 
 /// How long other keys are waited for once one has something to read.
 const GRACE: Duration = Duration::from_millis(100);
@@ -45,6 +45,10 @@ pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Rep
 
     run.leave(&wait.sources).await;
     result.map_err(|(key, error)| context.error(Some(&key), &error))?.ok_or(Value::NullArray)
+}
+
+fn takes(source: &Source) -> bool {
+    matches!(source.operation, Operation::Write(_))
 }
 
 fn takes_several(source: &Source) -> bool {
@@ -92,7 +96,7 @@ impl Run<'_> {
     /// A place behind all that wait already. Clients that only read need none.
     fn new_waiter(&self, sources: &[Source]) -> Option<WaiterId> {
         static SEQUENCE: AtomicU64 = AtomicU64::new(0);
-        let takes = sources.iter().any(|source| matches!(source.operation, Operation::Write(_)));
+        let takes = sources.iter().any(takes);
         let (since, node) = (self.clock().now(), self.context.topology.node);
         let several = sources.iter().any(takes_several);
         takes.then(|| WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), several))
@@ -105,12 +109,8 @@ impl Run<'_> {
         for Source { key, awaited, .. } in sources {
             let step = WaiterStep::Leave { has_taken: self.served_by.as_ref() == Some(key) };
             let request = WaiterRequest { key: key.clone(), id, what: awaited.clone(), step };
-            requests.push(
-                self.keyspace.read_partition(
-                    self.keyspace.partition_of(key),
-                    Read::Waiter(Box::new(request)),
-                ),
-            );
+            let partition = self.keyspace.partition_of(key);
+            requests.push(self.keyspace.read_partition(partition, Read::Waiter(request.into())));
         }
         let _ = within(self.clock(), GRACE, join_all(requests)).await;
     }
@@ -149,7 +149,7 @@ impl Run<'_> {
     /// What all sources have. One whose partition cannot be reached does not hold up the others.
     async fn collect(&self, wait: &Wait) -> Result<Found, KeyError> {
         let sources = &wait.sources;
-        let takes = sources.iter().any(|source| matches!(source.operation, Operation::Write(_)));
+        let takes = sources.iter().any(takes);
         if takes && sources.len() > 1 {
             // The reply has no room for an error beside what was taken, so nothing is taken before all can be reached.
             try_join_all(sources.iter().map(|source| self.has_something(source))).await?;
@@ -183,10 +183,7 @@ impl Run<'_> {
     /// Takes or reads what a source has now; `None` if it has nothing.
     async fn try_source(&self, source: &Source) -> Result<Option<Reply>, KeyError> {
         // An operation that finds nothing to take would be an entry in the log for nothing.
-        if matches!(source.operation, Operation::Write(_))
-            && !self.has_something(source).await?
-            && !source.replies_always
-        {
+        if takes(source) && !self.has_something(source).await? && !source.replies_always {
             return Ok(None);
         }
         // Looking takes seconds during a failover. What is taken for a client that has left meanwhile would be lost.
@@ -211,7 +208,7 @@ impl Run<'_> {
         Ok(None)
     }
 
-    async fn execute(&self, source: &Source) -> Result<Reply, OperationError> {
+    async fn execute(&self, source: &Source) -> Result<Reply> {
         match source.operation.clone() {
             Operation::Write(write) => self.keyspace.write(write).await,
             Operation::Read(read) => self.keyspace.read(read).await,
@@ -219,7 +216,7 @@ impl Run<'_> {
     }
 
     /// The least time until `XREADGROUP CLAIM` finds an idle entry; `None` for other commands.
-    async fn time_until_claim(&self, source: &Source) -> Result<Option<Duration>, OperationError> {
+    async fn time_until_claim(&self, source: &Source) -> Result<Option<Duration>> {
         let Operation::Write(Write::Stream { key, write: StreamWrite::Group { name, write } }) =
             &source.operation
         else {

@@ -5,19 +5,16 @@ use flin_commands::procedure::DatabaseAction;
 use flin_resp::Value;
 
 use super::{Context, export};
-use crate::keyspace::OperationError;
 use crate::keyspace::partitions::VisiblePartitions;
+use crate::keyspace::{OperationError, Result};
 
-pub(super) async fn run(
-    context: &Context<'_>,
-    action: DatabaseAction,
-) -> Result<Value, OperationError> {
+pub(super) async fn run(context: &Context<'_>, action: DatabaseAction) -> Result<Value> {
     match action {
         DatabaseAction::Export { database, cursor } => {
             export::page(context, database, &cursor).await
         }
         DatabaseAction::Flush(database) => {
-            let reply = context.keyspace.services.transactions.flush(database).await;
+            let reply = context.keyspace.services.transactions.coordinator.flush(database).await;
             reply.map_err(|error| OperationError::Failed { error, is_write: true })?.accepted()?;
             Ok(Value::OK)
         }

@@ -8,29 +8,20 @@ use flin_resp::Value;
 use flin_storage::ids::PartitionId;
 
 use super::Context;
-use crate::keyspace::OperationError;
+use crate::keyspace::Result;
 use crate::keyspace::reply::unexpected;
 
-/// Where a page begins. For clients it is `PARTITION:NAME`, and `0` at both ends of the walk.
-#[derive(Default)]
-struct Cursor {
-    partition: u16,
-    name: Bytes,
+/// The partition and the name at which a page begins. A cursor is `PARTITION:NAME`, and `0` at both ends of the walk.
+fn parse_cursor(text: &Bytes) -> Option<(u16, Bytes)> {
+    if text == "0" {
+        return Some((0, Bytes::new()));
+    }
+    let colon = text.iter().position(|byte| *byte == b':')?;
+    Some((str::from_utf8(&text[..colon]).ok()?.parse().ok()?, text.slice(colon + 1..)))
 }
 
-impl Cursor {
-    fn parse(text: &Bytes) -> Option<Cursor> {
-        let parse = || {
-            let colon = text.iter().position(|byte| *byte == b':')?;
-            let partition = str::from_utf8(&text[..colon]).ok()?.parse().ok()?;
-            Some(Cursor { partition, name: text.slice(colon + 1..) })
-        };
-        parse().or((text == "0").then(Cursor::default))
-    }
-
-    fn encode(&self) -> Value {
-        Value::bulk([format!("{}:", self.partition).as_bytes(), &self.name].concat())
-    }
+fn encode_cursor(partition: u16, name: &[u8]) -> Value {
+    Value::bulk([format!("{partition}:").as_bytes(), name].concat())
 }
 
 /// The next cursor, and the keys of one partition from `cursor` on.
@@ -38,21 +29,20 @@ pub(super) async fn page(
     context: &Context<'_>,
     database: Database,
     cursor: &Bytes,
-) -> Result<Value, OperationError> {
+) -> Result<Value> {
     if !context.caller.as_ref().is_some_and(|caller| caller.user().reads_all_under(b"")) {
         return Ok(constant("NOPERM EXPORT needs the right to read all keys"));
     }
     let partitions = context.keyspace.partitions;
-    let Some(cursor) = Cursor::parse(cursor).filter(|it| it.partition < partitions) else {
+    let Some((partition, from)) = parse_cursor(cursor).filter(|(it, _)| *it < partitions) else {
         return Ok(constant("ERR invalid cursor"));
     };
 
-    let partition = cursor.partition;
     let browse = Browse {
         database,
         prefix: Bytes::new(),
         delimiter: None,
-        from: cursor.name.clone(),
+        from,
         count: u32::MAX,
         with_values: true,
     };
@@ -60,15 +50,15 @@ pub(super) async fn page(
     let page = context.keyspace.read_partition(PartitionId(partition), read).await?;
     let BrowsePage { next, rows } = page.parse()?;
     let next = match next {
-        Some(name) => Cursor { partition, name }.encode(),
+        Some(name) => encode_cursor(partition, &name),
         None if partition + 1 == partitions => Value::text("0"),
-        None => Cursor { partition: partition + 1, name: Bytes::new() }.encode(),
+        None => encode_cursor(partition + 1, b""),
     };
     let keys = rows.into_iter().map(describe).collect::<Result<_, _>>()?;
     Ok(Value::Array(vec![next, Value::Array(keys)]))
 }
 
-fn describe(row: BrowseRow) -> Result<Value, OperationError> {
+fn describe(row: BrowseRow) -> Result<Value> {
     Ok(Value::Array(vec![
         Value::Bulk(row.name),
         Value::text(row.kind.ok_or_else(unexpected)?.as_str()),

@@ -20,7 +20,7 @@ use flin_groups::routing::requests::{Operations, RequestError, Route, Topology};
 use flin_resp::Value;
 
 use crate::keyspace::reply::unexpected;
-use crate::keyspace::{Keyspace, OperationError};
+use crate::keyspace::{Keyspace, OperationError, Result};
 use crate::{Caller, Client};
 
 /// The surroundings of a running procedure.
@@ -78,7 +78,7 @@ impl Context<'_> {
         error.reply(self.command, slot, self.mode, self.topology)
     }
 
-    async fn versions(&self, keys: &[Bytes]) -> Result<Vec<u64>, OperationError> {
+    async fn versions(&self, keys: &[Bytes]) -> Result<Vec<u64>> {
         let read = |key: &Bytes| Operations::Reads(vec![Read::Mark { key: key.clone() }]);
         let results = self.redirecting().run_each(keys.iter().map(read).collect()).await;
         let version = |replies: Vec<Reply>| {

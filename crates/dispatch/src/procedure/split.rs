@@ -2,26 +2,20 @@
 //! Raft groups.
 
 use flin_commands::{Flag, Operation, Scope};
-use flin_data::operation::{Read, Reply};
-use flin_groups::routing::requests::{Operations, Route};
+use flin_data::operation::Reply;
+use flin_groups::routing::requests::Route;
 
 use super::Context;
-use crate::keyspace::{Keyspace, OperationError, all_writes};
+use crate::keyspace::{Keyspace, Result, all_writes};
 use crate::part::typed::batch_of;
 
 /// Executes one operation in each of several partitions.
-pub(super) async fn run(
-    context: &Context<'_>,
-    operations: Vec<Operation>,
-) -> Result<Vec<Reply>, OperationError> {
+pub(super) async fn run(context: &Context<'_>, operations: Vec<Operation>) -> Result<Vec<Reply>> {
     if context.command.scope == Scope::Partition && !context.stale_reads {
         let read =
             |operation| if let Operation::Read(read) = operation { Some(read) } else { None };
-        return read_atomically(
-            context.keyspace,
-            operations.into_iter().filter_map(read).collect(),
-        )
-        .await;
+        let reads = operations.into_iter().filter_map(read).collect();
+        return context.keyspace.read_atomically(reads).await;
     }
 
     let route = if context.stale_reads { Route::NEAREST } else { Route::LEADER };
@@ -30,16 +24,4 @@ pub(super) async fn run(
 
     let replies = results.into_iter().map(|result| Ok(result?.remove(0).accepted()?));
     if context.command.has(Flag::Write) { all_writes(replies.collect()) } else { replies.collect() }
-}
-
-/// Executes reads that see no part of a transaction without the others.
-async fn read_atomically(
-    keyspace: Keyspace<'_>,
-    reads: Vec<Read>,
-) -> Result<Vec<Reply>, OperationError> {
-    if let Some(replies) = keyspace.read_atomically(&reads).await? {
-        return Ok(replies);
-    }
-    let replies = keyspace.run(Operations::Reads(reads)).await?;
-    replies.into_iter().map(|reply| Ok(reply.accepted()?)).collect()
 }

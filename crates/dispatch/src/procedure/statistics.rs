@@ -23,8 +23,7 @@ pub(crate) async fn info(context: &Context<'_>, other: &[u8]) -> Value {
     let all = VisiblePartitions { keyspace: context.keyspace, user: None, only_led };
     let included = if context.topology.serving.is_ok() { all.included() } else { Vec::new() };
     let mut totals = [[0_i64; 3]; Database::COUNT as usize];
-    for numbers in join_all(included.into_iter().map(|partition| numbers(context, partition))).await
-    {
+    for numbers in join_all(included.into_iter().map(|it| numbers(context, it))).await {
         for (total, number) in totals.as_flattened_mut().iter_mut().zip(numbers) {
             *total = total.saturating_add(number.to_integer().unwrap_or(0));
         }

@@ -6,7 +6,7 @@
 //! Transactions block their thread while they compute or fetch rows, so batches run on threads of their own.
 
 use std::mem;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use flin_data::transaction::{Abort, Transaction};
 use flin_groups::clock::Clock;
 use flin_groups::routing::requests::{RequestError, Requests};
 use flin_groups::transaction::Coordinator;
+use flin_storage::mutex::lock;
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
@@ -34,58 +35,50 @@ const THREADS_MAX: usize = 16;
 /// The handle to the runner: cheap to clone.
 #[derive(Clone)]
 pub struct Transactions {
-    jobs: mpsc::Sender<Box<dyn Job>>,
-    coordinator: Arc<dyn AnyCoordinator>,
+    jobs: mpsc::Sender<Job>,
+    pub(crate) coordinator: Arc<dyn AnyCoordinator>,
     tasks: TaskTracker,
 }
 
+/// Requests of one client that can run as an optimistic transaction.
+pub(crate) trait WorkspaceJob: flin_groups::Job {
+    /// Runs the first requests, and returns how many. It may be called several times, so their other effects belong in
+    /// [`flin_groups::Job::committed`].
+    fn run_in_workspace(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        scheduling: Scheduling,
+    ) -> Result<usize, Interrupt>;
+}
+
 /// A transaction of one client.
-trait Job: Send {
-    fn keys(&self) -> &[Bytes];
-    fn run(
-        &mut self,
-        transaction: &mut Transaction<'_>,
-        scheduling: Scheduling,
-    ) -> Result<(), Interrupt>;
-    fn reply(self: Box<Self>, outcome: Result<(), RequestError>);
-}
-
-struct Submitted<T, F, N> {
+struct Job {
     keys: Vec<Bytes>,
-    body: F,
-    notify: N,
+    requests: Arc<Mutex<dyn WorkspaceJob>>,
     /// The result of the last run.
-    output: Option<T>,
-    sender: oneshot::Sender<Result<T, RequestError>>,
+    done: usize,
+    sender: oneshot::Sender<Result<usize, RequestError>>,
 }
 
-impl<T: Send, F, N: FnOnce(&T) + Send> Job for Submitted<T, F, N>
-where
-    F: FnMut(&mut Transaction<'_>, Scheduling) -> Result<T, Interrupt> + Send,
-{
-    fn keys(&self) -> &[Bytes] {
-        &self.keys
-    }
-
-    fn run(
-        &mut self,
-        transaction: &mut Transaction<'_>,
-        scheduling: Scheduling,
-    ) -> Result<(), Interrupt> {
-        self.output = Some((self.body)(transaction, scheduling)?);
-        Ok(())
-    }
-
-    fn reply(self: Box<Self>, outcome: Result<(), RequestError>) {
-        let Submitted { sender, output, notify, .. } = *self;
-        let _ = sender
-            .send(outcome.map(|()| output.expect("what has committed has run")).inspect(notify));
+impl Job {
+    fn reply(self, outcome: Result<(), RequestError>) {
+        // Not in the caller: the node that has forwarded the requests may leave, which drops that future.
+        if outcome.is_ok() {
+            lock(&self.requests).committed(self.done);
+        }
+        let _ = self.sender.send(outcome.map(|()| self.done));
     }
 }
 
 /// The runner's coordinator, without the type of its requests.
-trait AnyCoordinator: Send + Sync {
+pub(crate) trait AnyCoordinator: Send + Sync {
+    /// Empties `database`, or all those of clients, as a transaction outside of the batches.
+    ///
+    /// # Errors
+    /// Those of [`Coordinator::flush`].
     fn flush(&self, database: Option<Database>) -> BoxFuture<'_, Result<Reply, RequestError>>;
+
+    /// See [`Coordinator::is_contended`].
     fn is_contended(&self) -> bool;
 }
 
@@ -130,7 +123,7 @@ impl Transactions {
 
     fn new<R: Requests>(
         coordinator: Coordinator<R>,
-    ) -> (Self, Arc<Runner<R>>, mpsc::Receiver<Box<dyn Job>>) {
+    ) -> (Self, Arc<Runner<R>>, mpsc::Receiver<Job>) {
         let (jobs, waiting) = mpsc::channel(WAITING_MAX);
         let tasks = TaskTracker::new();
         tasks.close();
@@ -143,47 +136,28 @@ impl Transactions {
         (Transactions { jobs, coordinator: runner.clone(), tasks }, runner, waiting)
     }
 
-    /// See [`Coordinator::is_contended`].
-    pub(crate) fn is_contended(&self) -> bool {
-        self.coordinator.is_contended()
-    }
-
     /// Resolves when no transaction runs, and all have released their locks.
     pub async fn idle(&self) {
         self.tasks.wait().await;
     }
 
-    /// Runs `body` as a transaction that will probably use `keys`. It may run several times, so it
-    /// must have no other effects. `notify` follows the commit, even if the caller has stopped waiting.
+    /// Runs `requests` as a transaction that will probably use `keys`, and returns how many have committed. Their effects
+    /// follow the commit, even if the caller has stopped waiting.
     ///
     /// # Errors
     /// Those of [`Coordinator::run`].
-    pub(crate) async fn run<T: Send + 'static>(
+    pub(crate) async fn run(
         &self,
         keys: Vec<Bytes>,
-        body: impl FnMut(&mut Transaction<'_>, Scheduling) -> Result<T, Interrupt> + Send + 'static,
-        notify: impl FnOnce(&T) + Send + 'static,
-    ) -> Result<T, RequestError> {
+        requests: Arc<Mutex<dyn WorkspaceJob>>,
+    ) -> Result<usize, RequestError> {
         let (sender, outcome) = oneshot::channel();
-        if self
-            .jobs
-            .send(Box::new(Submitted { keys, body, notify, output: None, sender }))
-            .await
-            .is_err()
-        {
+        if self.jobs.send(Job { keys, requests, done: 0, sender }).await.is_err() {
             return Err(RequestError::TryLater("the node is stopping".into()));
         }
         outcome.await.unwrap_or_else(|_| {
             Err(RequestError::Unknown("the transaction was interrupted".into()))
         })
-    }
-
-    /// Empties `database`, or all those of clients, as a transaction outside of the batches.
-    ///
-    /// # Errors
-    /// Those of [`Coordinator::flush`].
-    pub(crate) async fn flush(&self, database: Option<Database>) -> Result<Reply, RequestError> {
-        self.coordinator.flush(database).await
     }
 }
 
@@ -195,7 +169,7 @@ struct Runner<R> {
 }
 
 impl<R: Requests> Runner<R> {
-    async fn dispatch(self: Arc<Self>, mut waiting: mpsc::Receiver<Box<dyn Job>>) {
+    async fn dispatch(self: Arc<Self>, mut waiting: mpsc::Receiver<Job>) {
         loop {
             let permit = self.batches.clone().acquire_owned().await;
             let mut batch = Vec::new();
@@ -204,39 +178,37 @@ impl<R: Requests> Runner<R> {
             }
             let runner = self.clone();
             let running = self.tasks.spawn_blocking(move || {
-                pollster::block_on(
-                    runner.run(batch, Scheduling::Batched, |job| runner.run_alone(job)),
-                );
+                let run_alone = |job| runner.run_alone(job);
+                pollster::block_on(runner.run(batch, Scheduling::Batched, run_alone));
                 drop(permit);
             });
             let _ = timeout(BATCH_TIME, running).await;
         }
     }
 
-    fn run_alone(self: &Arc<Self>, job: Box<dyn Job>) {
+    fn run_alone(self: &Arc<Self>, job: Job) {
         let runner = self.clone();
         self.tasks.spawn(async move {
             let _permit = runner.alone.acquire().await;
             let runner = runner.clone();
-            let _ = spawn_blocking(move || {
-                pollster::block_on(runner.run(vec![job], Scheduling::Alone, drop))
-            })
-            .await;
+            let run = move || pollster::block_on(runner.run(vec![job], Scheduling::Alone, drop));
+            let _ = spawn_blocking(run).await;
         });
     }
 
     /// Commits `jobs` together. Those that cannot be a part of that go to `run_alone`.
     async fn run(
         &self,
-        mut jobs: Vec<Box<dyn Job>>,
+        mut jobs: Vec<Job>,
         scheduling: Scheduling,
-        mut run_alone: impl FnMut(Box<dyn Job>),
+        mut run_alone: impl FnMut(Job),
     ) {
-        let keys = jobs.iter().flat_map(|job| job.keys()).cloned().collect();
+        let keys = jobs.iter().flat_map(|job| &job.keys).cloned().collect();
         let body = |transaction: &mut Transaction<'_>| {
             for position in 0..jobs.len() {
-                match jobs[position].run(transaction, scheduling) {
-                    Ok(()) => {}
+                let run = lock(&jobs[position].requests).run_in_workspace(transaction, scheduling);
+                match run {
+                    Ok(done) => jobs[position].done = done,
                     Err(Interrupt::Aborted(abort)) => return Err(abort),
                     Err(Interrupt::Slow) => {
                         run_alone(jobs.remove(position));
