@@ -61,10 +61,7 @@ pub(crate) fn family(name: &[u8]) -> Option<&'static [CommandInfo]> {
 }
 
 /// The one of `subcommands` that is called `name`.
-pub(crate) fn find(
-    subcommands: &'static [CommandInfo],
-    name: &[u8],
-) -> Option<&'static CommandInfo> {
+pub(crate) fn find<'a>(subcommands: &'a [CommandInfo], name: &[u8]) -> Option<&'a CommandInfo> {
     subcommands.iter().find(|info| info.command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 

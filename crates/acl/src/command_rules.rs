@@ -102,14 +102,11 @@ impl CommandRules {
     }
 
     pub(crate) fn allows(&self, command: &CommandInfo, request: &[Bytes]) -> bool {
-        let is_first = |argument: &str| {
-            request.get(1).is_some_and(|first| first.eq_ignore_ascii_case(argument.as_bytes()))
+        let is_named = |(index, argument): &(usize, String)| {
+            *index == command.index
+                && request.get(1).is_some_and(|it| it.eq_ignore_ascii_case(argument.as_bytes()))
         };
-        self.allowed[command.index]
-            || self
-                .first_arguments
-                .iter()
-                .any(|(index, argument)| *index == command.index && is_first(argument))
+        self.allowed[command.index] || self.first_arguments.iter().any(is_named)
     }
 
     pub(crate) fn allows_all(&self) -> bool {

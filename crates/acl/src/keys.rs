@@ -61,11 +61,8 @@ pub(crate) fn returns_values(command: &CommandInfo, request: &[Bytes]) -> bool {
 
 /// The position of a `BY` or `GET` pattern of `SORT`, which can read any key.
 pub(crate) fn lookup_pattern(command: &CommandInfo, request: &[Bytes]) -> Option<usize> {
-    options(command, request)
-        .find(|(name, position)| {
-            matches!(*name, "by" | "get") && request[*position].contains(&b'*')
-        })
-        .map(|(_, position)| position)
+    let mut lookups = options(command, request).filter(|(name, _)| matches!(*name, "by" | "get"));
+    lookups.find_map(|(_, position)| request[position].contains(&b'*').then_some(position))
 }
 
 /// The options of `request` that name keys, each with the position of its value.

@@ -1,7 +1,5 @@
 //! Passwords as they are stored.
 
-use std::fmt;
-
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
@@ -9,7 +7,8 @@ use crate::error::Problem;
 
 /// The SHA-256 of a password, compared in constant time. A fast hash protects only long random passwords; a slow one would let
 /// anybody who can connect use up the processor.
-#[derive(Clone, Copy, Debug, Eq)]
+#[derive(Clone, Copy, Debug, Eq, derive_more::Display, derive_more::From)]
+#[display("{}", hex::encode(_0))]
 pub struct PasswordHash([u8; 32]);
 
 impl PasswordHash {
@@ -35,20 +34,8 @@ impl PasswordHash {
     }
 }
 
-impl From<[u8; 32]> for PasswordHash {
-    fn from(hash: [u8; 32]) -> Self {
-        PasswordHash(hash)
-    }
-}
-
 impl PartialEq for PasswordHash {
     fn eq(&self, other: &Self) -> bool {
         self.0.ct_eq(&other.0).into()
-    }
-}
-
-impl fmt::Display for PasswordHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(self.0))
     }
 }

@@ -157,9 +157,8 @@ impl Selector {
         };
         let reads_all = || self.keys.iter().any(|pattern| pattern.glob == "*" && pattern.read);
         keys_of(command, request)
-            .find_map(|(position, usage)| {
-                (!is_allowed(&request[position], usage)).then_some(position)
-            })
+            .find(|(position, usage)| !is_allowed(&request[*position], *usage))
+            .map(|(position, _)| position)
             .or_else(|| lookup_pattern(command, request).filter(|_| !reads_all()))
     }
 
@@ -169,9 +168,8 @@ impl Selector {
             "subscribe" | "ssubscribe" | "psubscribe" => request.len(),
             _ => return None,
         };
-        (1..end).find(|position| {
-            !self.allows_channel(&request[*position], command.name == "psubscribe")
-        })
+        let is_pattern = command.name == "psubscribe";
+        (1..end).find(|position| !self.allows_channel(&request[*position], is_pattern))
     }
 
     /// A pattern is allowed only if a rule has the very same one.

@@ -226,8 +226,7 @@ impl User {
     }
 
     fn all_selectors(&self) -> impl Iterator<Item = &Selector> {
-        let (root, others) = self.selectors();
-        once(root).chain(others)
+        once(&self.root).chain(&self.selectors)
     }
 }
 

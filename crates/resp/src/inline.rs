@@ -25,10 +25,7 @@ fn word(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
         match first {
             b'"' | b'\'' => {
                 let tail = quoted(*first, tail, &mut word)?;
-                if tail.first().is_some_and(|next| !next.is_ascii_whitespace()) {
-                    return None;
-                }
-                return Some((word, tail));
+                return tail.first().is_none_or(u8::is_ascii_whitespace).then_some((word, tail));
             }
             byte if byte.is_ascii_whitespace() => break,
             byte => word.push(*byte),
@@ -41,35 +38,27 @@ fn word(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
 /// Appends the text before the closing `quote` to `word`, and returns the text behind it.
 fn quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
     loop {
-        match rest {
+        let byte;
+        (byte, rest) = match rest {
             [] => return None,
             [first, tail @ ..] if *first == quote => return Some(tail),
             [b'\\', b'x', high, low, tail @ ..]
                 if quote == b'"' && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
             {
-                word.push(nibble(*high) << 4 | nibble(*low));
-                rest = tail;
+                (nibble(*high) << 4 | nibble(*low), tail)
             }
-            [b'\\', escaped, tail @ ..] if quote == b'"' => {
-                word.push(match escaped {
-                    b'n' => b'\n',
-                    b'r' => b'\r',
-                    b't' => b'\t',
-                    b'b' => 0x08,
-                    b'a' => 0x07,
-                    other => *other,
-                });
-                rest = tail;
-            }
-            [b'\\', b'\'', tail @ ..] if quote == b'\'' => {
-                word.push(b'\'');
-                rest = tail;
-            }
-            [byte, tail @ ..] => {
-                word.push(*byte);
-                rest = tail;
-            }
-        }
+            [b'\\', escaped, tail @ ..] if quote == b'"' => match escaped {
+                b'n' => (b'\n', tail),
+                b'r' => (b'\r', tail),
+                b't' => (b'\t', tail),
+                b'b' => (0x08, tail),
+                b'a' => (0x07, tail),
+                other => (*other, tail),
+            },
+            [b'\\', b'\'', tail @ ..] if quote == b'\'' => (b'\'', tail),
+            [byte, tail @ ..] => (*byte, tail),
+        };
+        word.push(byte);
     }
 }
 

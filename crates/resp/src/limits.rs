@@ -1,7 +1,5 @@
 //! Limits of the memory that one request can take.
 
-use std::fmt;
-
 /// The longest payload of `DUMP` and `RESTORE`: 64 MiB of data, and their framing.
 pub const PAYLOAD_BYTES_MAX: usize = (64 << 20) + 64;
 
@@ -61,25 +59,18 @@ impl Default for Limits {
 }
 
 /// The name of a limit, as errors and the configuration spell it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Limit {
     /// [`Limits::request_bytes_max`]
+    #[display("max_request_bytes")]
     RequestBytes,
     /// [`Limits::bulk_bytes_max`]
+    #[display("max_bulk_bytes")]
     BulkBytes,
     /// [`Limits::arguments_max`]
+    #[display("max_arguments")]
     Arguments,
     /// [`Limits::inline_bytes_max`]
+    #[display("max_inline_bytes")]
     InlineBytes,
-}
-
-impl fmt::Display for Limit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Limit::RequestBytes => "max_request_bytes",
-            Limit::BulkBytes => "max_bulk_bytes",
-            Limit::Arguments => "max_arguments",
-            Limit::InlineBytes => "max_inline_bytes",
-        })
-    }
 }

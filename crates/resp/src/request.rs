@@ -41,6 +41,8 @@ pub enum ProtocolError {
     },
 }
 
+type Result<T, E = ProtocolError> = std::result::Result<T, E>;
+
 /// Decodes the requests of one connection, in whatever pieces they arrive.
 ///
 /// ```
@@ -87,12 +89,8 @@ struct Arguments {
 impl RequestDecoder {
     /// A decoder at the start of a stream.
     pub fn new(limits: Limits) -> Self {
-        RequestDecoder {
-            limits,
-            state: State::Start { searched: 0 },
-            charged_bytes: 0,
-            payload_bytes: 0,
-        }
+        let state = State::Start { searched: 0 };
+        RequestDecoder { limits, state, charged_bytes: 0, payload_bytes: 0 }
     }
 
     /// Changes the limits, from the next header on.
@@ -134,15 +132,11 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// [`ProtocolError`], and the same one for ever after: the stream's framing is lost.
-    pub fn decode(&mut self, input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
-        let step = self.advance(input);
-        if let Err(error) = &step {
-            self.state = State::Failed(error.clone());
-        }
-        step
+    pub fn decode(&mut self, input: &mut BytesMut) -> Result<Option<Vec<Bytes>>> {
+        self.advance(input).inspect_err(|error| self.state = State::Failed(error.clone()))
     }
 
-    fn advance(&mut self, input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
+    fn advance(&mut self, input: &mut BytesMut) -> Result<Option<Vec<Bytes>>> {
         loop {
             match std::mem::replace(&mut self.state, State::Start { searched: 0 }) {
                 State::Failed(error) => return Err(error),
@@ -205,15 +199,10 @@ impl RequestDecoder {
     }
 
     /// Begins a multi-bulk request from its first line; one of no arguments is skipped, as Redis does.
-    fn begin(&mut self, header: &Header) -> Result<(), ProtocolError> {
+    fn begin(&mut self, header: &Header) -> Result<()> {
         let count = header.number.ok_or(ProtocolError::ArgumentCount)?;
-        let Ok(expected) = usize::try_from(count) else { return Ok(()) };
-        if expected == 0 {
-            return Ok(());
-        }
-        if expected > self.limits.arguments_max {
-            return Err(self.too_big(Limit::Arguments));
-        }
+        let Ok(expected @ 1..) = usize::try_from(count) else { return Ok(()) };
+        self.check(Limit::Arguments, expected)?;
         (self.charged_bytes, self.payload_bytes) = (0, 0);
         self.charge(header.bytes)?;
         let done = Vec::with_capacity(expected.min(ARGUMENTS_TRUSTED));
@@ -221,59 +210,39 @@ impl RequestDecoder {
         Ok(())
     }
 
-    /// The length of the next argument, once its header is there. A skipped request has no `earlier` arguments.
+    /// The length of the next argument, once its header is there. It is checked against the limits before a byte
+    /// of the argument is awaited. A skipped request has no `earlier` arguments.
     fn bulk_header(
         &mut self,
         input: &mut BytesMut,
         earlier: Option<&[Bytes]>,
-    ) -> Result<Option<usize>, ProtocolError> {
+    ) -> Result<Option<usize>> {
         if let Some(first) = input.first().filter(|byte| **byte != b'$') {
             return Err(ProtocolError::ExpectedBulk(*first));
         }
-        let header = Header::take(input, "a bulk length")?;
-        header.map(|header| self.bulk_len(&header, earlier)).transpose()
-    }
-
-    /// The length that a header announces, checked against the limits before a byte of it is awaited.
-    fn bulk_len(
-        &mut self,
-        header: &Header,
-        earlier: Option<&[Bytes]>,
-    ) -> Result<usize, ProtocolError> {
-        let len = header
-            .number
-            .and_then(|len| usize::try_from(len).ok())
-            .ok_or(ProtocolError::BulkLength)?;
-        if len > self.limits.bulk_bytes_max {
-            let is_payload = |earlier: &[Bytes]| matches!(earlier, [name, _, _] if name.eq_ignore_ascii_case(b"restore"));
-            if len > self.limits.payload_bytes_max || !earlier.is_none_or(is_payload) {
-                return Err(self.too_big(Limit::BulkBytes));
-            }
+        let Some(header) = Header::take(input, "a bulk length")? else { return Ok(None) };
+        let len = header.number.and_then(|len| usize::try_from(len).ok());
+        let len = len.ok_or(ProtocolError::BulkLength)?;
+        let is_restore = |earlier: &[Bytes]| matches!(earlier, [name, _, _] if name.eq_ignore_ascii_case(b"restore"));
+        let Limits { bulk_bytes_max, payload_bytes_max, .. } = self.limits;
+        if len > bulk_bytes_max && len <= payload_bytes_max && earlier.is_none_or(is_restore) {
             self.payload_bytes = len;
-            return Ok(len);
+        } else {
+            self.check(Limit::BulkBytes, len)?;
+            self.charge(header.bytes + len + 2 + Limits::ARGUMENT_OVERHEAD_BYTES)?;
         }
-        self.charge(header.bytes + len + 2 + Limits::ARGUMENT_OVERHEAD_BYTES)?;
-        Ok(len)
+        Ok(Some(len))
     }
 
-    fn charge(&mut self, bytes: usize) -> Result<(), ProtocolError> {
+    fn charge(&mut self, bytes: usize) -> Result<()> {
         self.charged_bytes = self.charged_bytes.saturating_add(bytes);
-        if self.charged_bytes > self.limits.request_bytes_max {
-            return Err(self.too_big(Limit::RequestBytes));
-        }
-        Ok(())
+        self.check(Limit::RequestBytes, self.charged_bytes)
     }
 
-    fn inline(
-        &mut self,
-        input: &mut BytesMut,
-        searched: usize,
-    ) -> Result<Option<Vec<Bytes>>, ProtocolError> {
+    fn inline(&mut self, input: &mut BytesMut, searched: usize) -> Result<Option<Vec<Bytes>>> {
         let searched = searched.min(input.len());
         let end = memchr::memchr(b'\n', &input[searched..]).map(|at| searched + at);
-        if end.unwrap_or(input.len()) > self.limits.inline_bytes_max {
-            return Err(self.too_big(Limit::InlineBytes));
-        }
+        self.check(Limit::InlineBytes, end.unwrap_or(input.len()))?;
         let Some(end) = end else {
             self.state = State::Start { searched: input.len() };
             return Ok(None);
@@ -281,20 +250,18 @@ impl RequestDecoder {
         let line = input.split_to(end + 1);
         let arguments = inline::split(line[..end].strip_suffix(b"\r").unwrap_or(&line[..end]))
             .ok_or(ProtocolError::UnbalancedQuotes)?;
-        if arguments.len() > self.limits.arguments_max {
-            return Err(self.too_big(Limit::Arguments));
-        }
+        self.check(Limit::Arguments, arguments.len())?;
         Ok(Some(arguments))
     }
 
-    fn too_big(&self, limit: Limit) -> ProtocolError {
+    fn check(&self, limit: Limit, size: usize) -> Result<()> {
         let max = match limit {
             Limit::RequestBytes => self.limits.request_bytes_max,
             Limit::BulkBytes => self.limits.bulk_bytes_max,
             Limit::Arguments => self.limits.arguments_max,
             Limit::InlineBytes => self.limits.inline_bytes_max,
         };
-        ProtocolError::TooBig { limit, max }
+        if size > max { Err(ProtocolError::TooBig { limit, max }) } else { Ok(()) }
     }
 }
 
@@ -308,7 +275,7 @@ struct Header {
 
 impl Header {
     /// Takes a header off the input; `what` it announces is for the error.
-    fn take(input: &mut BytesMut, what: &'static str) -> Result<Option<Header>, ProtocolError> {
+    fn take(input: &mut BytesMut, what: &'static str) -> Result<Option<Header>> {
         let window = &input[..input.len().min(HEADER_BYTES_MAX)];
         let Some(end) = window.iter().position(|byte| *byte == b'\n') else {
             if input.len() >= HEADER_BYTES_MAX {

@@ -118,35 +118,19 @@ impl Value {
             Value::Array(items) => array(b'*', items, protocol, out),
             Value::Set(items) => array(if resp3 { b'~' } else { b'*' }, items, protocol, out),
             Value::Push(items) => array(if resp3 { b'>' } else { b'*' }, items, protocol, out),
-            Value::Map(pairs) => {
-                if resp3 {
-                    length(b'%', pairs.len(), out);
-                } else {
-                    length(b'*', pairs.len() * 2, out);
-                }
-                for (name, value) in pairs {
-                    name.encode(protocol, out);
-                    value.encode(protocol, out);
-                }
+            Value::Map(pairs) | Value::Named(pairs) if resp3 => {
+                length(b'%', pairs.len(), out);
+                pairs.iter().for_each(|it| pair(it, protocol, out));
             }
-            Value::Pairs(pairs) => {
-                length(b'*', if resp3 { pairs.len() } else { pairs.len() * 2 }, out);
-                for (one, other) in pairs {
-                    if resp3 {
-                        length(b'*', 2, out);
-                    }
-                    one.encode(protocol, out);
-                    other.encode(protocol, out);
-                }
+            Value::Map(pairs) | Value::Pairs(pairs) if !resp3 => {
+                length(b'*', pairs.len() * 2, out);
+                pairs.iter().for_each(|it| pair(it, protocol, out));
             }
-            Value::Named(pairs) => {
-                length(if resp3 { b'%' } else { b'*' }, pairs.len(), out);
-                for (name, value) in pairs {
-                    if !resp3 {
-                        length(b'*', 2, out);
-                    }
-                    name.encode(protocol, out);
-                    value.encode(protocol, out);
+            Value::Map(pairs) | Value::Pairs(pairs) | Value::Named(pairs) => {
+                length(b'*', pairs.len(), out);
+                for it in pairs {
+                    length(b'*', 2, out);
+                    pair(it, protocol, out);
                 }
             }
             Value::Boolean(truth) if resp3 => {
@@ -190,6 +174,11 @@ fn bulk(kind: u8, parts: &[&[u8]], out: &mut BytesMut) {
         out.put_slice(part);
     }
     out.put_slice(b"\r\n");
+}
+
+fn pair((one, other): &(Value, Value), protocol: Protocol, out: &mut BytesMut) {
+    one.encode(protocol, out);
+    other.encode(protocol, out);
 }
 
 fn array(kind: u8, items: &[Value], protocol: Protocol, out: &mut BytesMut) {
