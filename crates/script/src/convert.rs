@@ -15,6 +15,11 @@ const DEPTH_MAX: usize = 128;
 pub(crate) fn push_reply(lua: &Lua, reply: &Reply, protocol: Protocol) -> Result<()> {
     let resp3 = protocol == Protocol::Resp3;
     let push = |reply: &Reply| push_reply(lua, reply, protocol);
+    let set_pair = |key: &Reply, value: &Reply| {
+        push(key)?;
+        push(value)?;
+        lua.set_pair()
+    };
     let push_nested = |pairs: &[(Reply, Reply)]| {
         push_array(lua, pairs.len(), pairs, |(one, other)| push_array(lua, 2, [one, other], push))
     };
@@ -35,24 +40,14 @@ pub(crate) fn push_reply(lua: &Lua, reply: &Reply, protocol: Protocol) -> Result
         }),
         Reply::Bulk(bytes) | Reply::Verbatim(bytes) => lua.push(&**bytes),
         Reply::Set(members) if resp3 => push_tagged_table(lua, "set", members.len(), || {
-            for member in members {
-                push(member)?;
-                lua.push(true)?;
-                lua.set_pair()?;
-            }
-            Ok(())
+            members.iter().try_for_each(|member| set_pair(member, &Reply::Boolean(true)))
         }),
         Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => {
             push_array(lua, items.len(), items, push)
         }
         Reply::Map(pairs) | Reply::Named(pairs) if resp3 => {
             push_tagged_table(lua, "map", pairs.len(), || {
-                for (name, value) in pairs {
-                    push(name)?;
-                    push(value)?;
-                    lua.set_pair()?;
-                }
-                Ok(())
+                pairs.iter().try_for_each(|(name, value)| set_pair(name, value))
             })
         }
         Reply::Pairs(pairs) if resp3 => push_nested(pairs),

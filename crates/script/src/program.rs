@@ -1,13 +1,12 @@
 //! Scripts and libraries that are known to compile. They belong to no interpreter.
 
-use std::fmt;
-
 use bytes::Bytes;
 
 use crate::shebang::Flags;
 
 /// The SHA-1 of source text, as 40 hexadecimal digits in lower case.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("{}", self.as_str())]
 pub struct Digest([u8; 40]);
 
 impl Digest {
@@ -27,12 +26,6 @@ impl Digest {
     /// The digits.
     pub fn as_str(&self) -> &str {
         str::from_utf8(&self.0).expect("digits are ASCII")
-    }
-}
-
-impl fmt::Display for Digest {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.as_str())
     }
 }
 

@@ -17,11 +17,8 @@ impl Flags {
 
     /// The names of the flags that are set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
-        FLAG_NAMES
-            .into_iter()
-            .enumerate()
-            .filter(move |(bit, _)| self.0 & (1 << bit) != 0)
-            .map(|(_, name)| name)
+        let set = (0..FLAG_NAMES.len()).filter(move |bit| self.0 & (1 << bit) != 0);
+        set.map(|bit| FLAG_NAMES[bit])
     }
 
     /// These flags and the one called `name`, if there is one.

@@ -63,13 +63,18 @@ pub(crate) struct Lua {
 pub(crate) struct Native(pub(crate) &'static str, pub(crate) fn(&Lua) -> Result<()>);
 
 /// A value on the stack of Lua.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::From, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum Value<'a> {
     Nil,
     /// `cjson.null`, the only userdata.
+    #[strum(serialize = "userdata")]
     Null,
+    #[from]
     Boolean(bool),
+    #[from]
     Number(f64),
+    #[from]
     String(&'a [u8]),
     Table(Table<'a>),
     Function(Slot<'a>),

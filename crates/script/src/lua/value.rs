@@ -31,28 +31,7 @@ impl Value<'_> {
 
     /// What Lua's `type` returns.
     pub(crate) fn type_name(self) -> &'static str {
-        match self {
-            Value::Nil => "nil",
-            Value::Null => "userdata",
-            Value::Boolean(_) => "boolean",
-            Value::Number(_) => "number",
-            Value::String(_) => "string",
-            Value::Table(_) => "table",
-            Value::Function(_) => "function",
-            Value::Thread(_) => "thread",
-        }
-    }
-}
-
-impl From<bool> for Value<'_> {
-    fn from(truth: bool) -> Self {
-        Value::Boolean(truth)
-    }
-}
-
-impl From<f64> for Value<'_> {
-    fn from(number: f64) -> Self {
-        Value::Number(number)
+        self.into()
     }
 }
 
@@ -65,12 +44,6 @@ impl From<i64> for Value<'_> {
 impl From<usize> for Value<'_> {
     fn from(count: usize) -> Self {
         Value::Number(count as f64)
-    }
-}
-
-impl<'a> From<&'a [u8]> for Value<'a> {
-    fn from(bytes: &'a [u8]) -> Self {
-        Value::String(bytes)
     }
 }
 

@@ -101,10 +101,8 @@ fn send(
 }
 
 fn connected<T>(work: impl FnOnce(Connection<'_>) -> T) -> Result<T> {
-    CONNECTION
-        .is_set()
-        .then(|| CONNECTION.with(work))
-        .ok_or_else(|| errors::reply("ERR no script is running"))
+    let result = CONNECTION.is_set().then(|| CONNECTION.with(work));
+    result.ok_or_else(|| errors::reply("ERR no script is running"))
 }
 
 /// The memory for the arguments of a command, which each call uses again.

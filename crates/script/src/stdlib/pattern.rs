@@ -23,50 +23,50 @@ pub(super) struct Matcher<'a> {
     pub(super) subject: &'a [u8],
     /// Those of the last match.
     pub(super) captures: Vec<Capture>,
+    /// What the last match covers.
+    pub(super) found: Range<usize>,
+    /// How many calls of [`Matcher::matches`] are on the stack.
+    depth: usize,
     meter: Meter<'a>,
 }
 
 impl<'a> Matcher<'a> {
     pub(super) fn new(limits: &'a Limits, subject: &'a [u8]) -> Self {
-        Matcher { subject, captures: Vec::new(), meter: Meter::new(limits) }
+        Matcher { subject, captures: Vec::new(), found: 0..0, depth: 0, meter: Meter::new(limits) }
     }
 
-    /// The first match that begins at `from` or, unless it is `anchored`, later.
-    pub(super) fn find(
-        &mut self,
-        pattern: &[u8],
-        from: usize,
-        anchored: bool,
-    ) -> Result<Option<Range<usize>>> {
+    /// Looks for the first match that begins at `from` or, unless it is `anchored`, later. Returns whether there is one.
+    pub(super) fn find(&mut self, pattern: &[u8], from: usize, anchored: bool) -> Result<bool> {
         self.captures.clear();
         for start in from..=if anchored { from } else { self.subject.len() } {
-            if let Some(end) = self.matches(pattern, start, 0)? {
-                return Ok(Some(start..end));
+            if let Some(end) = self.matches(pattern, start)? {
+                self.found = start..end;
+                return Ok(true);
             }
         }
-        Ok(None)
+        Ok(false)
     }
 
     /// The end of the match that begins `at` an offset. Without a match the captures stay as they were.
-    fn matches(
-        &mut self,
-        mut pattern: &[u8],
-        mut at: usize,
-        depth: usize,
-    ) -> Result<Option<usize>> {
-        if depth > DEPTH_MAX {
+    fn matches(&mut self, pattern: &[u8], at: usize) -> Result<Option<usize>> {
+        if self.depth > DEPTH_MAX {
             return Err(message("pattern too complex"));
         }
+        self.depth += 1;
+        let end = self.match_items(pattern, at);
+        self.depth -= 1;
+        end
+    }
+
+    fn match_items(&mut self, mut pattern: &[u8], mut at: usize) -> Result<Option<usize>> {
         loop {
             self.meter.work(1)?;
             let (end, rest) = match pattern {
                 [] => return Ok(Some(at)),
                 [b'$'] => return Ok((at == self.subject.len()).then_some(at)),
-                [b'(', b')', rest @ ..] => {
-                    return self.open(Capture::Position(at), rest, at, depth);
-                }
-                [b'(', rest @ ..] => return self.open(Capture::Open(at), rest, at, depth),
-                [b')', rest @ ..] => return self.close(rest, at, depth),
+                [b'(', b')', rest @ ..] => return self.open(Capture::Position(at), rest, at),
+                [b'(', rest @ ..] => return self.open(Capture::Open(at), rest, at),
+                [b')', rest @ ..] => return self.close(rest, at),
                 [b'%', b'b', open, close, rest @ ..] => (self.balanced(*open, *close, at)?, rest),
                 [b'%', b'b', ..] => return Err(message("unbalanced pattern")),
                 [b'%', b'f', b'[', ..] => {
@@ -76,14 +76,14 @@ impl<'a> Matcher<'a> {
                 [b'%', b'f', ..] => return Err(message("missing '[' after '%f' in pattern")),
                 [b'%', digit @ b'0'..=b'9', rest @ ..] => (self.back_reference(*digit, at)?, rest),
                 _ => match split_class(pattern)? {
-                    (class, [b'?', rest @ ..]) => return self.greedy(class, 0..2, rest, at, depth),
+                    (class, [b'?', rest @ ..]) => return self.greedy(class, 0..2, rest, at),
                     (class, [b'*', rest @ ..]) => {
-                        return self.greedy(class, 0..usize::MAX, rest, at, depth);
+                        return self.greedy(class, 0..usize::MAX, rest, at);
                     }
                     (class, [b'+', rest @ ..]) => {
-                        return self.greedy(class, 1..usize::MAX, rest, at, depth);
+                        return self.greedy(class, 1..usize::MAX, rest, at);
                     }
-                    (class, [b'-', rest @ ..]) => return self.lazy(class, rest, at, depth),
+                    (class, [b'-', rest @ ..]) => return self.lazy(class, rest, at),
                     (class, rest) => (self.accepts(class, at)?.then_some(at + 1), rest),
                 },
             };
@@ -103,30 +103,23 @@ impl<'a> Matcher<'a> {
         counts: Range<usize>,
         rest: &[u8],
         at: usize,
-        depth: usize,
     ) -> Result<Option<usize>> {
         let mut most = 0;
         while most + 1 < counts.end && self.accepts(class, at + most)? {
             most += 1;
         }
         for count in (counts.start..=most).rev() {
-            if let Some(end) = self.matches(rest, at + count, depth + 1)? {
+            if let Some(end) = self.matches(rest, at + count)? {
                 return Ok(Some(end));
             }
         }
         Ok(None)
     }
 
-    fn lazy(
-        &mut self,
-        class: &[u8],
-        rest: &[u8],
-        mut at: usize,
-        depth: usize,
-    ) -> Result<Option<usize>> {
+    fn lazy(&mut self, class: &[u8], rest: &[u8], mut at: usize) -> Result<Option<usize>> {
         loop {
             let more = self.accepts(class, at)?;
-            let end = self.matches(rest, at, depth + 1)?;
+            let end = self.matches(rest, at)?;
             if end.is_some() || !more {
                 return Ok(end);
             }
@@ -134,25 +127,19 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    fn open(
-        &mut self,
-        capture: Capture,
-        rest: &[u8],
-        at: usize,
-        depth: usize,
-    ) -> Result<Option<usize>> {
+    fn open(&mut self, capture: Capture, rest: &[u8], at: usize) -> Result<Option<usize>> {
         if self.captures.len() == CAPTURES_MAX {
             return Err(message("too many captures"));
         }
         self.captures.push(capture);
-        let end = self.matches(rest, at, depth + 1)?;
+        let end = self.matches(rest, at)?;
         if end.is_none() {
             self.captures.pop();
         }
         Ok(end)
     }
 
-    fn close(&mut self, rest: &[u8], at: usize, depth: usize) -> Result<Option<usize>> {
+    fn close(&mut self, rest: &[u8], at: usize) -> Result<Option<usize>> {
         let innermost =
             self.captures.iter().enumerate().rev().find_map(|(index, capture)| match capture {
                 Capture::Open(start) => Some((index, *start)),
@@ -160,7 +147,7 @@ impl<'a> Matcher<'a> {
             });
         let (index, start) = innermost.ok_or_else(|| message("invalid pattern capture"))?;
         self.captures[index] = Capture::Text(start..at);
-        let end = self.matches(rest, at, depth + 1)?;
+        let end = self.matches(rest, at)?;
         if end.is_none() {
             self.captures[index] = Capture::Open(start);
         }

@@ -44,23 +44,21 @@ fn find(lua: &Lua) -> Result<()> {
             .map(|offset| from + offset..from + offset + pattern.len())
     } else {
         let (pattern, anchored) = without_anchor(&pattern);
-        matcher.find(pattern, from, anchored)?
+        matcher.find(pattern, from, anchored)?.then(|| matcher.found.clone())
     };
     let Some(found) = found else { return lua.push(Value::Nil) };
 
     lua.push(found.start + 1)?;
     lua.push(found.end)?;
-    if matcher.captures.is_empty() { Ok(()) } else { push_captures(lua, &matcher, &found) }
+    if matcher.captures.is_empty() { Ok(()) } else { push_captures(lua, &matcher) }
 }
 
 fn first_match(lua: &Lua) -> Result<()> {
     let (subject, pattern) = (lua.check_string(1)?, lua.check_string(2)?);
     let (pattern, anchored) = without_anchor(&pattern);
     let mut matcher = Matcher::new(lua.limits(), &subject);
-    match matcher.find(pattern, start(lua, subject.len())?, anchored)? {
-        Some(found) => push_captures(lua, &matcher, &found),
-        None => lua.push(Value::Nil),
-    }
+    let is_found = matcher.find(pattern, start(lua, subject.len())?, anchored)?;
+    if is_found { push_captures(lua, &matcher) } else { lua.push(Value::Nil) }
 }
 
 fn gmatch(lua: &Lua) -> Result<()> {
@@ -83,9 +81,11 @@ fn next_match(lua: &Lua) -> Result<()> {
     };
 
     let mut matcher = Matcher::new(lua.limits(), subject);
-    let Some(found) = matcher.find(pattern, from as usize, false)? else { return Ok(()) };
-    search.set("from", after(&found))?;
-    push_captures(lua, &matcher, &found)
+    if !matcher.find(pattern, from as usize, false)? {
+        return Ok(());
+    }
+    search.set("from", after(&matcher.found))?;
+    push_captures(lua, &matcher)
 }
 
 fn gsub(lua: &Lua) -> Result<()> {
@@ -114,12 +114,10 @@ fn substitute(lua: &Lua) -> Result<()> {
 
     let (mut matcher, mut out) = (Matcher::new(lua.limits(), &subject), Buffer::new(lua.limits()));
     let (mut count, mut copied, mut from) = (0, 0, 0);
-    while count < most
-        && let Some(found) = matcher.find(pattern, from, anchored)?
-    {
-        out.put(&subject[copied..found.start])?;
-        replacement.write(lua, &matcher, &found, &mut out)?;
-        (count, copied, from) = (count + 1, found.end, after(&found));
+    while count < most && matcher.find(pattern, from, anchored)? {
+        out.put(&subject[copied..matcher.found.start])?;
+        replacement.write(lua, &matcher, &mut out)?;
+        (count, copied, from) = (count + 1, matcher.found.end, after(&matcher.found));
     }
     out.put(&subject[copied..])?;
 
@@ -135,49 +133,37 @@ enum Replacement<'a> {
 }
 
 impl Replacement<'_> {
-    fn write(
-        &self,
-        lua: &Lua,
-        matcher: &Matcher<'_>,
-        found: &Range<usize>,
-        out: &mut Buffer<'_>,
-    ) -> Result<()> {
+    fn write(&self, lua: &Lua, matcher: &Matcher<'_>, out: &mut Buffer<'_>) -> Result<()> {
         match self {
-            Replacement::Template(template) => return expand(lua, template, matcher, found, out),
+            Replacement::Template(template) => return expand(lua, template, matcher, out),
             Replacement::Table(table) => {
                 lua.push_index_function()?;
                 lua.push(*table)?;
-                lua.push(capture(matcher, found, 0)?)?;
+                lua.push(capture(matcher, 0)?)?;
             }
             Replacement::Function(function) => {
                 lua.push(*function)?;
-                push_captures(lua, matcher, found)?;
+                push_captures(lua, matcher)?;
             }
         }
         lua.call(lua.pushed_count() - 1, 1)?;
 
         let result = lua.hold();
         match result.value() {
-            Value::Nil | Value::Boolean(false) => out.put(&matcher.subject[found.clone()]),
+            Value::Nil | Value::Boolean(false) => out.put(&matcher.subject[matcher.found.clone()]),
             value => put_value(lua, value, out),
         }
     }
 }
 
-fn expand(
-    lua: &Lua,
-    template: &[u8],
-    matcher: &Matcher<'_>,
-    found: &Range<usize>,
-    out: &mut Buffer<'_>,
-) -> Result<()> {
+fn expand(lua: &Lua, template: &[u8], matcher: &Matcher<'_>, out: &mut Buffer<'_>) -> Result<()> {
     let mut bytes = template.iter().copied();
     while let Some(byte) = bytes.next() {
         out.meter.work(1)?;
         match (byte == b'%').then(|| bytes.next().unwrap_or(0)) {
-            Some(b'0') => out.put(&matcher.subject[found.clone()])?,
+            Some(b'0') => out.put(&matcher.subject[matcher.found.clone()])?,
             Some(digit @ b'1'..=b'9') => {
-                put_value(lua, capture(matcher, found, usize::from(digit - b'1'))?, out)?
+                put_value(lua, capture(matcher, usize::from(digit - b'1'))?, out)?
             }
             escaped => out.put(&[escaped.unwrap_or(byte)])?,
         }
@@ -192,20 +178,20 @@ fn put_value(lua: &Lua, value: Value, out: &mut Buffer<'_>) -> Result<()> {
     }
 }
 
-fn push_captures(lua: &Lua, matcher: &Matcher<'_>, found: &Range<usize>) -> Result<()> {
+fn push_captures(lua: &Lua, matcher: &Matcher<'_>) -> Result<()> {
     for index in 0..matcher.captures.len().max(1) {
-        lua.push(capture(matcher, found, index)?)?;
+        lua.push(capture(matcher, index)?)?;
     }
     Ok(())
 }
 
 /// A pattern without parentheses captures its whole match.
-fn capture<'a>(matcher: &Matcher<'a>, found: &Range<usize>, index: usize) -> Result<Value<'a>> {
+fn capture<'a>(matcher: &Matcher<'a>, index: usize) -> Result<Value<'a>> {
     let range = match matcher.captures.get(index) {
         Some(Capture::Text(range)) => range,
         Some(Capture::Position(offset)) => return Ok((offset + 1).into()),
         Some(Capture::Open(_)) => return Err(message("unfinished capture")),
-        None if index == 0 => found,
+        None if index == 0 => &matcher.found,
         None => return Err(message("invalid capture index")),
     };
     Ok(Value::String(&matcher.subject[range.clone()]))

@@ -24,10 +24,8 @@ fn pack(lua: &Lua) -> Result<()> {
             Field::Chars(0) => out.put(&lua.check_string(position)?)?,
             Field::Chars(len) => {
                 let text = lua.check_string(position)?;
-                out.put(
-                    text.get(..len)
-                        .ok_or_else(|| lua.bad_argument(position, "string too short"))?,
-                )?;
+                let too_short = || lua.bad_argument(position, "string too short");
+                out.put(text.get(..len).ok_or_else(too_short)?)?;
             }
             Field::Terminated => {
                 out.put(&lua.check_string(position)?)?;
@@ -181,25 +179,18 @@ impl<'a> Format<'a> {
             b'c' => Field::Chars(self.count(1)?),
             b's' => Field::Terminated,
             _ => {
-                return Err(self
-                    .lua
-                    .bad_argument(1, &format!("invalid format option '{}'", char::from(option))));
+                let reason = format!("invalid format option '{}'", char::from(option));
+                return Err(self.lua.bad_argument(1, &reason));
             }
         })
     }
 
     /// The number after an option.
     fn count(&mut self, default: usize) -> Result<usize> {
-        let digits;
-        (digits, self.rest) =
-            self.rest.split_at(self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count());
-        if digits.is_empty() {
-            return Ok(default);
-        }
-        let count: i32 = String::from_utf8_lossy(digits)
-            .parse()
-            .map_err(|_| message("integral size overflow"))?;
-        Ok(count as usize)
+        let len = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let Some(digits @ [_, ..]) = self.rest.split_off(..len) else { return Ok(default) };
+        let count = String::from_utf8_lossy(digits).parse::<i32>();
+        Ok(count.map_err(|_| message("integral size overflow"))? as usize)
     }
 
     /// How many bytes align `field` at `offset`.

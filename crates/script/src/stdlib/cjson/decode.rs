@@ -130,11 +130,8 @@ impl Parser<'_> {
     fn expected(&self, what: &str) -> Error {
         let offset =
             if let Token::Invalid(_) = self.token { self.lexer.at } else { self.lexer.start };
-        message(format!(
-            "Expected {what} but found {} at character {}",
-            self.token.name(),
-            offset + 1
-        ))
+        let found = self.token.name();
+        message(format!("Expected {what} but found {found} at character {}", offset + 1))
     }
 }
 
