@@ -1,5 +1,4 @@
-//! The resource FlinCluster: the fields of its spec, the rules between them, and the columns of
-//! `kubectl get`.
+//! The resource FlinCluster: the fields of its spec, and the rules between them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +6,7 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use crate::backup::{BootstrapSpec, RestoreFrom, StandbyPhase, StandbySpec, TransferPhase};
+use crate::defaults::number;
 use crate::external_access::ExternalAccess;
 use crate::node_settings::NodeSettings;
 use crate::spec::{
@@ -31,75 +31,6 @@ use crate::tls::{MetricsEndpoint, Tls};
         spec_replicas_path = ".spec.replicas",
         status_replicas_path = ".status.replicas",
         label_selector_path = ".status.selector"
-    ),
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = ".status.ready",
-        description = "Ready and desired nodes, as in 3/3"
-    ),
-    printcolumn(
-        name = "Replicas",
-        type_ = "integer",
-        json_path = ".spec.replicas",
-        description = "Desired nodes"
-    ),
-    printcolumn(
-        name = "Partitions",
-        type_ = "integer",
-        json_path = ".spec.partitions",
-        description = "Partitions"
-    ),
-    printcolumn(
-        name = "Phase",
-        type_ = "string",
-        json_path = ".status.phase",
-        description = "State of the cluster"
-    ),
-    printcolumn(
-        name = "Scale",
-        type_ = "string",
-        json_path = ".status.scale.phase",
-        description = "State of a change of the number of nodes or replicas"
-    ),
-    printcolumn(
-        name = "Version",
-        type_ = "string",
-        json_path = ".status.version",
-        description = "Version of the nodes; the lowest while they differ"
-    ),
-    printcolumn(
-        name = "Groups",
-        type_ = "integer",
-        json_path = ".status.raftGroups.count",
-        description = "Raft groups that own the partitions"
-    ),
-    printcolumn(
-        name = "Status",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Ready\")].reason",
-        description = "Reason of the condition Ready, which is true with Settled"
-    ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
-    printcolumn(
-        name = "Lag",
-        type_ = "date",
-        json_path = ".status.standby.followedUntil",
-        description = "How far a standby is behind its source"
-    ),
-    printcolumn(
-        name = "Message",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Available\")].message",
-        description = "Message of the condition Available",
-        priority = 1
-    ),
-    printcolumn(
-        name = "Progress",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Progressing\")].message",
-        description = "Message of the condition Progressing",
-        priority = 1
     ),
     validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.bootstrap) && oldSelf.status.bootstrap.phase == 'Forming') || (has(oldSelf.status) && has(oldSelf.status.storage) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storage.size)) >= 0)")
         .message("storage.size never shrinks below status.storage.size: a volume cannot be made smaller"),
@@ -127,19 +58,19 @@ pub struct FlinClusterSpec {
     /// The number of nodes (pods), at least `replicationFactor`. It can be changed at any time,
     /// also during another change: partitions move while clients are served. If the data does not
     /// fit on fewer nodes, the condition Progressing says so and nothing changes.
-    #[serde(default = "default_replicas")]
+    #[serde(default = "number::<3>")]
     #[schemars(range(min = 1, max = 100))]
     pub replicas: i32,
 
     /// The number of replicas of each partition, on different nodes: 1, 3 or 5. An acknowledged
     /// write is on the disks of a majority of them. It can be changed at any time; replicas are
     /// added or removed while clients are served.
-    #[serde(default = "default_replication_factor")]
+    #[serde(default = "number::<3>")]
     #[schemars(extend("enum" = [1, 3, 5]))]
     pub replication_factor: i32,
 
     /// The number of partitions that share the 16384 hash slots. It cannot be changed.
-    #[serde(default = "default_partitions")]
+    #[serde(default = "number::<64>")]
     #[schemars(range(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("partitions is fixed when the cluster is created: keys cannot be redistributed"))]
     pub partitions: i32,
@@ -263,13 +194,11 @@ pub struct FlinClusterSpec {
 
 impl FlinCluster {
     /// The backup that the cluster begins with.
-    #[must_use]
     pub fn restore_from(&self) -> Option<&RestoreFrom> {
         self.spec.bootstrap.as_ref()?.restore_from.as_ref()
     }
 
     /// Whether a restore may be incomplete, so that nobody else may use the cluster.
-    #[must_use]
     pub fn is_restoring(&self) -> bool {
         match self.status.as_ref().and_then(|status| status.restore.as_ref()) {
             Some(restore) => {
@@ -280,17 +209,13 @@ impl FlinCluster {
     }
 
     /// Whether it has the data of another cluster, and is not promoted.
-    #[must_use]
     pub fn is_standby(&self) -> bool {
         let standby = self.status.as_ref().and_then(|status| status.standby.as_ref());
         standby
             .is_some_and(|it| !matches!(it.phase, StandbyPhase::Pending | StandbyPhase::Promoted))
     }
-}
 
-impl FlinCluster {
     /// The DNS names and IP addresses that the nodes advertise by `spec.externalAccess`.
-    #[must_use]
     pub fn external_hosts(&self) -> BTreeSet<String> {
         let members = self.status.iter().flat_map(|status| &status.members);
         members
@@ -298,16 +223,4 @@ impl FlinCluster {
             .map(|(host, _)| host.trim_matches(['[', ']']).to_owned())
             .collect()
     }
-}
-
-const fn default_replicas() -> i32 {
-    3
-}
-
-const fn default_replication_factor() -> i32 {
-    3
-}
-
-const fn default_partitions() -> i32 {
-    64
 }

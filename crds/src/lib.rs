@@ -8,7 +8,9 @@
 mod backup;
 mod cluster;
 mod collection;
+mod columns;
 mod conditions;
+mod defaults;
 mod external_access;
 mod manifest;
 pub mod names;

@@ -6,7 +6,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::{CustomResourceExt, ResourceExt};
 use serde_json::json;
 
-use crate::{FlinBackup, FlinBackupSchedule, FlinCluster, FlinQueue, FlinTopic, FlinUser};
+use crate::{FlinBackup, FlinBackupSchedule, FlinCluster, FlinQueue, FlinTopic, FlinUser, columns};
 
 const GENERATED: &str =
     "Generated from crds/src by `cargo run -p flin-crds -- --write`. Do not edit.";
@@ -24,17 +24,19 @@ const CHART_METADATA: &str = "  labels:
 const POLICIES: &str = include_str!("deletion-protection.yaml");
 
 /// The CustomResourceDefinition of each type.
-#[must_use]
 pub fn definitions() -> [CustomResourceDefinition; 6] {
     [
-        FlinCluster::crd(),
-        FlinQueue::crd(),
-        FlinTopic::crd(),
-        FlinUser::crd(),
-        FlinBackup::crd(),
-        FlinBackupSchedule::crd(),
+        (FlinCluster::crd(), columns::clusters()),
+        (FlinQueue::crd(), columns::queues()),
+        (FlinTopic::crd(), columns::topics()),
+        (FlinUser::crd(), columns::users()),
+        (FlinBackup::crd(), columns::backups()),
+        (FlinBackupSchedule::crd(), columns::schedules()),
     ]
-    .map(with_first_status)
+    .map(|(mut definition, columns)| {
+        definition.spec.versions[0].additional_printer_columns = Some(columns);
+        with_first_status(definition)
+    })
 }
 
 /// Gives a resource a status from the moment it exists. Without one, Helm and Flux take it for ready.

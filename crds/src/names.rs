@@ -70,103 +70,86 @@ pub const CONTAINER_NODE: &str = "node";
 pub const CONFIG_FILE: &str = "flin.toml";
 
 /// The StatefulSet. The client Service, PodDisruptionBudget and ServiceAccount have the same name.
-#[must_use]
 pub fn statefulset(cluster: &str) -> String {
     cluster.to_owned()
 }
 
 /// The pod with this ordinal.
-#[must_use]
 pub fn pod(cluster: &str, ordinal: u32) -> String {
     format!("{cluster}-{ordinal}")
 }
 
 /// The ConfigMap with the names of the FlinBackups that have applied their retention.
-#[must_use]
 pub fn backup_history(cluster: &str) -> String {
     format!("{cluster}-backup-history")
 }
 
 /// The headless Service, which gives each pod a DNS name.
-#[must_use]
 pub fn headless_service(cluster: &str) -> String {
     format!("{cluster}-nodes")
 }
 
 /// The Service that leads to the node that leads most partitions.
-#[must_use]
 pub fn leader_service(cluster: &str) -> String {
     format!("{cluster}-leader")
 }
 
 /// The Service that leads from outside to the pod with this ordinal.
-#[must_use]
 pub fn external_service(cluster: &str, ordinal: u32) -> String {
     format!("{cluster}-{ordinal}-external")
 }
 
 /// The ordinal of an external Service; `None` for any other Service.
-#[must_use]
 pub fn external_service_ordinal(cluster: &str, service: &str) -> Option<u32> {
     pod_ordinal(cluster, service.strip_suffix("-external")?)
 }
 
 /// The Secret with the generated passwords.
-#[must_use]
 pub fn secret(cluster: &str) -> String {
     format!("{cluster}-auth")
 }
 
 /// The Secret that only the operator and the nodes need: its password, their certificate, the CA.
-#[must_use]
 pub fn internal_secret(cluster: &str) -> String {
     format!("{cluster}-internal")
 }
 
 /// The Secret with the certificates of the CAs that clients must trust, in the key `ca.crt`.
-#[must_use]
 pub fn ca_secret(cluster: &str) -> String {
     format!("{cluster}-ca")
 }
 
 /// The Service for metrics, and the Secret with credentials for them.
-#[must_use]
 pub fn metrics(cluster: &str) -> String {
     format!("{cluster}-metrics")
 }
 
 /// The DNS name of a Service, from any namespace.
-#[must_use]
 pub fn service_host(service: &str, namespace: &str) -> String {
     format!("{service}.{namespace}.svc")
 }
 
 /// The ConfigMap with the bootstrap file.
-#[must_use]
 pub fn bootstrap_config_map(cluster: &str) -> String {
     format!("{cluster}-bootstrap")
 }
 
 /// The ConfigMap with the settings of the nodes.
-#[must_use]
 pub fn config_map(cluster: &str) -> String {
     format!("{cluster}-config")
 }
 
 /// The volume claim of the pod with this ordinal.
-#[must_use]
 pub fn volume_claim(cluster: &str, ordinal: u32) -> String {
     format!("data-{cluster}-{ordinal}")
 }
 
 /// The ordinal of a pod; `None` if it belongs to another cluster.
-#[must_use]
 pub fn pod_ordinal(cluster: &str, pod: &str) -> Option<u32> {
     ordinal(pod.strip_prefix(cluster)?)
 }
 
 /// The ordinal of a volume claim; `None` if it belongs to another cluster.
-#[must_use]
 pub fn volume_claim_ordinal(cluster: &str, claim: &str) -> Option<u32> {
     ordinal(claim.strip_prefix("data-")?.strip_prefix(cluster)?)
 }
@@ -179,20 +162,17 @@ fn ordinal(suffix: &str) -> Option<u32> {
 }
 
 /// The DNS name of the pod with this ordinal.
-#[must_use]
 pub fn pod_host(cluster: &str, namespace: &str, ordinal: u32, cluster_domain: &str) -> String {
     host(&pod(cluster, ordinal), cluster, namespace, cluster_domain)
 }
 
 /// The DNS name of a pod.
-#[must_use]
 pub fn host(pod: &str, cluster: &str, namespace: &str, cluster_domain: &str) -> String {
     format!("{pod}.{}.{namespace}.svc.{cluster_domain}", headless_service(cluster))
 }
 
 /// The labels that select the pods of a cluster. They never change, because the selector of a
 /// StatefulSet is immutable.
-#[must_use]
 pub fn selector(cluster: &str) -> BTreeMap<String, String> {
     [
         ("app.kubernetes.io/name", "flin"),
@@ -205,14 +185,12 @@ pub fn selector(cluster: &str) -> BTreeMap<String, String> {
 }
 
 /// The selector as text, for the scale subresource: `key=value,...`.
-#[must_use]
 pub fn selector_string(cluster: &str) -> String {
     let pairs: Vec<_> = selector(cluster).iter().map(|(k, v)| format!("{k}={v}")).collect();
     pairs.join(",")
 }
 
 /// The labels of every object of a cluster.
-#[must_use]
 pub fn labels(cluster: &str) -> BTreeMap<String, String> {
     let mut labels = selector(cluster);
     labels.insert(LABEL_MANAGED_BY.to_owned(), OPERATOR.to_owned());

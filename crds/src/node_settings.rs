@@ -41,13 +41,11 @@ impl fmt::Display for SettingValue {
 
 impl NodeSettings {
     /// Whether every setting has the node's default.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The value of a setting, if it is set.
-    #[must_use]
     pub fn get(&self, key: &str) -> Option<&SettingValue> {
         self.0.get(key)
     }

@@ -17,14 +17,12 @@ pub struct Quantity(String);
 
 impl Quantity {
     /// The quantity as it was written.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// The quantity in thousandths, so that `1000m`, `1` and `0.001k` are equal. It is rounded
     /// down, and at most [`u128::MAX`]. `None` if the text is not a quantity.
-    #[must_use]
     pub fn thousandths(&self) -> Option<u128> {
         let digits = |c: char| c.is_ascii_digit() || c == '.';
         let (number, unit) = self.0.split_at(self.0.find(|c| !digits(c)).unwrap_or(self.0.len()));
@@ -52,7 +50,6 @@ impl Quantity {
     }
 
     /// The quantity in whole units, for instance bytes. `None` if the text is not a quantity.
-    #[must_use]
     pub fn units(&self) -> Option<u64> {
         let units = self.thousandths()? / 1000;
         Some(u64::try_from(units).unwrap_or(u64::MAX))

@@ -1,11 +1,11 @@
 //! The resource FlinQueue.
-#![allow(clippy::duplicated_attributes, reason = "each column that is printed has its own type")]
 
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::collection::{CollectionStatus, SECONDS_MAX};
+use crate::defaults::number;
 use crate::spec::RetainPolicy;
 
 /// The desired state of a queue. Fields without a value have their defaults.
@@ -19,51 +19,7 @@ use crate::spec::RetainPolicy;
     status = "FlinQueueStatus",
     derive = "PartialEq",
     doc = "A queue of a FlinCluster: messages that are leased and acknowledged.",
-    cel,
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Ready\")].status",
-        description = "Whether the queue is as its spec says"
-    ),
-    printcolumn(
-        name = "Cluster",
-        type_ = "string",
-        json_path = ".spec.cluster",
-        description = "FlinCluster of the queue"
-    ),
-    printcolumn(
-        name = "Waiting",
-        type_ = "integer",
-        json_path = ".status.messages.ready",
-        description = "Messages that are waiting"
-    ),
-    printcolumn(
-        name = "Leased",
-        type_ = "integer",
-        json_path = ".status.messages.leased",
-        description = "Messages that are leased by consumers"
-    ),
-    printcolumn(
-        name = "Delayed",
-        type_ = "integer",
-        json_path = ".status.messages.delayed",
-        description = "Messages that are delivered later"
-    ),
-    printcolumn(
-        name = "Dead",
-        type_ = "integer",
-        json_path = ".status.messages.dead",
-        description = "Messages that reached maxDeliveries"
-    ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
-    printcolumn(
-        name = "Message",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Ready\")].message",
-        description = "Message of the condition Ready",
-        priority = 1
-    )
+    cel
 )]
 #[x_kube(
     validation = Rule::new("has(self.queue) == has(oldSelf.queue) && (!has(self.queue) || self.queue == oldSelf.queue)")
@@ -85,18 +41,18 @@ pub struct FlinQueueSpec {
 
     /// The number of partitions that the queue is spread over, for a higher throughput. Messages
     /// are ordered within each shard. It can be increased, but not decreased.
-    #[serde(default = "default_shards")]
+    #[serde(default = "number::<1>")]
     #[schemars(range(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("self >= oldSelf").message("shards can grow but not shrink, because they may hold messages"))]
     pub shards: i32,
 
     /// The number of deliveries after which an unacknowledged message is dead; 0 for never.
-    #[serde(default = "default_max_deliveries")]
+    #[serde(default = "number::<16>")]
     #[schemars(range(min = 0))]
     pub max_deliveries: i32,
 
     /// The default length of a lease in seconds.
-    #[serde(default = "default_visibility_seconds")]
+    #[serde(default = "number::<30>")]
     #[schemars(range(min = 1, max = SECONDS_MAX))]
     pub visibility_seconds: i32,
 
@@ -116,7 +72,7 @@ pub struct FlinQueueSpec {
     pub drop_oldest: bool,
 
     /// For how many seconds the queue remembers the deduplication id of a message.
-    #[serde(default = "default_deduplication_seconds")]
+    #[serde(default = "number::<300>")]
     #[schemars(range(min = 0, max = SECONDS_MAX))]
     pub deduplication_seconds: i32,
 
@@ -126,7 +82,7 @@ pub struct FlinQueueSpec {
     pub retry_delay_seconds: i32,
 
     /// The longest such delay in seconds.
-    #[serde(default = "default_retry_delay_max_seconds")]
+    #[serde(default = "number::<900>")]
     #[schemars(range(min = 0, max = SECONDS_MAX))]
     pub retry_delay_max_seconds: i32,
 
@@ -134,26 +90,6 @@ pub struct FlinQueueSpec {
     /// `Delete` deletes it with all its messages.
     #[serde(default)]
     pub deletion_policy: RetainPolicy,
-}
-
-const fn default_shards() -> i32 {
-    1
-}
-
-const fn default_max_deliveries() -> i32 {
-    16
-}
-
-const fn default_visibility_seconds() -> i32 {
-    30
-}
-
-const fn default_deduplication_seconds() -> i32 {
-    300
-}
-
-const fn default_retry_delay_max_seconds() -> i32 {
-    900
 }
 
 /// The observed state of a queue.

@@ -8,6 +8,7 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
+use crate::defaults::number;
 use crate::quantity::Quantity;
 
 /// The volume of each node.
@@ -80,7 +81,7 @@ fn default_requests() -> BTreeMap<String, Quantity> {
 }
 
 fn default_limits() -> BTreeMap<String, Quantity> {
-    [("memory", "1Gi")].map(|(k, v)| (k.to_owned(), Quantity::from(v))).into()
+    [("memory".to_owned(), Quantity::from("1Gi"))].into()
 }
 
 /// The Service for clients.
@@ -146,7 +147,6 @@ pub enum ServiceType {
 
 impl ServiceType {
     /// The value of `spec.type` in a Service.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::ClusterIP => "ClusterIP",
@@ -167,7 +167,6 @@ pub enum TrafficPolicy {
 
 impl TrafficPolicy {
     /// The value of `spec.externalTrafficPolicy` in a Service.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Cluster => "Cluster",
@@ -212,7 +211,7 @@ pub struct Rebalance {
     pub paused: bool,
 
     /// The number of replicas that are moved at the same time in the whole cluster.
-    #[serde(default = "default_max_moves")]
+    #[serde(default = "number::<DEFAULT_MAX_MOVES>")]
     #[schemars(range(min = 1, max = 64))]
     pub max_moves: i32,
 
@@ -225,7 +224,7 @@ pub struct Rebalance {
 
     /// After how many seconds without a heartbeat the replicas of a node are created anew on other
     /// nodes, if there is space; 0 for never.
-    #[serde(default = "default_replace_after_seconds")]
+    #[serde(default = "number::<DEFAULT_REPLACE_AFTER_SECONDS>")]
     #[schemars(range(min = 0, max = 31536000))]
     pub replace_after_seconds: i32,
 }
@@ -234,20 +233,16 @@ impl Default for Rebalance {
     fn default() -> Self {
         Self {
             paused: false,
-            max_moves: default_max_moves(),
+            max_moves: DEFAULT_MAX_MOVES,
             bytes_per_second: None,
-            replace_after_seconds: default_replace_after_seconds(),
+            replace_after_seconds: DEFAULT_REPLACE_AFTER_SECONDS,
         }
     }
 }
 
-const fn default_max_moves() -> i32 {
-    4
-}
+const DEFAULT_MAX_MOVES: i32 = 4;
 
-const fn default_replace_after_seconds() -> i32 {
-    600
-}
+const DEFAULT_REPLACE_AFTER_SECONDS: i32 = 600;
 
 /// When an upgrade of the nodes is finalized. Until then the previous version can be used again.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -256,7 +251,7 @@ pub struct Upgrade {
     /// After how many seconds an upgrade is finalized, counted from when all nodes run the new
     /// version and are healthy; 0 for never. After that, nodes of the previous version do not start
     /// any more.
-    #[serde(default = "default_finalize_after_seconds")]
+    #[serde(default = "number::<DEFAULT_FINALIZE_AFTER_SECONDS>")]
     #[schemars(range(min = 0, max = 31536000))]
     pub finalize_after_seconds: i32,
 
@@ -270,13 +265,11 @@ pub struct Upgrade {
 
 impl Default for Upgrade {
     fn default() -> Self {
-        Self { finalize_after_seconds: default_finalize_after_seconds(), finalize_version: None }
+        Self { finalize_after_seconds: DEFAULT_FINALIZE_AFTER_SECONDS, finalize_version: None }
     }
 }
 
-const fn default_finalize_after_seconds() -> i32 {
-    86_400
-}
+const DEFAULT_FINALIZE_AFTER_SECONDS: i32 = 86_400;
 
 /// Constraints on where pods run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -304,7 +297,6 @@ pub struct Scheduling {
 
 impl Scheduling {
     /// Whether there are no constraints.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

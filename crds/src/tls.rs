@@ -5,6 +5,8 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::defaults::number;
+
 /// TLS on all ports.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
@@ -38,7 +40,7 @@ pub struct Tls {
     pub ca_generation: i32,
 
     /// For how many seconds a new CA is published to clients before the nodes use it.
-    #[serde(default = "default_ca_grace_seconds")]
+    #[serde(default = "number::<DEFAULT_CA_GRACE_SECONDS>")]
     #[schemars(range(min = 0, max = 1209600))]
     pub ca_grace_seconds: i32,
 }
@@ -50,14 +52,12 @@ impl Default for Tls {
             secret_name: None,
             extra_names: Vec::new(),
             ca_generation: 0,
-            ca_grace_seconds: default_ca_grace_seconds(),
+            ca_grace_seconds: DEFAULT_CA_GRACE_SECONDS,
         }
     }
 }
 
-const fn default_ca_grace_seconds() -> i32 {
-    604_800
-}
+const DEFAULT_CA_GRACE_SECONDS: i32 = 604_800;
 
 /// Which connections the nodes accept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,5 +1,4 @@
 //! The resource FlinTopic.
-#![allow(clippy::duplicated_attributes, reason = "each column that is printed has its own type")]
 
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
@@ -19,51 +18,7 @@ use crate::spec::RetainPolicy;
     status = "FlinTopicStatus",
     derive = "PartialEq",
     doc = "A topic of a FlinCluster: a stream in several shards, with consumer groups.",
-    cel,
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Ready\")].status",
-        description = "Whether the topic is as its spec says"
-    ),
-    printcolumn(
-        name = "Cluster",
-        type_ = "string",
-        json_path = ".spec.cluster",
-        description = "FlinCluster of the topic"
-    ),
-    printcolumn(
-        name = "Shards",
-        type_ = "integer",
-        json_path = ".spec.shards",
-        description = "Number of shards"
-    ),
-    printcolumn(
-        name = "Entries",
-        type_ = "integer",
-        json_path = ".status.entries",
-        description = "Entries in all shards"
-    ),
-    printcolumn(
-        name = "Bytes",
-        type_ = "integer",
-        json_path = ".status.bytes",
-        description = "Approximate size of the entries in bytes"
-    ),
-    printcolumn(
-        name = "Lag",
-        type_ = "integer",
-        json_path = ".status.lag",
-        description = "Entries left to read for the slowest group"
-    ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
-    printcolumn(
-        name = "Message",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Ready\")].message",
-        description = "Message of the condition Ready",
-        priority = 1
-    )
+    cel
 )]
 #[x_kube(
     validation = Rule::new("has(self.topic) == has(oldSelf.topic) && (!has(self.topic) || self.topic == oldSelf.topic)")

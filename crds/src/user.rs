@@ -1,5 +1,4 @@
 //! The resource FlinUser.
-#![allow(clippy::duplicated_attributes, reason = "each column that is printed has its own type")]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
@@ -17,38 +16,6 @@ use serde::{Deserialize, Serialize};
     derive = "PartialEq",
     doc = "A user of a FlinCluster, with its rights and a Secret for applications.",
     cel,
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Ready\")].status",
-        description = "Whether the user is as its spec says"
-    ),
-    printcolumn(
-        name = "Cluster",
-        type_ = "string",
-        json_path = ".spec.cluster",
-        description = "FlinCluster of the user"
-    ),
-    printcolumn(
-        name = "Access",
-        type_ = "string",
-        json_path = ".spec.access",
-        description = "Role of the user"
-    ),
-    printcolumn(
-        name = "Secret",
-        type_ = "string",
-        json_path = ".status.secretName",
-        description = "Secret with its credentials"
-    ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
-    printcolumn(
-        name = "Message",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Ready\")].message",
-        description = "Message of the condition Ready",
-        priority = 1
-    ),
     validation = Rule::new("size(self.metadata.name) <= 63")
         .message("the name of a FlinUser may have at most 63 characters, because it becomes a label"),
     validation = Rule::new("!(self.metadata.name in ['default', 'flin-operator', 'flin-metrics'])")

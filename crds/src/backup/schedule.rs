@@ -1,5 +1,4 @@
 //! The resource FlinBackupSchedule.
-#![allow(clippy::duplicated_attributes, reason = "each column that is printed has its own type")]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
@@ -7,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::status::BackupSummary;
 use super::store::{BackupStore, Retention};
+use crate::defaults::number;
 use crate::spec::PodTemplate;
 
 /// Regular backups of a cluster.
@@ -21,44 +21,6 @@ use crate::spec::PodTemplate;
     derive = "PartialEq",
     doc = "Regular backups of a FlinCluster, and an archive of its log.",
     cel,
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Ready\")].status",
-        description = "Whether backups are made and succeed"
-    ),
-    printcolumn(
-        name = "Cluster",
-        type_ = "string",
-        json_path = ".spec.cluster",
-        description = "FlinCluster that is backed up"
-    ),
-    printcolumn(
-        name = "Schedule",
-        type_ = "string",
-        json_path = ".spec.schedule",
-        description = "When backups start"
-    ),
-    printcolumn(
-        name = "Suspend",
-        type_ = "boolean",
-        json_path = ".spec.suspend",
-        description = "Whether backups are suspended"
-    ),
-    printcolumn(
-        name = "Last-Backup",
-        type_ = "date",
-        json_path = ".status.lastBackup.time",
-        description = "Age of the last successful backup"
-    ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
-    printcolumn(
-        name = "Message",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Ready\")].message",
-        description = "Message of the condition Ready",
-        priority = 1
-    ),
     validation = Rule::new("size(self.metadata.name) <= 40")
         .message("the name of a FlinBackupSchedule may have at most 40 characters, because names of Jobs are derived from it")
 )]
@@ -106,13 +68,9 @@ pub struct FlinBackupScheduleSpec {
 #[serde(rename_all = "camelCase")]
 pub struct LogArchive {
     /// How often new writes are copied to the store, in seconds.
-    #[serde(default = "default_interval_seconds")]
+    #[serde(default = "number::<10>")]
     #[schemars(range(min = 1, max = 300))]
     pub interval_seconds: i32,
-}
-
-const fn default_interval_seconds() -> i32 {
-    10
 }
 
 /// The observed state of a schedule.

@@ -1,5 +1,4 @@
 //! The resource FlinBackup.
-#![allow(clippy::duplicated_attributes, reason = "each column that is printed has its own type")]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{CustomResource, KubeSchema};
@@ -21,38 +20,6 @@ use crate::spec::PodTemplate;
     derive = "PartialEq",
     doc = "A full backup of a FlinCluster. Deleting the resource keeps the data in the store.",
     cel,
-    printcolumn(
-        name = "Cluster",
-        type_ = "string",
-        json_path = ".spec.cluster",
-        description = "FlinCluster that is backed up"
-    ),
-    printcolumn(
-        name = "Phase",
-        type_ = "string",
-        json_path = ".status.phase",
-        description = "State of the backup"
-    ),
-    printcolumn(
-        name = "Backup",
-        type_ = "string",
-        json_path = ".status.backup.name",
-        description = "Name in the store"
-    ),
-    printcolumn(
-        name = "Bytes",
-        type_ = "integer",
-        json_path = ".status.backup.storedBytes",
-        description = "Size in the store"
-    ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
-    printcolumn(
-        name = "Message",
-        type_ = "string",
-        json_path = ".status.message",
-        description = "Progress, or the reason of a failure",
-        priority = 1
-    ),
     validation = Rule::new("size(self.metadata.name) <= 54")
         .message("the name of a FlinBackup may have at most 54 characters, because names of Jobs are derived from it")
 )]
@@ -84,13 +51,11 @@ pub struct FlinBackupSpec {
 
 impl FlinBackup {
     /// Its phase.
-    #[must_use]
     pub fn phase(&self) -> TransferPhase {
         self.status.as_ref().map(|status| status.transfer.phase).unwrap_or_default()
     }
 
     /// Whether it has succeeded, has failed or was skipped, which is final.
-    #[must_use]
     pub fn is_finished(&self) -> bool {
         !matches!(self.phase(), TransferPhase::Pending | TransferPhase::Running)
     }

@@ -31,7 +31,6 @@ pub struct TransferStatus {
 
 impl TransferStatus {
     /// A status without progress and result.
-    #[must_use]
     pub fn new(phase: TransferPhase, message: impl Into<String>) -> Self {
         Self { phase, message: message.into(), problem: None, progress: None, backup: None }
     }

@@ -1,8 +1,7 @@
 use std::path::Path;
 use std::{env, fs};
 
-use flin_crds::{FlinCluster, FlinQueue, FlinTopic, chart_template, definitions, manifest};
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use flin_crds::{FlinCluster, chart_template, definitions, manifest};
 use kube::CustomResourceExt;
 use serde::de::DeserializeOwned;
 
@@ -53,7 +52,8 @@ fn conditions_are_a_map_by_type() {
     }
 }
 
-fn columns(definition: &CustomResourceDefinition) -> String {
+fn columns(kind: &str) -> String {
+    let definition = definitions().into_iter().find(|it| it.spec.names.kind == kind).expect(kind);
     let columns = definition.spec.versions[0].additional_printer_columns.iter().flatten();
     columns.map(|column| &*column.name).collect::<Vec<_>>().join(" ")
 }
@@ -62,11 +62,11 @@ fn columns(definition: &CustomResourceDefinition) -> String {
 fn printed_columns_are_these() {
     let of_clusters =
         "Ready Replicas Partitions Phase Scale Version Groups Status Age Lag Message Progress";
-    assert_eq!(columns(&FlinCluster::crd()), of_clusters);
+    assert_eq!(columns("FlinCluster"), of_clusters);
     let of_queues = "Ready Cluster Waiting Leased Delayed Dead Age Message";
-    assert_eq!(columns(&FlinQueue::crd()), of_queues);
+    assert_eq!(columns("FlinQueue"), of_queues);
     let of_topics = "Ready Cluster Shards Entries Bytes Lag Age Message";
-    assert_eq!(columns(&FlinTopic::crd()), of_topics);
+    assert_eq!(columns("FlinTopic"), of_topics);
 }
 
 #[test]
