@@ -1,14 +1,10 @@
 //! Errors in log messages.
 
 use std::error::Error;
+use std::iter::successors;
 
 /// An error with all its causes, in one line.
 pub(crate) fn error_chain(error: &dyn Error) -> String {
-    let mut message = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        message = format!("{message}: {cause}");
-        source = cause.source();
-    }
-    message
+    let causes = successors(error.source(), |&cause| cause.source());
+    causes.fold(error.to_string(), |message, cause| format!("{message}: {cause}"))
 }

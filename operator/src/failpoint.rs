@@ -77,7 +77,6 @@ pub struct Failpoints {
 
 impl Failpoints {
     /// Switches these failpoints on; `memory` is a directory that outlives the process.
-    #[must_use]
     pub fn new(at: Vec<Failpoint>, memory: Option<PathBuf>) -> Self {
         Self { at, memory: memory.unwrap_or_default() }
     }

@@ -1,5 +1,6 @@
 //! The HTTP server of the operator: `/healthz`, `/readyz` and `/metrics`.
 
+use std::future;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -43,22 +44,13 @@ async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
 
 fn router(metrics: Arc<Metrics>, ready: watch::Receiver<bool>) -> Router {
     let readiness = move || {
-        let is_ready = *ready.borrow();
-        async move {
-            if is_ready {
-                (StatusCode::OK, "ready\n")
-            } else {
-                (StatusCode::SERVICE_UNAVAILABLE, "not connected to the API server yet\n")
-            }
-        }
+        future::ready(match *ready.borrow() {
+            true => (StatusCode::OK, "ready\n"),
+            false => (StatusCode::SERVICE_UNAVAILABLE, "not connected to the API server yet\n"),
+        })
     };
-    let exposition = move || {
-        let text = metrics.text();
-        async move {
-            let form = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-            ([(header::CONTENT_TYPE, form)], text)
-        }
-    };
+    let form = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    let exposition = move || future::ready(([(header::CONTENT_TYPE, form)], metrics.text()));
     Router::new()
         .route("/healthz", get(|| async { "alive\n" }))
         .route("/readyz", get(readiness))

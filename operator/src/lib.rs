@@ -38,6 +38,8 @@ pub mod http;
 mod leadership;
 pub mod metrics;
 pub mod nodes;
+mod not_ready;
+mod object_parts;
 pub mod observe;
 pub mod plan;
 pub mod platform;

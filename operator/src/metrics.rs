@@ -20,6 +20,7 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
+use crate::requests::namespace_of;
 use backups::BackupCollector;
 
 /// Upper bounds of the histogram of reconcile durations, in seconds.
@@ -37,7 +38,7 @@ pub struct Metrics {
     writes: Family<Label, Counter>,
     leading: Gauge,
     clusters: Stores<FlinCluster>,
-    queues: QueueCollector,
+    queues: Stores<FlinQueue>,
     pub(crate) backups: BackupCollector,
 }
 
@@ -48,17 +49,13 @@ impl Default for Metrics {
         let durations = Histogram::new(DURATION_BUCKETS);
         let leading = Gauge::default();
         registry.register("reconciles", "Reconcile passes, by outcome", reconciles.clone());
-        registry.register(
-            "reconcile_duration_seconds",
-            "Duration of reconcile passes",
-            durations.clone(),
-        );
+        let help = "Duration of reconcile passes";
+        registry.register("reconcile_duration_seconds", help, durations.clone());
         registry.register("writes", "Writes to the API server, by kind", writes.clone());
         registry.register("leading", "Whether this operator holds the lease", leading.clone());
-        let queues = QueueCollector::default();
+        let (queues, clusters) = (Stores::<FlinQueue>::default(), Stores::<FlinCluster>::default());
         registry.register_collector(Box::new(queues.clone()));
-        let clusters = Stores::default();
-        registry.register_collector(Box::new(ClusterCollector(clusters.clone())));
+        registry.register_collector(Box::new(clusters.clone()));
         let backups = BackupCollector { clusters: clusters.clone(), ..BackupCollector::default() };
         registry.register_collector(Box::new(backups.clone()));
         Self { registry, backups, clusters, reconciles, durations, writes, leading, queues }
@@ -86,7 +83,7 @@ impl Metrics {
             self.clusters.clear();
             self.backups.backups.clear();
             self.backups.schedules.clear();
-            self.queues.0.clear();
+            self.queues.clear();
         }
     }
 
@@ -97,11 +94,10 @@ impl Metrics {
 
     /// Reports the messages of these queues until the lease is lost.
     pub fn report_queues(&self, namespace: Option<String>, queues: Store<FlinQueue>) {
-        self.queues.0.insert(namespace, queues);
+        self.queues.insert(namespace, queues);
     }
 
     /// All metrics in the text format of Prometheus.
-    #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
         encode(&mut text, &self.registry).expect("writing to a String does not fail");
@@ -110,18 +106,15 @@ impl Metrics {
 }
 
 /// Reads the status of each FlinCluster for each scrape, so that a deleted one leaves no series.
-#[derive(Debug)]
-struct ClusterCollector(Stores<FlinCluster>);
-
-impl Collector for ClusterCollector {
+impl Collector for Stores<FlinCluster> {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let help = "Whether a condition of a FlinCluster is true";
         let mut family =
             encoder.encode_descriptor("cluster_condition", help, None, MetricType::Gauge)?;
-        for cluster in self.0.all() {
+        for cluster in self.all() {
             for condition in cluster.status.iter().flat_map(|status| &status.conditions) {
                 let labels = [
-                    ("namespace", cluster.metadata.namespace.as_deref().unwrap_or_default()),
+                    ("namespace", namespace_of(&*cluster)),
                     ("flin_cluster", cluster.metadata.name.as_deref().unwrap_or_default()),
                     ("condition", &condition.type_),
                     ("reason", &condition.reason),
@@ -135,21 +128,17 @@ impl Collector for ClusterCollector {
 }
 
 /// Reads the status of each FlinQueue for each scrape, so that a deleted one leaves no series.
-#[derive(Clone, Debug, Default)]
-struct QueueCollector(Stores<FlinQueue>);
-
-impl Collector for QueueCollector {
+impl Collector for Stores<FlinQueue> {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let queues = self.0.all();
         let help = "Messages of each FlinQueue, by state";
         let mut family =
             encoder.encode_descriptor("queue_messages", help, None, MetricType::Gauge)?;
-        for queue in &queues {
+        for queue in &self.all() {
             let Some(MessagesStatus { ready, leased, delayed, dead }) = current_messages(queue)
             else {
                 continue;
             };
-            let namespace = queue.metadata.namespace.as_deref().unwrap_or_default();
+            let namespace = namespace_of(&**queue);
             let name = queue.metadata.name.as_deref().unwrap_or_default();
             for (state, count) in
                 [("ready", ready), ("leased", leased), ("delayed", delayed), ("dead", dead)]

@@ -84,7 +84,6 @@ impl PodConfig {
     }
 
     /// The revision. It is the same with every version of the operator.
-    #[must_use]
     pub fn revision(&self) -> String {
         let json = serde_json::to_string(self).expect("its map keys are strings");
         hex::encode(&Sha256::digest(json)[..REVISION_BYTES])
@@ -104,7 +103,6 @@ pub struct Origin {
 
 impl Origin {
     /// That of `set`. One that has none yet gets the `volume` of the current spec.
-    #[must_use]
     pub fn of(set: Option<&StatefulSet>, volume: &VolumeTemplate) -> Self {
         let recorded = set
             .and_then(|set| serde_json::from_str(set.annotations().get(ANNOTATION_ORIGIN)?).ok());
@@ -117,7 +115,6 @@ impl Origin {
     }
 
     /// Whether volumes cannot become the `wanted` ones by growing.
-    #[must_use]
     pub fn excludes(&self, wanted: &VolumeTemplate) -> bool {
         self.volume.class != wanted.class || self.volume.bytes() > wanted.bytes()
     }
@@ -135,13 +132,11 @@ pub struct VolumeTemplate {
 
 impl VolumeTemplate {
     /// The size in bytes.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         Quantity::from(self.size.as_str()).units().unwrap_or_default()
     }
 
     /// The template in a StatefulSet.
-    #[must_use]
     pub fn of(set: &StatefulSet) -> Option<Self> {
         let claim = set.spec.volume_claim_templates.as_ref()?.first()?.spec.as_ref()?;
         let size = claim.resources.as_ref()?.requests.as_ref()?.get("storage")?;
@@ -150,7 +145,6 @@ impl VolumeTemplate {
 }
 
 /// The revision of the pod template of a StatefulSet.
-#[must_use]
 pub fn revision(set: &StatefulSet) -> Option<&str> {
     template_annotation(set, names::ANNOTATION_REVISION)
 }
@@ -160,20 +154,17 @@ fn template_annotation<'a>(set: &'a StatefulSet, key: &str) -> Option<&'a str> {
 }
 
 /// The image in the pod template of a StatefulSet.
-#[must_use]
 pub fn image(set: &StatefulSet) -> Option<&str> {
     let mut containers = set.spec.template.spec.as_ref()?.containers.iter();
     containers.find(|container| container.name == names::CONTAINER_NODE)?.image.as_deref()
 }
 
 /// The user id in the pod template of a StatefulSet.
-#[must_use]
 pub fn user_id(set: &StatefulSet) -> Option<i64> {
     set.spec.template.spec.as_ref()?.security_context.as_ref()?.run_as_user
 }
 
 /// The image that the nodes of a StatefulSet have if the spec names none.
-#[must_use]
 pub fn default_image(set: &StatefulSet) -> Option<&str> {
     set.metadata.annotations.as_ref()?.get(ANNOTATION_DEFAULT_IMAGE).map(String::as_str)
 }

@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 
 use flin_crds::names::OPERATOR;
-use kube::Resource;
 use kube::api::{PatchParams, PostParams};
-use kube::core::NamespaceResourceScope;
+use kube::core::{NamespaceResourceScope, ObjectMeta};
+use kube::{Api, Client, Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -34,6 +34,20 @@ pub(crate) fn kind_of<K: Resource<DynamicType = ()>>() -> &'static str {
         std::borrow::Cow::Borrowed(kind) => kind,
         std::borrow::Cow::Owned(_) => "object",
     }
+}
+
+/// The namespace of an object.
+pub(crate) fn namespace_of(object: &impl Resource) -> &str {
+    object.meta().namespace.as_deref().unwrap_or_default()
+}
+
+/// The API for objects in the namespace of `object`.
+pub(crate) fn api_of<K: Namespaced>(client: &Client, object: &ObjectMeta) -> Api<K> {
+    Api::namespaced(client.clone(), object.namespace.as_deref().unwrap_or_default())
+}
+
+pub(crate) fn is_owned_by(object: &impl Resource, owner: &impl Resource) -> bool {
+    object.owner_references().iter().any(|found| Some(&found.uid) == owner.meta().uid.as_ref())
 }
 
 /// The words of the API server if it found an object invalid, or admission did not let it pass. A

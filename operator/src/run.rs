@@ -49,12 +49,8 @@ pub async fn run(settings: Settings) -> anyhow::Result<()> {
     let metrics = Arc::new(Metrics::default());
     let (set_ready, ready) = watch::channel(false);
     let mut servers = JoinSet::new();
-    servers.spawn(http::serve(
-        settings.http_address,
-        Arc::clone(&metrics),
-        ready,
-        stop_http.clone(),
-    ));
+    let address = settings.http_address;
+    servers.spawn(http::serve(address, Arc::clone(&metrics), ready, stop_http.clone()));
 
     let client = Client::try_default().await.context("configure the client of the API server")?;
     let server = client.apiserver_version().await.context("connect to the API server")?;
@@ -126,12 +122,8 @@ async fn run_controllers(context: &Arc<Context>, options: &ControllerOptions) {
 /// affected.
 async fn restart_when_ended<F: Future<Output = ()>>(controller: &'static str, run: impl Fn() -> F) {
     loop {
-        let ended = AssertUnwindSafe(run()).catch_unwind().await;
-        error!(
-            controller,
-            panicked = ended.is_err(),
-            "controller ended unexpectedly, starting it again"
-        );
+        let panicked = AssertUnwindSafe(run()).catch_unwind().await.is_err();
+        error!(controller, panicked, "controller ended unexpectedly, starting it again");
         sleep(RESTART_AFTER).await;
     }
 }

@@ -11,7 +11,7 @@ use kube::{Api, Client, ResourceExt};
 use tracing::info;
 
 use crate::metrics::Metrics;
-use crate::requests::post_params;
+use crate::requests::{api_of, post_params};
 
 /// The number of random bytes in a password.
 const PASSWORD_BYTES: usize = 32;
@@ -43,7 +43,7 @@ impl ManagedSecret {
     /// Reads the Secret that has this metadata or will get it.
     pub(crate) async fn read(client: &Client, metadata: ObjectMeta) -> Result<Self, Error> {
         let name = metadata.name.clone().unwrap_or_default();
-        match api(client, &metadata).get_opt(&name).await {
+        match api_of(client, &metadata).get_opt(&name).await {
             Ok(stored) => Self::observed(client, metadata, stored),
             Err(source) => Err(Error::Request(name, Box::new(source))),
         }
@@ -69,7 +69,7 @@ impl ManagedSecret {
         if !stored.as_ref().is_none_or(is_ours) {
             return Err(Error::NotOurs(metadata.name.unwrap_or_default()));
         }
-        Ok(Self { api: api(client, &metadata), metadata, more_labels: BTreeMap::new(), stored })
+        Ok(Self { api: api_of(client, &metadata), metadata, more_labels: BTreeMap::new(), stored })
     }
 
     /// Lets the next write add these labels.
@@ -102,10 +102,6 @@ impl ManagedSecret {
         info!(%name, namespace = secret.namespace(), "wrote the Secret");
         Ok(())
     }
-}
-
-fn api(client: &Client, metadata: &ObjectMeta) -> Api<Secret> {
-    Api::namespaced(client.clone(), metadata.namespace.as_deref().unwrap_or_default())
 }
 
 /// The value of a key without line breaks at its end; `None` if it is missing, empty or not text.

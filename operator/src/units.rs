@@ -1,14 +1,33 @@
-//! Numbers of replicas and bytes in messages, formatted as the `flin` command formats them.
+//! Numbers and lists in a status. Replicas and bytes are formatted as the `flin` command formats them.
 
-use std::borrow::Cow;
+use std::borrow::Borrow;
+
+/// The number of names of a list that a message has.
+const NAMES_MAX: usize = 5;
+
+/// A count as Kubernetes stores it.
+pub(crate) fn as_i32(count: impl TryInto<i32>) -> i32 {
+    count.try_into().unwrap_or(i32::MAX)
+}
+
+/// A large count as Kubernetes stores it.
+pub(crate) fn as_i64(count: u64) -> i64 {
+    count.try_into().unwrap_or(i64::MAX)
+}
+
+/// The first names of a list, for a message.
+pub(crate) fn join_names(names: &[impl Borrow<str>]) -> String {
+    let first = names[..names.len().min(NAMES_MAX)].join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => first,
+        others => format!("{first} and {others} more"),
+    }
+}
 
 /// `65 replicas (1.0 GiB)`; without the bytes if they are 0 or unknown.
 pub(crate) fn replicas(count: u64, bytes: u64) -> String {
     let ending = if count == 1 { "" } else { "s" };
-    let size = match bytes {
-        0 => Cow::Borrowed(""),
-        bytes => Cow::Owned(format!(" ({})", self::bytes(bytes))),
-    };
+    let size = if bytes == 0 { String::new() } else { format!(" ({})", self::bytes(bytes)) };
     format!("{count} replica{ending}{size}")
 }
 

@@ -1,12 +1,11 @@
 //! Validates a FlinCluster. The API server has checked it against the schema; the rules that the
 //! operator relies on are checked again, because a FlinCluster may be older than its schema.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use flin_crds::{
-    Auth, Bootstrap, BootstrapPhase, ExternalAccess, FlinCluster, FlinClusterStatus, Quantity,
-    Rebalance, RetainPolicy, RolloutStatus, ScaleStatus, Service, Tls, Upgrade, UpgradeStatus,
-    names, reason,
+    Auth, Bootstrap, BootstrapPhase, FlinCluster, FlinClusterSpec, FlinClusterStatus, Maintenance,
+    Quantity, Rebalance, RolloutStatus, ScaleStatus, Tls, UpgradeStatus, names, reason,
 };
 use flin_proto::admin::RebalanceSettings;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -38,6 +37,10 @@ pub struct ValidatedCluster {
     pub namespace: String,
     /// The owner reference of the objects that are created for it.
     pub owner: OwnerReference,
+    /// The spec, for the fields that need no conversion.
+    pub spec: FlinClusterSpec,
+    /// The settings of the operator.
+    pub defaults: Defaults,
     /// `spec.replicas`: the number of nodes.
     pub replicas: u32,
     /// `spec.replicationFactor`: the number of replicas of each partition.
@@ -48,54 +51,22 @@ pub struct ValidatedCluster {
     pub raft_groups: Option<u32>,
     /// The parts of the spec that the pod template is built from.
     pub pod_config: PodConfig,
-    /// Whether the spec names an image.
-    pub names_image: bool,
-    /// The image of a new cluster if the spec names none.
-    pub default_image: String,
     /// The template of the volume claims.
     pub volume: VolumeTemplate,
     /// `spec.rebalance`.
     pub rebalance: RebalanceSettings,
-    /// `spec.upgrade`.
-    pub upgrade: Upgrade,
-    /// `spec.service`: the Service for clients.
-    pub service: Service,
-    /// `spec.externalAccess`.
-    pub external_access: Option<ExternalAccess>,
     /// The hosts of the external addresses in the status.
     pub external_hosts: BTreeSet<String>,
-    /// `spec.storage.retain`.
-    pub retain: RetainPolicy,
-    /// `spec.storage.onScaleDown`.
-    pub on_scale_down: RetainPolicy,
     /// The Secret with the passwords.
     pub passwords: PasswordSource,
     /// `spec.tls`.
     pub tls: Tls,
-    /// `spec.metrics.authentication`.
-    pub metrics_authentication: Option<bool>,
-    /// `spec.adopt`.
-    pub adopt: bool,
-    /// `spec.paused`.
-    pub paused: bool,
-    /// `spec.hibernated`.
-    pub hibernated: bool,
-    /// `spec.maintenance.node`.
-    pub maintenance: Option<String>,
-    /// `spec.deletionProtection`.
-    pub deletion_protection: bool,
-    /// What its pods have to fit.
-    pub platform: Platform,
     /// The cluster id in the annotation of the FlinCluster.
     pub annotated_id: Option<String>,
     /// `status.bootstrap`.
     pub bootstrap: Option<Bootstrap>,
     /// The changes that are in progress according to the status.
     pub recorded: RecordedProgress,
-    /// The DNS domain of the Kubernetes cluster.
-    pub cluster_domain: String,
-    /// `spec.labels`.
-    pub labels: BTreeMap<String, String>,
     /// The spec as JSON, for `status.lastValidSpec`.
     pub spec_json: String,
     /// Why this is the last valid spec, and not the current one.
@@ -104,15 +75,19 @@ pub struct ValidatedCluster {
 
 impl ValidatedCluster {
     /// Whether the status records the cluster as formed.
-    #[must_use]
     pub fn is_formed(&self) -> bool {
         self.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.phase == BootstrapPhase::Formed)
     }
 
+    /// The DNS name of the headless Service, with the domain of the Kubernetes cluster.
+    pub fn nodes_host(&self) -> String {
+        let service = names::service_host(&names::headless_service(&self.name), &self.namespace);
+        format!("{service}.{}", self.defaults.cluster_domain.trim_end_matches('.'))
+    }
+
     /// Whether this FlinCluster may take over the volumes and objects of the cluster with this id.
-    #[must_use]
     pub fn may_adopt(&self, cluster_id: Option<&str>) -> bool {
-        self.adopt || (cluster_id.is_some() && cluster_id == self.annotated_id.as_deref())
+        self.spec.adopt || (cluster_id.is_some() && cluster_id == self.annotated_id.as_deref())
     }
 }
 
@@ -139,15 +114,13 @@ pub struct RecordedProgress {
 
 impl RecordedProgress {
     fn of(status: &FlinClusterStatus) -> Self {
+        let has_reason = |reason| status.conditions.iter().any(|one| one.reason == reason);
         Self {
             replicas: u32::try_from(status.replicas).unwrap_or_default(),
             scale: status.scale.clone().unwrap_or_default(),
             rollout: status.rollout.clone().unwrap_or_default(),
-            was_refused: status
-                .conditions
-                .iter()
-                .any(|one| one.reason == reason::REFUSED_BY_KUBERNETES),
-            was_pod_refused: status.conditions.iter().any(|one| one.reason == reason::POD_REFUSED),
+            was_refused: has_reason(reason::REFUSED_BY_KUBERNETES),
+            was_pod_refused: has_reason(reason::POD_REFUSED),
             maintenance: status.node_in_maintenance.clone(),
             upgrade: status.upgrade.clone().unwrap_or_default(),
             version: status.version.clone(),
@@ -166,7 +139,6 @@ pub enum PasswordSource {
 
 impl PasswordSource {
     /// The source for a cluster with this `spec.auth`.
-    #[must_use]
     pub fn of(cluster: &str, auth: Option<&Auth>) -> Self {
         match auth {
             Some(Auth { secret_name }) => Self::Given(secret_name.clone()),
@@ -175,7 +147,6 @@ impl PasswordSource {
     }
 
     /// The name of the Secret.
-    #[must_use]
     pub fn secret_name(&self) -> &str {
         match self {
             Self::Generated(name) | Self::Given(name) => name,
@@ -185,51 +156,8 @@ impl PasswordSource {
 
 /// Why a FlinCluster is invalid. The message is shown in its status.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum InvalidSpec {
-    /// The object has no name, namespace or uid.
-    #[error("the FlinCluster has no {0}")]
-    MissingMetadata(&'static str),
-    /// A number is out of its range.
-    #[error("{field} is {value}, which is not between {min} and {max}")]
-    OutOfRange {
-        /// The field.
-        field: &'static str,
-        /// Its value.
-        value: i32,
-        /// The lowest allowed value.
-        min: u32,
-        /// The highest allowed value.
-        max: u32,
-    },
-    /// Another number of replicas than 1, 3 or 5.
-    #[error("replicationFactor is {0}, which is not 1, 3 or 5")]
-    ReplicationFactor(i32),
-    /// A text that is not a Kubernetes quantity.
-    #[error("{field} is {value:?}, which is not a quantity such as 1Gi")]
-    NotAQuantity {
-        /// The field.
-        field: &'static str,
-        /// Its value.
-        value: String,
-    },
-    /// A setting with which no node would start.
-    #[error("config: {0}")]
-    Config(#[from] flin_settings::Refused),
-    /// A field of `podTemplate` is unknown, malformed or protected.
-    #[error("{0}")]
-    PodTemplate(String),
-    /// The node to maintain does not exist.
-    #[error("maintenance.node is {0:?}, which is not the name of a pod of this cluster")]
-    UnknownNode(String),
-    /// Fewer nodes than replicas of each partition.
-    #[error("replicas is {replicas}, which is less than replicationFactor {replication_factor}")]
-    TooFewReplicas {
-        /// The number of nodes.
-        replicas: u32,
-        /// The number of replicas of each partition.
-        replication_factor: u32,
-    },
-}
+#[error("{0}")]
+pub struct InvalidSpec(String);
 
 /// Validates a FlinCluster.
 ///
@@ -240,37 +168,39 @@ pub fn validate(
     defaults: &Defaults,
 ) -> Result<ValidatedCluster, InvalidSpec> {
     let spec = &cluster.spec;
-    let name = cluster.metadata.name.clone().ok_or(InvalidSpec::MissingMetadata("name"))?;
-    let namespace =
-        cluster.metadata.namespace.clone().ok_or(InvalidSpec::MissingMetadata("namespace"))?;
-    let owner = cluster.controller_owner_ref(&()).ok_or(InvalidSpec::MissingMetadata("uid"))?;
+    let missing = |field| InvalidSpec(format!("the FlinCluster has no {field}"));
+    let name = cluster.metadata.name.clone().ok_or_else(|| missing("name"))?;
+    let namespace = cluster.namespace().ok_or_else(|| missing("namespace"))?;
+    let owner = cluster.controller_owner_ref(&()).ok_or_else(|| missing("uid"))?;
 
     let replicas = in_range("replicas", spec.replicas, 1, 100)?;
     let partitions = in_range("partitions", spec.partitions, 1, 1024)?;
     let raft_groups =
         spec.raft_groups.map(|count| in_range("raftGroups", count, 1, partitions)).transpose()?;
-    let replication_factor = match spec.replication_factor {
-        1 => 1,
-        3 => 3,
-        5 => 5,
-        other => return Err(InvalidSpec::ReplicationFactor(other)),
-    };
-    if replicas < replication_factor {
-        return Err(InvalidSpec::TooFewReplicas { replicas, replication_factor });
+    let factor = spec.replication_factor;
+    if ![1, 3, 5].contains(&factor) {
+        return Err(InvalidSpec(format!("replicationFactor is {factor}, which is not 1, 3 or 5")));
+    }
+    if spec.replicas < factor {
+        let message =
+            format!("replicas is {replicas}, which is less than replicationFactor {factor}");
+        return Err(InvalidSpec(message));
     }
 
     let finalize_after = spec.upgrade.finalize_after_seconds;
     in_range("upgrade.finalizeAfterSeconds", finalize_after, 0, 31_536_000)?;
 
     let text_of = |key| spec.config.get(key).map(ToString::to_string);
-    flin_settings::check_spec(|setting| text_of(setting.key))?;
+    flin_settings::check_spec(|setting| text_of(setting.key))
+        .map_err(|refused| InvalidSpec(format!("config: {refused}")))?;
 
     let passwords = PasswordSource::of(&name, spec.auth.as_ref());
-    let maintenance = spec.maintenance.as_ref().map(|maintenance| maintenance.node.clone());
-    if let Some(node) = &maintenance
+    if let Some(Maintenance { node }) = &spec.maintenance
         && names::pod_ordinal(&name, node).is_none_or(|ordinal| ordinal >= replicas)
     {
-        return Err(InvalidSpec::UnknownNode(node.clone()));
+        let message =
+            format!("maintenance.node is {node:?}, which is not the name of a pod of this cluster");
+        return Err(InvalidSpec(message));
     }
     let pod_patch = spec.pod_template.as_ref().map_or(Ok(None), PodPatch::parse);
     let pod_config = PodConfig {
@@ -279,7 +209,7 @@ pub fn validate(
         config: spec.config.clone(),
         scheduling: spec.scheduling.clone(),
         http_auth: false,
-        pod_template: pod_patch.map_err(InvalidSpec::PodTemplate)?,
+        pod_template: pod_patch.map_err(InvalidSpec)?,
         restarted_at: spec.restarted_at.clone(),
         rollout_restarted_at: None,
     };
@@ -287,38 +217,24 @@ pub fn validate(
         name,
         namespace,
         owner,
+        spec: spec.clone(),
+        defaults: defaults.clone(),
         replicas,
-        replication_factor,
+        replication_factor: factor.unsigned_abs(),
         partitions,
         raft_groups,
         pod_config,
-        names_image: spec.image.is_some(),
-        default_image: defaults.node_image.clone(),
         volume: VolumeTemplate {
             size: spec.storage.size.clone(),
             class: spec.storage.storage_class_name.clone(),
         },
         rebalance: rebalance(&spec.rebalance)?,
-        upgrade: spec.upgrade.clone(),
-        service: spec.service.clone(),
-        external_access: spec.external_access.clone(),
         external_hosts: cluster.external_hosts(),
-        retain: spec.storage.retain,
-        on_scale_down: spec.storage.on_scale_down,
         passwords,
         tls: spec.tls.clone().unwrap_or_default(),
-        metrics_authentication: spec.metrics.as_ref().map(|metrics| metrics.authentication),
-        adopt: spec.adopt,
-        paused: spec.paused,
-        hibernated: spec.hibernated,
-        maintenance,
-        deletion_protection: spec.deletion_protection,
-        platform: defaults.platform,
         annotated_id: cluster.annotations().get(names::ANNOTATION_CLUSTER_ID).cloned(),
         bootstrap: cluster.status.as_ref().and_then(|status| status.bootstrap.clone()),
         recorded: cluster.status.as_ref().map(RecordedProgress::of).unwrap_or_default(),
-        cluster_domain: defaults.cluster_domain.clone(),
-        labels: spec.labels.clone(),
         spec_json: json!(spec).to_string(),
         rejection: None,
     })
@@ -329,7 +245,6 @@ pub fn validate(
 ///
 /// What protects data or stops the operator is taken from the current spec: the next step of a user
 /// who sets `storage.retain` may be the deletion.
-#[must_use]
 pub fn last_valid(
     cluster: &FlinCluster,
     defaults: &Defaults,
@@ -337,15 +252,13 @@ pub fn last_valid(
 ) -> Option<ValidatedCluster> {
     let recorded = cluster.status.as_ref()?.last_valid_spec.as_ref()?;
     let earlier = FlinCluster { spec: serde_json::from_str(recorded).ok()?, ..cluster.clone() };
-    let spec = &cluster.spec;
-    let validated = ValidatedCluster {
-        paused: spec.paused,
-        deletion_protection: spec.deletion_protection,
-        retain: spec.storage.retain,
-        on_scale_down: spec.storage.on_scale_down,
-        rejection: Some(rejection),
-        ..validate(&earlier, defaults).ok()?
-    };
+    let mut validated =
+        ValidatedCluster { rejection: Some(rejection), ..validate(&earlier, defaults).ok()? };
+    let (spec, current) = (&mut validated.spec, &cluster.spec);
+    spec.paused = current.paused;
+    spec.deletion_protection = current.deletion_protection;
+    spec.storage.retain = current.storage.retain;
+    spec.storage.on_scale_down = current.storage.on_scale_down;
     validated.is_formed().then_some(validated)
 }
 
@@ -353,9 +266,9 @@ fn rebalance(wanted: &Rebalance) -> Result<RebalanceSettings, InvalidSpec> {
     let field = "rebalance.bytesPerSecond";
     let bytes_per_second = match &wanted.bytes_per_second {
         None => 0,
-        Some(pace) => Quantity::from(pace.as_str())
-            .units()
-            .ok_or_else(|| InvalidSpec::NotAQuantity { field, value: pace.clone() })?,
+        Some(pace) => Quantity::from(pace.as_str()).units().ok_or_else(|| {
+            InvalidSpec(format!("{field} is {pace:?}, which is not a quantity such as 1Gi"))
+        })?,
     };
     let replace_after =
         in_range("rebalance.replaceAfterSeconds", wanted.replace_after_seconds, 0, 31_536_000)?;
@@ -367,9 +280,8 @@ fn rebalance(wanted: &Rebalance) -> Result<RebalanceSettings, InvalidSpec> {
     })
 }
 
-fn in_range(field: &'static str, value: i32, min: u32, max: u32) -> Result<u32, InvalidSpec> {
-    u32::try_from(value)
-        .ok()
-        .filter(|value| (min..=max).contains(value))
-        .ok_or(InvalidSpec::OutOfRange { field, value, min, max })
+fn in_range(field: &str, value: i32, min: u32, max: u32) -> Result<u32, InvalidSpec> {
+    let invalid =
+        || InvalidSpec(format!("{field} is {value}, which is not between {min} and {max}"));
+    u32::try_from(value).ok().filter(|value| (min..=max).contains(value)).ok_or_else(invalid)
 }

@@ -7,12 +7,12 @@ use kube::core::ObjectMeta;
 use serde_json::{Value, json};
 use tracing::info;
 
-use super::{Applier, Error};
-use crate::requests::{Namespaced, kind_of, patch_params, post_params};
+use super::{Applier, Error, Result};
+use crate::requests::{Namespaced, api_of, kind_of, patch_params, post_params};
 
 impl Applier<'_> {
     /// Creates an object unless it exists.
-    pub(crate) async fn create_missing<K: Namespaced>(&self, object: &K) -> Result<(), Error> {
+    pub(crate) async fn create_missing<K: Namespaced>(&self, object: &K) -> Result<()> {
         let (api, name) = self.locate::<K>(object.meta());
         let result = api.create(&post_params(), object).await;
         self.finish::<K>("create", name, result.map(drop))
@@ -23,7 +23,7 @@ impl Applier<'_> {
         &self,
         object: &ObjectMeta,
         mut patch: Value,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let (api, name) = self.locate::<K>(object);
         patch["metadata"]["uid"] = json!(object.uid);
         let result = api.patch(&name, &patch_params(), &Patch::Merge(patch)).await;
@@ -31,10 +31,7 @@ impl Applier<'_> {
     }
 
     /// Deletes an object, unless it is being deleted.
-    pub(crate) async fn delete_observed<K: Namespaced>(
-        &self,
-        object: &ObjectMeta,
-    ) -> Result<(), Error> {
+    pub(crate) async fn delete_observed<K: Namespaced>(&self, object: &ObjectMeta) -> Result<()> {
         if object.deletion_timestamp.is_some() {
             return Ok(());
         }
@@ -44,9 +41,8 @@ impl Applier<'_> {
         self.finish::<K>("delete", name, result.map(drop))
     }
 
-    fn locate<K: Namespaced>(&self, object: &ObjectMeta) -> (Api<K>, String) {
-        let namespace = object.namespace.as_deref().unwrap_or_default();
-        (Api::namespaced(self.client.clone(), namespace), object.name.clone().unwrap_or_default())
+    pub(super) fn locate<K: Namespaced>(&self, object: &ObjectMeta) -> (Api<K>, String) {
+        (api_of(self.client, object), object.name.clone().unwrap_or_default())
     }
 
     /// Counts a write. It is no error if somebody else came first: the next pass sees the result.
@@ -55,26 +51,20 @@ impl Applier<'_> {
         verb: &str,
         name: String,
         result: kube::Result<()>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let kind = kind_of::<K>();
         match result {
             Ok(()) => {
                 self.metrics.count_write(kind);
                 info!(kind, %name, verb, "written");
-                Ok(())
             }
             Err(kube::Error::Api(status))
-                if status.is_not_found() || status.is_conflict() || status.is_already_exists() =>
-            {
-                Ok(())
-            }
+                if status.is_not_found() || status.is_conflict() || status.is_already_exists() => {}
             // A patch has met a later object with the name.
             Err(kube::Error::Api(status))
-                if status.is_invalid() && status.message.contains("metadata.uid") =>
-            {
-                Ok(())
-            }
-            Err(source) => Err(Error::Write { kind, name, source: Box::new(source) }),
+                if status.is_invalid() && status.message.contains("metadata.uid") => {}
+            Err(source) => return Err(Error::write::<K>(name, source)),
         }
+        Ok(())
     }
 }

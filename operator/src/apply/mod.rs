@@ -8,16 +8,19 @@ mod normalization;
 pub use normalization::NormalizationCache;
 
 use k8s_openapi::api::core::v1::{Secret, Service};
+use kube::Client;
 use kube::api::{Patch, PatchParams};
-use kube::{Api, Client};
 use tracing::info;
 
 use crate::desired::{DesiredObjects, SerializeError};
 use crate::metrics::Metrics;
 use crate::observe::Observed;
-use crate::requests::{Namespaced, kind_of, post_params, refusal};
+use crate::requests::{Namespaced, kind_of, namespace_of, post_params, refusal};
 
 use flin_crds::names::OPERATOR;
+
+/// The result of a write.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Why an object was not written.
 #[derive(Debug, thiserror::Error)]
@@ -38,8 +41,11 @@ pub enum Error {
 }
 
 impl Error {
+    fn write<K: Namespaced>(name: String, source: kube::Error) -> Self {
+        Self::Write { kind: kind_of::<K>(), name, source: Box::new(source) }
+    }
+
     /// The words of the API server, if it has refused the write.
-    #[must_use]
     pub fn refusal(&self) -> Option<String> {
         let Self::Write { source, .. } = self else { return None };
         refusal(source)
@@ -64,11 +70,7 @@ impl Applier<'_> {
     ///
     /// # Errors
     /// [`Error`], for the first object that could not be written; the ones before it were.
-    pub async fn apply_all(
-        &self,
-        desired: &DesiredObjects,
-        observed: &Observed,
-    ) -> Result<usize, Error> {
+    pub async fn apply_all(&self, desired: &DesiredObjects, observed: &Observed) -> Result<usize> {
         let writes = [
             self.apply(&desired.service_account, observed.service_account.as_ref()).await?,
             self.apply(&desired.bootstrap_config, observed.bootstrap_config.as_ref()).await?,
@@ -81,21 +83,13 @@ impl Applier<'_> {
                 None => false,
             },
         ];
-        let external = self.apply_external_services(desired, observed).await?;
-        Ok(external + writes.into_iter().filter(|written| *written).count())
-    }
+        let mut writes = writes.into_iter().filter(|written| *written).count();
 
-    async fn apply_external_services(
-        &self,
-        desired: &DesiredObjects,
-        observed: &Observed,
-    ) -> Result<usize, Error> {
         let (desired, observed) = (&desired.external_services, &observed.external_services);
         let surplus = observed.iter().filter(|(ordinal, _)| !desired.contains_key(ordinal));
         for (_, service) in surplus.filter(|_| !self.is_dry_run) {
             self.delete_observed::<Service>(&service.metadata).await?;
         }
-        let mut writes = 0;
         for (ordinal, service) in desired {
             writes += usize::from(self.apply(service, observed.get(ordinal)).await?);
         }
@@ -106,18 +100,14 @@ impl Applier<'_> {
     ///
     /// # Errors
     /// [`Error::Write`] if the request fails.
-    pub async fn create_secret(&self, secret: &Secret) -> Result<(), Error> {
-        let name = secret.metadata.name.clone().unwrap_or_default();
-        let namespace = secret.metadata.namespace.as_deref().unwrap_or_default();
-        let api = Api::<Secret>::namespaced(self.client.clone(), namespace);
+    pub async fn create_secret(&self, secret: &Secret) -> Result<()> {
+        let (api, name) = self.locate::<Secret>(&secret.metadata);
         match api.create(&post_params(), secret).await {
             Ok(_) => self.metrics.count_write("Secret"),
             Err(kube::Error::Api(status)) if status.is_already_exists() => {}
-            Err(source) => {
-                return Err(Error::Write { kind: "Secret", name, source: Box::new(source) });
-            }
+            Err(source) => return Err(Error::write::<Secret>(name, source)),
         }
-        info!(%name, namespace, "created the Secret with random passwords");
+        info!(%name, namespace = namespace_of(secret), "created the Secret with random passwords");
         Ok(())
     }
 
@@ -126,9 +116,9 @@ impl Applier<'_> {
         &self,
         desired: &K,
         observed: Option<&K>,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool> {
         let kind = kind_of::<K>();
-        let name = desired.meta().name.clone().unwrap_or_default();
+        let (api, name) = self.locate::<K>(desired.meta());
         let namespace = desired.meta().namespace.clone().unwrap_or_default();
         let desired_json = drift::DesiredJson::new(desired)?;
         let key = normalization::Key { kind, namespace: namespace.clone(), name: name.clone() };
@@ -140,13 +130,10 @@ impl Applier<'_> {
                 return Ok(false);
             }
         }
-        let api = Api::<K>::namespaced(self.client.clone(), &namespace);
         let parameters =
             PatchParams { dry_run: self.is_dry_run, ..PatchParams::apply(OPERATOR).force() };
-        let stored =
-            api.patch(&name, &parameters, &Patch::Apply(&desired_json.json)).await.map_err(
-                |source| Error::Write { kind, name: name.clone(), source: Box::new(source) },
-            )?;
+        let stored = api.patch(&name, &parameters, &Patch::Apply(&desired_json.json)).await;
+        let stored = stored.map_err(|source| Error::write::<K>(name.clone(), source))?;
         if self.is_dry_run {
             return Ok(false);
         }

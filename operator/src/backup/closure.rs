@@ -1,7 +1,7 @@
 //! Keeps clients away from a new cluster until it has its first data.
 
-use super::pod::labels;
 use crate::desired::DesiredObjects;
+use crate::object_parts::string_map;
 use crate::observe::Observed;
 
 const LABEL: &str = "app.kubernetes.io/component";
@@ -19,7 +19,7 @@ impl Closure {
         let optional = objects.external_services.values_mut().chain(&mut objects.leader_service);
         for service in optional.chain([&mut objects.client_service]) {
             let selector = service.spec.get_or_insert_default().selector.get_or_insert_default();
-            selector.extend(labels([(LABEL, self.0)]));
+            selector.extend(string_map([(LABEL, self.0)]));
         }
     }
 

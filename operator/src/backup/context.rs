@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use flin_crds::{FlinCluster, Phase, names};
 use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::core::object::HasStatus;
 
 use super::pod::{FEATURE_LEVEL_MIN, PodBuilder};
 use crate::apply::Applier;
 use crate::observe::read;
-use crate::reconcile::{self, Error, Failures, publish, replace_status};
-use crate::requests::{Namespaced, kind_of};
+use crate::reconcile::{self, Failures, Result, publish, replace_status};
+use crate::requests::Namespaced;
 use crate::status::ClusterEvent;
 
 /// What the passes over one kind share.
@@ -20,7 +21,6 @@ pub struct Context {
 
 impl Context {
     /// The context of a controller that has just started.
-    #[must_use]
     pub fn new(operator: &Arc<reconcile::Context>) -> Arc<Self> {
         Arc::new(Self { operator: Arc::clone(operator), failures: Failures::default() })
     }
@@ -29,14 +29,16 @@ impl Context {
         self.operator.applier()
     }
 
-    pub(super) async fn write_status<K: Namespaced>(&self, object: K) -> Result<(), Error> {
-        replace_status(&self.operator.client, object).await?;
-        self.operator.metrics.count_write(kind_of::<K>());
-        Ok(())
+    pub(super) async fn write_status<K>(&self, object: &K, status: K::Status) -> Result<()>
+    where
+        K: Namespaced + HasStatus,
+    {
+        let operator = &self.operator;
+        replace_status(&operator.client, &operator.metrics, object, status).await.map(drop)
     }
 
     pub(super) async fn warn(&self, object: &impl Namespaced, reason: &str, message: &str) {
-        publish(&self.operator, object, ClusterEvent::problem(reason, message)).await;
+        publish(&self.operator, object, ClusterEvent::warning(reason, message)).await;
     }
 
     /// The builder of pods for a cluster, or why the cluster cannot be backed up.
@@ -44,7 +46,7 @@ impl Context {
         &self,
         namespace: &str,
         name: &str,
-    ) -> Result<Result<PodBuilder, String>, Error> {
+    ) -> Result<Result<PodBuilder, String>> {
         let at = (&self.operator.client, namespace);
         let cluster = read::<FlinCluster>(at, name.to_owned()).await?;
         let nodes = read::<StatefulSet>(at, names::statefulset(name)).await?;

@@ -11,7 +11,7 @@ use kube::runtime::controller::{Action, Controller};
 use super::context::Context;
 use super::{schedule, single};
 use crate::controller::{ControllerOptions, watch_managed};
-use crate::reconcile::{self, Error, run_with_deadline};
+use crate::reconcile::{self, Result, run_with_deadline};
 use crate::requests::Namespaced;
 
 /// Runs the controller of FlinBackups until the future is dropped.
@@ -39,7 +39,7 @@ async fn run<K, F>(
     pass: fn(Arc<K>, Arc<Context>, Timestamp) -> F,
 ) where
     K: Namespaced + Send + Sync + 'static,
-    F: Future<Output = Result<Action, Error>> + Send + 'static,
+    F: Future<Output = Result<Action>> + Send + 'static,
 {
     let context = Context::new(operator);
     let reconcile = move |object: Arc<K>, context: Arc<Context>| async move {

@@ -2,13 +2,13 @@
 
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy};
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::{Client, Resource, ResourceExt};
 
 use super::fingerprint::ANNOTATION_FINGERPRINT;
 use super::output;
-use super::pod::{LABEL_TASK, PodBuilder, Task, labels, task_metadata};
+use super::pod::{LABEL_TASK, PodBuilder, Task, task_metadata};
 use crate::apply;
+use crate::object_parts::{label_selector, string_map};
 
 /// A Deployment whose one pod does `task` with the settings that have this `fingerprint`.
 pub(super) fn deployment(
@@ -16,12 +16,12 @@ pub(super) fn deployment(
     pods: &PodBuilder,
     task: Task<'_>,
     fingerprint: &str,
-) -> Result<Deployment, apply::Error> {
+) -> apply::Result<Deployment> {
     let name = task.name;
     let mut template = pods.build(task)?;
     // A process reads its Secrets once, so a change of them has to replace the pod.
     let annotations = template.metadata.get_or_insert_default().annotations.get_or_insert_default();
-    annotations.extend(labels([(ANNOTATION_FINGERPRINT, fingerprint)]));
+    annotations.extend(string_map([(ANNOTATION_FINGERPRINT, fingerprint)]));
     let spec = DeploymentSpec {
         replicas: Some(1),
         // An archive has one writer.
@@ -29,10 +29,7 @@ pub(super) fn deployment(
             type_: Some("Recreate".to_owned()),
             rolling_update: None,
         }),
-        selector: LabelSelector {
-            match_labels: Some(labels([(LABEL_TASK, name)])),
-            ..Default::default()
-        },
+        selector: label_selector(string_map([(LABEL_TASK, name)])),
         template,
         ..DeploymentSpec::default()
     };

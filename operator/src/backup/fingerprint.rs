@@ -12,7 +12,8 @@ use ring::hmac;
 use serde_json::{Value, json};
 
 use crate::backup::pod::{KEY_PASSPHRASE, KEYS_S3};
-use crate::observe::{Error, read};
+use crate::observe::{Result, Source, read};
+use crate::requests::namespace_of;
 use crate::secrets::text;
 
 /// The annotation of a backup or a pod, with the fingerprint of its settings.
@@ -25,9 +26,8 @@ pub(super) async fn fingerprint(
     client: &Client,
     cluster: &FlinCluster,
     store: &BackupStore,
-) -> Result<Option<String>, Error> {
-    let namespace = cluster.namespace().unwrap_or_default();
-    let at = (client, namespace.as_str());
+) -> Result<Option<String>> {
+    let at = (client, namespace_of(cluster));
     let internal = read::<Secret>(at, names::internal_secret(&cluster.name_any())).await?;
     let Some(key) = internal.as_ref().and_then(|one| text(one, names::SECRET_OPERATOR_PASSWORD))
     else {
@@ -49,15 +49,14 @@ pub(super) async fn fingerprint(
 }
 
 /// A claim that is made anew under the same name is empty.
-async fn claim_uid(at: (&Client, &str), store: &BackupStore) -> Result<Value, Error> {
+async fn claim_uid(at: Source<'_>, store: &BackupStore) -> Result<Value> {
     let Some(volume) = &store.volume else { return Ok(Value::Null) };
-    let name = volume.claim_name.clone();
-    let claim = read::<PersistentVolumeClaim>(at, name).await?;
+    let claim = read::<PersistentVolumeClaim>(at, volume.claim_name.clone()).await?;
     Ok(json!([volume.claim_name, claim.and_then(|claim| claim.metadata.uid)]))
 }
 
 /// The values of `keys`, with null for each that is missing.
-async fn values(at: (&Client, &str), name: Option<&String>, keys: &[&str]) -> Result<Value, Error> {
+async fn values(at: Source<'_>, name: Option<&String>, keys: &[&str]) -> Result<Value> {
     let Some(name) = name else { return Ok(Value::Null) };
     let secret = read::<Secret>(at, name.clone()).await?;
     Ok(keys.iter().map(|key| json!(secret.as_ref().and_then(|one| text(one, key)))).collect())

@@ -19,8 +19,9 @@ use serde_json::{Map, Value, json};
 use super::fingerprint::ANNOTATION_FINGERPRINT;
 use super::pod::{owned_by, short_hash};
 use crate::apply::Applier;
-use crate::observe::{self, read};
-use crate::reconcile::Error;
+use crate::observe::read;
+use crate::reconcile::{Error, Result};
+use crate::requests::namespace_of;
 
 /// The annotation of a FlinBackup that a schedule starts between its times.
 pub(super) const ANNOTATION_EXTRA: &str = "flin.io/extra-backup";
@@ -64,7 +65,7 @@ pub(super) async fn may_be_repeated(
     client: &Client,
     backup: &FlinBackup,
     cluster: &FlinCluster,
-) -> Result<bool, observe::Error> {
+) -> Result<bool> {
     if !needs_entry(backup) {
         return Ok(false);
     }
@@ -83,7 +84,7 @@ pub(super) async fn remember(
     applier: Applier<'_>,
     backup: &FlinBackup,
     status: &TransferStatus,
-) -> Result<(), Error> {
+) -> Result<()> {
     // A copy keeps the record of its original, unless it has run itself.
     let is_recorded = record(backup).is_some_and(|record| {
         record.uid == backup.uid() || record.status.phase == TransferPhase::Succeeded
@@ -113,17 +114,13 @@ fn needs_entry(backup: &FlinBackup) -> bool {
     backup.spec.retention.is_some() && !is_scheduled(backup)
 }
 
-async fn config_map(
-    client: &Client,
-    backup: &FlinBackup,
-) -> Result<Option<ConfigMap>, observe::Error> {
-    let namespace = backup.namespace().unwrap_or_default();
-    read((client, &namespace), names::backup_history(&backup.spec.cluster)).await
+async fn config_map(client: &Client, backup: &FlinBackup) -> Result<Option<ConfigMap>> {
+    Ok(read((client, namespace_of(backup)), names::backup_history(&backup.spec.cluster)).await?)
 }
 
-async fn add_entry(applier: Applier<'_>, backup: &FlinBackup) -> Result<(), Error> {
-    let (namespace, cluster) = (backup.namespace().unwrap_or_default(), &backup.spec.cluster);
-    let at = (applier.client, namespace.as_str());
+async fn add_entry(applier: Applier<'_>, backup: &FlinBackup) -> Result<()> {
+    let cluster = &backup.spec.cluster;
+    let at = (applier.client, namespace_of(backup));
     let Some(owner) = read::<FlinCluster>(at, cluster.clone()).await? else {
         return Ok(());
     };

@@ -11,9 +11,10 @@ use kube::{Client, ResourceExt};
 use serde_json::Value;
 
 use super::output;
-use super::pod::{CONTAINER, is_owned_by};
+use super::pod::CONTAINER;
 use crate::apply::{self, Applier};
 use crate::observe::{self, read};
+use crate::requests::{is_owned_by, namespace_of};
 
 /// With the back-off of Kubernetes, about ten minutes.
 const RETRIES: i32 = 6;
@@ -35,6 +36,9 @@ pub enum Error {
     Apply(#[from] apply::Error),
 }
 
+/// The result of a step with a Job or Deployment.
+pub(super) type Result<T, E = Error> = std::result::Result<T, E>;
+
 pub(super) fn deadline_seconds(of_spec: Option<i32>) -> i64 {
     of_spec.unwrap_or(DEADLINE_SECONDS).into()
 }
@@ -44,7 +48,7 @@ pub(super) async fn start(
     metadata: ObjectMeta,
     template: PodTemplateSpec,
     deadline_seconds: i64,
-) -> Result<TransferStatus, apply::Error> {
+) -> apply::Result<TransferStatus> {
     let job = job(metadata, template, deadline_seconds);
     let Err(error) = applier.create_missing(&job).await else {
         return Ok(running(&job, None, None));
@@ -82,9 +86,9 @@ pub(super) async fn track(
     applier: Applier<'_>,
     job: &Job,
     prior: Option<&TransferStatus>,
-) -> Result<TransferStatus, Error> {
-    let (client, namespace) = (applier.client, job.namespace().unwrap_or_default());
-    let mut pods = output::pods(client, &namespace, &job.name_any()).await?;
+) -> Result<TransferStatus> {
+    let client = applier.client;
+    let mut pods = output::pods((client, namespace_of(job)), &job.name_any()).await?;
     pods.retain(|pod| is_owned_by(pod, job));
     let done = pods.iter().find(|pod| output::exit_code(pod) == Some(0));
     if done.is_some() || condition(job, "Complete").is_some() {
@@ -114,7 +118,7 @@ pub(super) async fn remove_lingering(
     namespace: &str,
     name: String,
     status: &TransferStatus,
-) -> Result<(), Error> {
+) -> Result<()> {
     if status.phase == TransferPhase::Succeeded
         && status.problem.is_some()
         && let Some(job) = read::<Job>((applier.client, namespace), name).await?

@@ -3,6 +3,7 @@
 //! never deletes a backup.
 
 mod closure;
+mod cluster_step;
 mod context;
 mod controller;
 mod deployment;
@@ -18,5 +19,6 @@ pub mod single;
 pub(crate) mod standby;
 
 pub(crate) use closure::Closure;
+pub(crate) use cluster_step::ClusterStep;
 pub use context::Context;
 pub use controller::{run_backups, run_schedules};

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
-use kube::api::{ListParams, LogParams};
+use kube::api::LogParams;
 use kube::{Api, Client, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::pod::{CONTAINER, LABEL_TASK};
-use crate::observe;
+use crate::observe::{self, Source};
 
 /// A machine that does not answer must not hold up a pass.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
@@ -18,16 +18,8 @@ const LOG_LINES: i64 = 5;
 const LOG_BYTES_MAX: i64 = 16 << 10;
 
 /// The pods of a Job or Deployment, the newest first.
-pub(super) async fn pods(
-    client: &Client,
-    namespace: &str,
-    task: &str,
-) -> Result<Vec<Pod>, observe::Error> {
-    let selector = ListParams::default().labels(&format!("{LABEL_TASK}={task}"));
-    let pods = Api::<Pod>::namespaced(client.clone(), namespace).list(&selector).await;
-    let mut pods = pods
-        .map_err(|source| observe::Error { kind: "Pod", name: format!("of {task}"), source })?
-        .items;
+pub(super) async fn pods(at: Source<'_>, task: &str) -> observe::Result<Vec<Pod>> {
+    let mut pods = observe::list::<Pod>(at, "Pod", Some((LABEL_TASK, task))).await?;
     pods.sort_by_key(|pod| std::cmp::Reverse(pod.creation_timestamp()));
     Ok(pods)
 }

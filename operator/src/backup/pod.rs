@@ -5,18 +5,17 @@ use std::collections::BTreeMap;
 use flin_crds::{BackupStore, FlinCluster, Quantity as Amount, S3Store, names};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, EmptyDirVolumeSource, EnvVar, EnvVarSource,
-    PersistentVolumeClaimVolumeSource, PodAffinity, PodAffinityTerm, PodSpec, PodTemplateSpec,
-    ResourceRequirements, SecretKeySelector, Volume, VolumeMount,
+    Affinity, Container, EmptyDirVolumeSource, EnvVar, EnvVarSource, PodAffinity, PodSpec,
+    PodTemplateSpec, ResourceRequirements, SecretKeySelector, Volume,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use sha2::{Digest, Sha256};
 
 use crate::apply;
 use crate::desired::SerializeError;
+use crate::object_parts::{claim_volume, machines_of, mount, string_map, variable, variable_from};
 use crate::pod_template::PodPatch;
 use crate::tls::connect_pod;
 
@@ -77,7 +76,7 @@ impl PodBuilder {
         Some(Self { cluster: cluster.clone(), node_pod, node })
     }
 
-    pub(super) fn build(&self, task: Task<'_>) -> Result<PodTemplateSpec, apply::Error> {
+    pub(super) fn build(&self, task: Task<'_>) -> apply::Result<PodTemplateSpec> {
         let (nodes, store) = (self.node_pod.clone(), task.store);
         let account = store.s3.as_ref().and_then(|s3| s3.service_account_name.clone());
         let mut pod = PodSpec {
@@ -91,7 +90,7 @@ impl PodBuilder {
             tolerations: nodes.tolerations,
             ..PodSpec::default()
         };
-        let mut labels = labels([
+        let mut labels = string_map([
             ("app.kubernetes.io/name", "flin"),
             ("app.kubernetes.io/component", "backup"),
             ("app.kubernetes.io/instance", &self.cluster.name_any()),
@@ -146,7 +145,7 @@ impl PodBuilder {
 /// The metadata of a Job or Deployment that is deleted with `owner`.
 pub(super) fn task_metadata(owner: &impl Resource<DynamicType = ()>, name: &str) -> ObjectMeta {
     let mut metadata = owned_by(owner, name);
-    metadata.labels.get_or_insert_default().extend(labels([NOT_FOR_VELERO]));
+    metadata.labels.get_or_insert_default().extend(string_map([NOT_FOR_VELERO]));
     metadata
 }
 
@@ -155,14 +154,10 @@ pub(super) fn owned_by(owner: &impl Resource<DynamicType = ()>, name: &str) -> O
     ObjectMeta {
         name: Some(name.to_owned()),
         namespace: owner.namespace(),
-        labels: Some(labels([(names::LABEL_MANAGED_BY, names::OPERATOR)])),
+        labels: Some(string_map([(names::LABEL_MANAGED_BY, names::OPERATOR)])),
         owner_references: owner.controller_owner_ref(&()).map(|owner| vec![owner]),
         ..ObjectMeta::default()
     }
-}
-
-pub(super) fn is_owned_by(object: &impl Resource, owner: &impl Resource) -> bool {
-    object.owner_references().iter().any(|found| Some(&found.uid) == owner.meta().uid.as_ref())
 }
 
 /// A name that an earlier resource with the name of `owner` did not use.
@@ -174,19 +169,15 @@ pub(super) fn short_hash(text: &str) -> String {
     hex::encode(&Sha256::digest(text)[..4])
 }
 
-pub(super) fn labels<const N: usize>(pairs: [(&str, &str); N]) -> BTreeMap<String, String> {
-    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
-}
-
 fn environment(store: &BackupStore) -> Vec<EnvVar> {
     let root =
         store.s3.as_ref().map_or(DIRECTORY_STORE.to_owned(), |s3| format!("s3://{}", s3.bucket));
     let location = format!("{root}/{}", store.path.as_deref().unwrap_or_default());
     let mut variables = vec![
-        text("FLIN_BACKUP_STORE", location.trim_end_matches('/')),
-        text("FLIN_BACKUP_RESULT_FILE", "/dev/termination-log"),
+        variable("FLIN_BACKUP_STORE", location.trim_end_matches('/')),
+        variable("FLIN_BACKUP_RESULT_FILE", "/dev/termination-log"),
     ];
-    variables.extend(store.bytes_per_second.iter().map(|rate| text("FLIN_BACKUP_RATE", rate)));
+    variables.extend(store.bytes_per_second.iter().map(|rate| variable("FLIN_BACKUP_RATE", rate)));
     let passphrase = |name: &String| secret("FLIN_BACKUP_KEY", name, KEY_PASSPHRASE);
     variables.extend(store.encryption_secret_name.iter().map(passphrase));
     variables.extend(store.s3.iter().flat_map(s3_environment));
@@ -194,25 +185,17 @@ fn environment(store: &BackupStore) -> Vec<EnvVar> {
 }
 
 fn s3_environment(s3: &S3Store) -> Vec<EnvVar> {
-    let credentials = s3
-        .credentials_secret_name
-        .iter()
-        .flat_map(|name| KEYS_S3.map(|key| secret(key, name, key)));
-    credentials
-        .chain(
-            s3.service_account_name.iter().map(|_| text("FLIN_BACKUP_AMBIENT_CREDENTIALS", "true")),
-        )
-        .chain(s3.endpoint.iter().map(|url| text("AWS_ENDPOINT_URL", url)))
-        .chain(s3.region.iter().map(|region| text("AWS_REGION", region)))
-        .collect()
+    let credentials = |name: &String| KEYS_S3.map(|key| secret(key, name, key));
+    let mut variables = Vec::from_iter(s3.credentials_secret_name.iter().flat_map(credentials));
+    let is_ambient = s3.service_account_name.is_some();
+    variables.extend(is_ambient.then(|| variable("FLIN_BACKUP_AMBIENT_CREDENTIALS", "true")));
+    variables.extend(s3.endpoint.iter().map(|url| variable("AWS_ENDPOINT_URL", url)));
+    variables.extend(s3.region.iter().map(|region| variable("AWS_REGION", region)));
+    variables
 }
 
 fn amount(name: &str, amount: &str) -> (String, Quantity) {
     (name.to_owned(), Quantity(amount.to_owned()))
-}
-
-fn text(name: &str, value: &str) -> EnvVar {
-    EnvVar { name: name.to_owned(), value: Some(value.to_owned()), value_from: None }
 }
 
 fn secret(name: &str, secret: &str, key: &str) -> EnvVar {
@@ -221,46 +204,31 @@ fn secret(name: &str, secret: &str, key: &str) -> EnvVar {
         key: key.to_owned(),
         optional: Some(key == OPTIONAL_KEY),
     };
-    let source = EnvVarSource { secret_key_ref: Some(selector), ..EnvVarSource::default() };
-    EnvVar { name: name.to_owned(), value: None, value_from: Some(source) }
+    variable_from(name, EnvVarSource { secret_key_ref: Some(selector), ..EnvVarSource::default() })
 }
 
 fn mount_scratch(pod: &mut PodSpec, scratch: &Scratch<'_>) {
     let container = &mut pod.containers[0];
-    container.env.get_or_insert_default().push(text("FLIN_BACKUP_SCRATCH", DIRECTORY_SCRATCH));
-    let mut volume = Volume::default();
+    container.env.get_or_insert_default().push(variable("FLIN_BACKUP_SCRATCH", DIRECTORY_SCRATCH));
     if let Some(claim) = scratch.claim_name {
-        volume.persistent_volume_claim = Some(claim_source(claim));
-    } else {
-        let size = scratch.size.map(Amount::as_str);
-        let (request, limit) = (size.unwrap_or(SCRATCH_REQUEST), size.unwrap_or(SCRATCH_LIMIT));
-        let resources = container.resources.get_or_insert_default();
-        resources.requests.get_or_insert_default().extend([amount("ephemeral-storage", request)]);
-        resources.limits.get_or_insert_default().extend([amount("ephemeral-storage", limit)]);
-        let size_limit = Some(Quantity(limit.to_owned()));
-        volume.empty_dir = Some(EmptyDirVolumeSource { size_limit, ..Default::default() });
+        return add_volume(pod, DIRECTORY_SCRATCH, claim_volume(claim));
     }
-    mount(pod, DIRECTORY_SCRATCH, volume);
+    let size = scratch.size.map(Amount::as_str);
+    let (request, limit) = (size.unwrap_or(SCRATCH_REQUEST), size.unwrap_or(SCRATCH_LIMIT));
+    let resources = container.resources.get_or_insert_default();
+    resources.requests.get_or_insert_default().extend([amount("ephemeral-storage", request)]);
+    resources.limits.get_or_insert_default().extend([amount("ephemeral-storage", limit)]);
+    let size_limit = Some(Quantity(limit.to_owned()));
+    let empty_dir = Some(EmptyDirVolumeSource { size_limit, ..Default::default() });
+    add_volume(pod, DIRECTORY_SCRATCH, Volume { empty_dir, ..Volume::default() });
 }
 
 /// Most volumes attach to one machine at a time, so pods with the same claim run on the same one.
 /// Returns the label by which they find each other.
 fn mount_store(pod: &mut PodSpec, claim: &str) -> BTreeMap<String, String> {
-    let source = claim_source(claim);
-    mount(
-        pod,
-        DIRECTORY_STORE,
-        Volume { persistent_volume_claim: Some(source), ..Volume::default() },
-    );
-    let label = labels([(LABEL_VOLUME, &short_hash(claim))]);
-    let same_machine = PodAffinityTerm {
-        topology_key: "kubernetes.io/hostname".to_owned(),
-        label_selector: Some(LabelSelector {
-            match_labels: Some(label.clone()),
-            ..Default::default()
-        }),
-        ..PodAffinityTerm::default()
-    };
+    add_volume(pod, DIRECTORY_STORE, claim_volume(claim));
+    let label = string_map([(LABEL_VOLUME, &short_hash(claim))]);
+    let same_machine = machines_of(label.clone());
     let pod_affinity = Some(PodAffinity {
         required_during_scheduling_ignored_during_execution: Some(vec![same_machine]),
         ..PodAffinity::default()
@@ -269,13 +237,8 @@ fn mount_store(pod: &mut PodSpec, claim: &str) -> BTreeMap<String, String> {
     label
 }
 
-fn claim_source(claim: &str) -> PersistentVolumeClaimVolumeSource {
-    PersistentVolumeClaimVolumeSource { claim_name: claim.to_owned(), read_only: None }
-}
-
-fn mount(pod: &mut PodSpec, directory: &str, volume: Volume) {
-    let name = directory.trim_start_matches('/').to_owned();
-    pod.volumes.get_or_insert_default().push(Volume { name: name.clone(), ..volume });
-    let mount = VolumeMount { name, mount_path: directory.to_owned(), ..VolumeMount::default() };
-    pod.containers[0].volume_mounts.get_or_insert_default().push(mount);
+fn add_volume(pod: &mut PodSpec, directory: &str, volume: Volume) {
+    let name = directory.trim_start_matches('/');
+    pod.volumes.get_or_insert_default().push(Volume { name: name.to_owned(), ..volume });
+    pod.containers[0].volume_mounts.get_or_insert_default().push(mount(name, directory, false));
 }

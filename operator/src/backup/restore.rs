@@ -10,25 +10,24 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::ResourceExt;
 use serde_json::json;
 
+use super::cluster_step::ClusterStep;
 pub use super::job::Error;
+use super::job::Result;
 use super::pod::{
-    FEATURE_LEVEL_MIN, PodBuilder, Scratch, Task, labels, short_hash, task_metadata, unique_name,
+    FEATURE_LEVEL_MIN, PodBuilder, Scratch, Task, short_hash, task_metadata, unique_name,
 };
 use super::{Closure, guards, job, output};
-use crate::apply::Applier;
-use crate::observe::{Observed, read};
-use crate::plan::{DesiredState, Mode, Restore};
+use crate::object_parts::string_map;
+use crate::observe::read;
+use crate::plan::{Mode, Restore};
+use crate::requests::namespace_of;
 
 /// The annotation of the Job with a hash of `restoreFrom`.
 const ANNOTATION_SOURCE: &str = "flin.io/restore-from";
 
 /// Starts or observes the restore of a cluster, if it has one.
-pub(crate) async fn reconcile(
-    applier: Applier<'_>,
-    cluster: &FlinCluster,
-    state: &DesiredState,
-    observed: &Observed,
-) -> Result<Option<Restore>, Error> {
+pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<Restore>> {
+    let ClusterStep { applier, cluster, state, observed } = step;
     let prior = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
     let is_forming = state.bootstrap.phase == BootstrapPhase::Forming;
     let closed = |status| Restore { status, blocks_clients: true };
@@ -37,14 +36,13 @@ pub(crate) async fn reconcile(
         (_, from) if is_forming => from
             .map(|_| closed(TransferStatus::new(Pending, "waiting until the cluster is formed"))),
         (Some(prior), _) if !cluster.is_restoring() => {
-            let namespace = cluster.namespace().unwrap_or_default();
-            job::remove_lingering(applier, &namespace, job_name(cluster), prior).await?;
+            job::remove_lingering(applier, namespace_of(cluster), job_name(cluster), prior).await?;
             Some(open(prior.clone()))
         }
         (None, from) if !Closure::UNTIL_RESTORED.is_observed(observed) => from.map(|_| {
             open(TransferStatus::new(Skipped, "the cluster already existed, and keeps its data"))
         }),
-        (_, Some(from)) => Some(closed(advance(applier, cluster, from, state, observed).await?)),
+        (_, Some(from)) => Some(closed(advance(step, from).await?)),
         (_, None) => Some(closed(TransferStatus::new(
             Failed,
             "spec.bootstrap.restoreFrom was removed before the restore was complete: add it again, or \
@@ -53,17 +51,12 @@ pub(crate) async fn reconcile(
     })
 }
 
-async fn advance(
-    applier: Applier<'_>,
-    cluster: &FlinCluster,
-    from: &RestoreFrom,
-    state: &DesiredState,
-    observed: &Observed,
-) -> Result<TransferStatus, Error> {
-    let (namespace, name) = (cluster.namespace().unwrap_or_default(), job_name(cluster));
+async fn advance(step: ClusterStep<'_>, from: &RestoreFrom) -> Result<TransferStatus> {
+    let ClusterStep { applier, cluster, state, .. } = step;
+    let name = job_name(cluster);
     let source = short_hash(&json!(from).to_string());
     let replacing = TransferStatus::new(Pending, "waiting until the previous Job has stopped");
-    if let Some(job) = read::<Job>((applier.client, &namespace), name.clone()).await? {
+    if let Some(job) = read::<Job>(step.source(), name.clone()).await? {
         let prior = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
         let mut status = job::track(applier, &job, prior).await?;
         let is_outdated = job.annotations().get(ANNOTATION_SOURCE) != Some(&source);
@@ -76,33 +69,30 @@ async fn advance(
         }
         return Ok(status);
     }
-    if !output::pods(applier.client, &namespace, &name).await?.is_empty() {
+    if !output::pods(step.source(), &name).await?.is_empty() {
         return Ok(replacing);
     }
     let patch = match guards::parse(from.pod_template.as_ref()) {
         Ok(patch) => patch,
         Err(invalid) => {
-            return Ok(TransferStatus::new(
-                Failed,
-                format!("spec.bootstrap.restoreFrom.{invalid}"),
-            ));
+            let message = format!("spec.bootstrap.restoreFrom.{invalid}");
+            return Ok(TransferStatus::new(Failed, message));
         }
     };
-    let pod = match pod_builder(cluster, state, observed) {
-        Ok(pods) => pods.build(Task {
-            name: &name,
-            store: &from.store,
-            arguments: arguments(from),
-            patch: patch.as_ref(),
-            scratch: Some(Scratch {
-                claim_name: from.scratch_claim_name.as_deref(),
-                size: from.scratch_size.as_ref(),
-            }),
-        })?,
+    let pods = match pod_builder(step) {
+        Ok(pods) => pods,
         Err(waiting) => return Ok(TransferStatus::new(Pending, waiting)),
     };
+    let (claim_name, size) = (from.scratch_claim_name.as_deref(), from.scratch_size.as_ref());
+    let pod = pods.build(Task {
+        name: &name,
+        store: &from.store,
+        arguments: arguments(from),
+        patch: patch.as_ref(),
+        scratch: Some(Scratch { claim_name, size }),
+    })?;
     let mut metadata = task_metadata(cluster, &name);
-    metadata.annotations = Some(labels([(ANNOTATION_SOURCE, &source)]));
+    metadata.annotations = Some(string_map([(ANNOTATION_SOURCE, &source)]));
     Ok(job::start(applier, metadata, pod, job::deadline_seconds(from.deadline_seconds)).await?)
 }
 
@@ -111,12 +101,9 @@ fn job_name(cluster: &FlinCluster) -> String {
 }
 
 /// The builder, once the restore can start.
-fn pod_builder(
-    cluster: &FlinCluster,
-    state: &DesiredState,
-    observed: &Observed,
-) -> Result<PodBuilder, &'static str> {
+fn pod_builder(step: ClusterStep<'_>) -> Result<PodBuilder, &'static str> {
     const NOT_READY: &str = "waiting until all nodes are ready";
+    let ClusterStep { state, observed, .. } = step;
     if state.mode != Mode::Active {
         return Err("the cluster is paused or hibernated");
     }
@@ -126,7 +113,7 @@ fn pod_builder(
     if state.upgrade.status.feature_level < FEATURE_LEVEL_MIN {
         return Err("waiting for feature level 2, which needs nodes of version 0.2.0 or later");
     }
-    observed.statefulset.as_ref().and_then(|nodes| PodBuilder::new(cluster, nodes)).ok_or(NOT_READY)
+    step.pod_builder().ok_or(NOT_READY)
 }
 
 fn arguments(from: &RestoreFrom) -> Vec<String> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_crds::TransferPhase::{Failed, Pending, Running, Skipped, Succeeded};
-use flin_crds::{FlinBackup, FlinBackupStatus, Retention, TransferStatus, condition, reason};
+use flin_crds::{FlinBackup, FlinBackupStatus, Retention, TransferStatus, reason};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -14,8 +14,9 @@ use super::context::Context;
 use super::pod::{Task, task_metadata, unique_name};
 use super::{guards, history, job};
 use crate::observe::read;
-use crate::reconcile::Error;
-use crate::status::{ConditionState, ConditionStatus, with_stalled};
+use crate::reconcile::Result;
+use crate::requests::namespace_of;
+use crate::status::ConditionStatus;
 
 /// How often the progress is read.
 const REQUEUE: Duration = Duration::from_secs(5);
@@ -30,13 +31,13 @@ pub async fn reconcile(
     backup: Arc<FlinBackup>,
     context: Arc<Context>,
     now: Timestamp,
-) -> Result<Action, Error> {
+) -> Result<Action> {
     let prior = backup.status.clone().unwrap_or_default();
+    let observed_generation = backup.metadata.generation;
     if backup.is_finished() {
-        let observed_generation = backup.metadata.generation;
         if prior.observed_generation.is_some() && prior.observed_generation != observed_generation {
-            let status = Some(FlinBackupStatus { observed_generation, ..prior.clone() });
-            context.write_status(FlinBackup { status, ..FlinBackup::clone(&backup) }).await?;
+            let status = FlinBackupStatus { observed_generation, ..prior.clone() };
+            context.write_status(&*backup, status).await?;
         }
         return finish(&backup, &context, &prior.transfer).await;
     }
@@ -53,18 +54,11 @@ pub async fn reconcile(
         Pending => (ConditionStatus::False, "Pending"),
         Skipped => (ConditionStatus::False, "Skipped"),
     };
-    let ready = ConditionState::new(ready, reason, &transfer.message);
-    let ready =
-        ready.condition(condition::READY, &prior.conditions, backup.metadata.generation, now);
-    let status = FlinBackupStatus {
-        observed_generation: backup.metadata.generation,
-        transfer: transfer.clone(),
-        conditions: with_stalled(vec![ready]),
-    };
+    let ready = ready.because(reason, &transfer.message);
+    let conditions = ready.as_ready(&prior.conditions, observed_generation, now);
+    let status = FlinBackupStatus { observed_generation, transfer: transfer.clone(), conditions };
     if status != prior {
-        context
-            .write_status(FlinBackup { status: Some(status), ..FlinBackup::clone(&backup) })
-            .await?;
+        context.write_status(&*backup, status).await?;
         if let Some(reason) = warning(&backup, &prior.transfer, &transfer) {
             context.warn(&*backup, reason, &transfer.message).await;
         }
@@ -76,14 +70,10 @@ pub async fn reconcile(
 }
 
 /// What is left to do once the result is in the status.
-async fn finish(
-    backup: &FlinBackup,
-    context: &Context,
-    result: &TransferStatus,
-) -> Result<Action, Error> {
-    let namespace = backup.namespace().unwrap_or_default();
+async fn finish(backup: &FlinBackup, context: &Context, result: &TransferStatus) -> Result<Action> {
     history::remember(context.applier(), backup, result).await?;
-    job::remove_lingering(context.applier(), &namespace, job_name(backup), result).await?;
+    job::remove_lingering(context.applier(), namespace_of(backup), job_name(backup), result)
+        .await?;
     Ok(Action::await_change())
 }
 
@@ -92,12 +82,12 @@ async fn advance(
     context: &Context,
     prior: &TransferStatus,
     now: Timestamp,
-) -> Result<TransferStatus, Error> {
-    let (applier, namespace) = (context.applier(), backup.namespace().unwrap_or_default());
+) -> Result<TransferStatus> {
+    let (applier, namespace) = (context.applier(), namespace_of(backup));
     let deadline_seconds = job::deadline_seconds(backup.spec.deadline_seconds);
     let created = backup.creation_timestamp().map_or(now, |time| time.0);
     let is_overdue = now.as_second() - created.as_second() > deadline_seconds;
-    let Some(job) = read::<Job>((applier.client, &namespace), job_name(backup)).await? else {
+    let Some(job) = read::<Job>((applier.client, namespace), job_name(backup)).await? else {
         return match status_of_copy(backup) {
             Some(status) => Ok(status),
             None if is_overdue && prior.phase == Pending && !prior.message.is_empty() => {
@@ -120,13 +110,13 @@ async fn start(
     backup: &FlinBackup,
     context: &Context,
     deadline_seconds: i64,
-) -> Result<TransferStatus, Error> {
-    let (applier, namespace) = (context.applier(), backup.namespace().unwrap_or_default());
+) -> Result<TransferStatus> {
+    let (applier, namespace) = (context.applier(), namespace_of(backup));
     let patch = match guards::parse(backup.spec.pod_template.as_ref()) {
         Ok(patch) => patch,
         Err(invalid) => return Ok(TransferStatus::new(Failed, format!("spec.{invalid}"))),
     };
-    let pods = match context.find_cluster(&namespace, &backup.spec.cluster).await? {
+    let pods = match context.find_cluster(namespace, &backup.spec.cluster).await? {
         Ok(pods) => pods,
         Err(problem) => return Ok(TransferStatus::new(Pending, problem)),
     };

@@ -10,15 +10,14 @@ use flin_crds::{
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use kube::ResourceExt;
 use serde::Deserialize;
 
+use super::cluster_step::ClusterStep;
 use super::deployment::{current_pod, deployment, diagnose};
 use super::fingerprint::fingerprint;
-use super::job::Error;
+use super::job::Result;
 use super::pod::{PodBuilder, Scratch, Task, short_hash, unique_name};
 use super::{Closure, guards, output};
-use crate::apply::Applier;
 use crate::observe::{Observed, read};
 use crate::plan::{DesiredState, Mode};
 
@@ -45,20 +44,15 @@ fn is_new(state: &DesiredState, observed: &Observed) -> bool {
 }
 
 /// Runs or stops the follower of a cluster, and returns its status.
-pub(crate) async fn reconcile(
-    applier: Applier<'_>,
-    cluster: &FlinCluster,
-    state: &DesiredState,
-    observed: &Observed,
-) -> Result<Option<StandbyStatus>, Error> {
+pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<StandbyStatus>> {
+    let ClusterStep { applier, cluster, state, observed } = step;
     let prior = cluster.status.as_ref().and_then(|status| status.standby.as_ref());
     let spec = cluster.spec.standby.as_ref();
     if (prior, spec) == (None, None) {
         return Ok(None);
     }
 
-    let (namespace, name) = (cluster.namespace().unwrap_or_default(), name(cluster));
-    let running = read::<Deployment>((applier.client, &namespace), name).await?;
+    let running = read::<Deployment>(step.source(), name(cluster)).await?;
     let first = if is_new(state, observed) { Loading } else { Pending };
     // A promoted cluster follows again only after a demotion of its own.
     let returns = state.demotion == Some(Demotion::Complete)
@@ -75,13 +69,7 @@ pub(crate) async fn reconcile(
             "spec.standby was removed before a promotion: add it again, or delete the cluster",
         )),
         (Some(_), Promoted, _) | (Some(_), _, Mode::Hibernated) => Some(status),
-        (Some(spec), ..) => {
-            let pods = pod_builder(cluster, state, observed);
-            return Ok(Some(match pods {
-                Ok(pods) => follow(applier, (&pods, spec), running.as_ref(), status).await?,
-                Err(waiting) => StandbyStatus { message: waiting.to_owned(), ..status },
-            }));
-        }
+        (Some(spec), ..) => return follow(step, spec, running.as_ref(), status).await.map(Some),
     };
     if let Some(running) = running {
         applier.delete_observed::<Deployment>(&running.metadata).await?;
@@ -94,28 +82,29 @@ fn name(cluster: &FlinCluster) -> String {
 }
 
 /// The builder, once the follower can start.
-fn pod_builder(
-    cluster: &FlinCluster,
-    state: &DesiredState,
-    observed: &Observed,
-) -> Result<PodBuilder, &'static str> {
+fn pod_builder(step: ClusterStep<'_>) -> Result<PodBuilder, &'static str> {
     const FORMING: &str = "waiting until the cluster is formed";
+    let ClusterStep { cluster, state, .. } = step;
     if state.bootstrap.phase == BootstrapPhase::Forming || cluster.is_restoring() {
         return Err(FORMING);
     }
     if state.upgrade.status.feature_level < FEATURE_LEVEL_MIN {
         return Err("waiting for feature level 4, which needs nodes of version 0.4.0 or later");
     }
-    observed.statefulset.as_ref().and_then(|nodes| PodBuilder::new(cluster, nodes)).ok_or(FORMING)
+    step.pod_builder().ok_or(FORMING)
 }
 
 async fn follow(
-    applier: Applier<'_>,
-    (pods, spec): (&PodBuilder, &StandbySpec),
+    step: ClusterStep<'_>,
+    spec: &StandbySpec,
     running: Option<&Deployment>,
     mut status: StandbyStatus,
-) -> Result<StandbyStatus, Error> {
-    let (client, cluster, name) = (applier.client, &pods.cluster, name(&pods.cluster));
+) -> Result<StandbyStatus> {
+    let (client, cluster, name) = (step.applier.client, step.cluster, name(step.cluster));
+    let pods = match pod_builder(step) {
+        Ok(pods) => pods,
+        Err(waiting) => return Ok(StandbyStatus { message: waiting.to_owned(), ..status }),
+    };
     let patch = match guards::parse(spec.pod_template.as_ref()) {
         Ok(patch) => patch,
         Err(invalid) => return Ok(stalled(status, format!("spec.standby.{invalid}"))),
@@ -136,13 +125,12 @@ async fn follow(
         patch: patch.as_ref(),
         scratch: Some(Scratch { claim_name: None, size: spec.scratch_size.as_ref() }),
     };
-    if let Err(error) =
-        applier.apply(&deployment(cluster, pods, task, &fingerprint)?, running).await
-    {
+    let desired = deployment(cluster, &pods, task, &fingerprint)?;
+    if let Err(error) = step.applier.apply(&desired, running).await {
         return Ok(stalled(status, error.refusal().ok_or(error)?));
     }
 
-    let all = output::pods(client, &cluster.namespace().unwrap_or_default(), &name).await?;
+    let all = output::pods(step.source(), &name).await?;
     let pod = current_pod(&all, &fingerprint);
     let result = pod.and_then(output::result::<Report>).filter(|report| report.promoted);
     let report = match result {
@@ -155,13 +143,8 @@ async fn follow(
     if let Some(done) = output::last_report::<TransferProgress>(client, pod).await {
         let (done, all) = (done.partitions_done, done.partitions);
         let message = format!("reading a full backup: {done} of {all} partitions");
-        return Ok(StandbyStatus {
-            phase: if promotion.is_some() { Promoting } else { Loading },
-            message,
-            problem: None,
-            followed_until: None,
-            ..status
-        });
+        let phase = if promotion.is_some() { Promoting } else { Loading };
+        return Ok(StandbyStatus { phase, message, problem: None, followed_until: None, ..status });
     }
     Ok(match diagnose(client, running, pod).await {
         Some(problem) => stalled(status, problem),
@@ -182,23 +165,20 @@ fn arguments(spec: &StandbySpec, promotion: Option<Promotion>) -> Vec<String> {
 fn reported(prior: StandbyStatus, report: Report, promotion: Option<Promotion>) -> StandbyStatus {
     // The status stores whole seconds.
     let time = report.data_time.and_then(|time| Timestamp::from_second(time.0.as_second()).ok());
-    let (phase, mut message) = match (time, promotion) {
+    let (phase, message) = match (time, promotion) {
         (Some(time), _) if report.promoted => {
-            (Promoted, format!("promoted with the data as of {time}"))
+            (Promoted, &*format!("promoted with the data as of {time}"))
         }
-        (None, _) if prior.phase == Pending => {
-            (Pending, "the cluster keeps its own data".to_owned())
-        }
-        (None, Some(_)) => (Promoting, "the promotion waits for a whole backup".to_owned()),
-        (None, None) => (Loading, "the standby cannot be promoted yet".to_owned()),
-        (Some(_), None) => (Following, "the standby can be promoted".to_owned()),
+        (None, _) if prior.phase == Pending => (Pending, "the cluster keeps its own data"),
+        (None, Some(_)) => (Promoting, "the promotion waits for a whole backup"),
+        (None, None) => (Loading, "the standby cannot be promoted yet"),
+        (Some(_), None) => (Following, "the standby can be promoted"),
         (Some(_), Some(Promotion::Planned)) => {
-            (Promoting, "waiting until the archive has the demotion of the source".to_owned())
+            (Promoting, "waiting until the archive has the demotion of the source")
         }
-        (Some(_), Some(Promotion::Forced)) => {
-            (Promoting, "the standby is being promoted".to_owned())
-        }
+        (Some(_), Some(Promotion::Forced)) => (Promoting, "the standby is being promoted"),
     };
+    let mut message = message.to_owned();
     message.extend(report.problem.iter().map(|problem| format!("; {problem}")));
     StandbyStatus {
         phase,

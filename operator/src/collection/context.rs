@@ -6,9 +6,11 @@ use flin_crds::reason;
 use kube::Client;
 use kube::runtime::reflector::Store;
 
-use super::{Collection, CollectionRef, Collections, NotReady};
+use super::{Collection, CollectionRef, Collections};
 use crate::metrics::Metrics;
-use crate::observe::{self, ClusterEndpoint};
+use crate::nodes::ClusterEndpoint;
+use crate::not_ready::NotReady;
+use crate::observe;
 use crate::reconcile::{Error, Failures};
 use crate::secrets;
 

@@ -5,11 +5,11 @@
 use flin_crds::names::FINALIZER;
 use kube::api::Patch;
 use kube::core::ObjectMeta;
-use kube::{Api, Client, ResourceExt};
+use kube::{Client, ResourceExt};
 use serde_json::json;
 
-use crate::reconcile::{Error, write_error};
-use crate::requests::{Namespaced, patch_params};
+use crate::reconcile::{Error, Result, write_error};
+use crate::requests::{Namespaced, api_of, patch_params};
 
 /// Whether the resource has the finalizer.
 pub(crate) fn has_finalizer(meta: &ObjectMeta) -> bool {
@@ -24,7 +24,7 @@ pub(crate) async fn set_finalizer<K: Namespaced>(
     client: &Client,
     resource: &K,
     is_desired: bool,
-) -> Result<K, Error> {
+) -> Result<K> {
     let meta = resource.meta();
     if has_finalizer(meta) == is_desired {
         return Ok(resource.clone());
@@ -37,8 +37,7 @@ pub(crate) async fn set_finalizer<K: Namespaced>(
     let patch = json!({"metadata": {
         "resourceVersion": meta.resource_version, "finalizers": finalizers,
     }});
-    let api = Api::<K>::namespaced(client.clone(), &resource.namespace().unwrap_or_default());
-    let (name, parameters) = (resource.name_any(), patch_params());
-    let written = api.patch(&name, &parameters, &Patch::Merge(patch)).await;
+    let api = api_of::<K>(client, meta);
+    let written = api.patch(&resource.name_any(), &patch_params(), &Patch::Merge(patch)).await;
     written.map_err(|error| write_error(error, Error::Finalizers))
 }

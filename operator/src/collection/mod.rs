@@ -19,7 +19,6 @@ pub use context::Context;
 pub(crate) use context::SyncError;
 pub use controller::run;
 pub(crate) use finalizer::{has_finalizer, set_finalizer};
-pub use not_ready::NotReady;
 pub use queue::Queue;
 pub use reconcile::reconcile;
 pub use reference::CollectionRef;
@@ -32,8 +31,8 @@ use kube::core::object::HasStatus;
 use kube::runtime::reflector::Store;
 
 use crate::metrics::Metrics;
-use crate::nodes::NodeError;
-use crate::observe::ClusterEndpoint;
+use crate::nodes::{ClusterEndpoint, Result};
+use crate::not_ready::NotReady;
 use crate::requests::Namespaced;
 
 /// A resource that manages a collection.
@@ -77,7 +76,7 @@ pub enum Plan<K: Collection> {
 #[tonic::async_trait]
 pub trait Collections<K: Collection>: Send + Sync {
     /// Gets the collection; `None` if it does not exist.
-    async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<K::Observed>, NodeError>;
+    async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<K::Observed>>;
 
     /// Creates or changes the collection, and returns its new state.
     async fn change(
@@ -85,10 +84,10 @@ pub trait Collections<K: Collection>: Send + Sync {
         at: &ClusterEndpoint,
         key: &str,
         change: &K::Change,
-    ) -> Result<K::Observed, NodeError>;
+    ) -> Result<K::Observed>;
 
     /// Deletes the collection with all its data.
-    async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<(), NodeError>;
+    async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<()>;
 }
 
 /// Converts a time of a spec for a cluster.
@@ -99,9 +98,4 @@ fn milliseconds(seconds: i32) -> u64 {
 /// Converts a number of a spec for a cluster. The schema does not allow negative ones.
 fn number(written: i64) -> u64 {
     written.max(0).unsigned_abs()
-}
-
-/// Converts a number of a cluster for a status.
-fn counted(count: u64) -> i64 {
-    i64::try_from(count).unwrap_or(i64::MAX)
 }

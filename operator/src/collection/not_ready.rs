@@ -8,16 +8,7 @@ use tracing::debug;
 use super::CollectionRef;
 use crate::error_chain::error_chain;
 use crate::nodes::NodeError;
-
-/// Why a resource is not ready: reason and message of its condition.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}: {message}")]
-pub struct NotReady {
-    /// The reason, in CamelCase.
-    pub reason: &'static str,
-    /// The message.
-    pub message: String,
-}
+use crate::not_ready::NotReady;
 
 impl NotReady {
     pub(crate) fn cluster_not_found(cluster: &str) -> Self {

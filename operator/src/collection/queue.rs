@@ -4,8 +4,10 @@ use flin_crds::{CollectionStatus, FlinQueue, FlinQueueSpec, FlinQueueStatus, Mes
 use flin_proto::keys::{Lengths, QueueSettings};
 use kube::runtime::reflector::Store;
 
-use super::{Collection, CollectionRef, NotReady, Plan, counted, milliseconds, number};
+use super::{Collection, CollectionRef, Plan, milliseconds, number};
 use crate::metrics::Metrics;
+use crate::not_ready::NotReady;
+use crate::units::as_i64;
 
 /// A queue in its cluster. A queue without messages and settings always exists.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -47,7 +49,7 @@ impl Collection for FlinQueue {
 
     fn set_counts(status: &mut FlinQueueStatus, observed: &Queue) {
         let Lengths { ready, leased, delayed, dead } = observed.lengths;
-        let [ready, leased, delayed, dead] = [ready, leased, delayed, dead].map(counted);
+        let [ready, leased, delayed, dead] = [ready, leased, delayed, dead].map(as_i64);
         status.messages = Some(MessagesStatus { ready, leased, delayed, dead });
     }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_crds::{RetainPolicy, condition, reason};
+use flin_crds::{RetainPolicy, reason};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
@@ -12,11 +12,12 @@ use tracing::info;
 
 use super::context::{Context, SyncError};
 use super::reference::{age, with_same_key};
-use super::{Collection, NotReady, Plan, finalizer};
+use super::{Collection, CollectionRef, Plan, finalizer};
+use crate::not_ready::NotReady;
 use crate::observe::{ClusterAccess, find_cluster};
-use crate::reconcile::{Error, replace_status, run_with_deadline};
-use crate::requests::kind_of;
-use crate::status::{ConditionState, ConditionStatus, with_stalled};
+use crate::reconcile::{Result, replace_status, run_with_deadline};
+use crate::requests::{kind_of, namespace_of};
+use crate::status::ConditionStatus;
 
 /// The time until the next pass, which updates the numbers and reverts changes by hand.
 const REQUEUE_READY: Duration = Duration::from_secs(30);
@@ -26,45 +27,35 @@ const REQUEUE_NOT_READY: Duration = Duration::from_secs(5);
 /// Reconciles a resource within a deadline. Returns when to do it again.
 ///
 /// # Errors
-/// [`Error`]; the error policy schedules the next attempt.
+/// [`Error`](crate::reconcile::Error); the error policy schedules the next attempt.
 pub async fn reconcile<K: Collection>(
     resource: Arc<K>,
     context: Arc<Context<K>>,
-) -> Result<Action, Error> {
+) -> Result<Action> {
     let pass = pass(&*resource, &context);
     run_with_deadline(&*resource, &context.metrics, &context.failures, pass).await
 }
 
-async fn pass<K: Collection>(resource: &K, context: &Context<K>) -> Result<Action, Error> {
+async fn pass<K: Collection>(resource: &K, context: &Context<K>) -> Result<Action> {
     if resource.meta().deletion_timestamp.is_some() {
         return finalize(resource, context).await;
     }
     let deletes_data = resource.reference().deletion_policy == RetainPolicy::Delete;
     let resource = finalizer::set_finalizer(&context.client, resource, deletes_data).await?;
-    let result = match sync(&resource, context).await {
-        Ok(settled) => Ok(settled),
-        Err(SyncError::NotReady(not_ready)) => Err(not_ready),
-        Err(SyncError::Failed(error)) => return Err(error),
-    };
-    write_status(&resource, &result, context).await
+    write_status(&resource, sync(&resource, context).await, context).await
 }
 
 /// Handles a resource that is being deleted: deletes its data if the policy says so, and removes
 /// the finalizer.
-async fn finalize<K: Collection>(resource: &K, context: &Context<K>) -> Result<Action, Error> {
+async fn finalize<K: Collection>(resource: &K, context: &Context<K>) -> Result<Action> {
     if !finalizer::has_finalizer(resource.meta()) {
         return Ok(Action::await_change());
     }
-    match delete_collection(resource, context).await {
-        Ok(()) => {
-            finalizer::set_finalizer(&context.client, resource, false).await?;
-            Ok(Action::await_change())
-        }
-        Err(SyncError::NotReady(not_ready)) => {
-            write_status(resource, &Err(not_ready), context).await
-        }
-        Err(SyncError::Failed(error)) => Err(error),
+    if let Err(error) = delete_collection(resource, context).await {
+        return write_status(resource, Err(error), context).await;
     }
+    finalizer::set_finalizer(&context.client, resource, false).await?;
+    Ok(Action::await_change())
 }
 
 /// Deletes the collection of a resource that is being deleted, if the deletion policy says so and
@@ -74,16 +65,13 @@ async fn delete_collection<K: Collection>(
     context: &Context<K>,
 ) -> Result<(), SyncError> {
     let reference = resource.reference();
-    let created_in = resource
-        .status()
-        .cloned()
-        .and_then(|mut status| K::common_status(&mut status).cluster_id.take());
+    let mut status = resource.status().cloned().unwrap_or_default();
+    let created_in = K::common_status(&mut status).cluster_id.take();
     let is_shared = !with_same_key(resource, &context.all.state()).is_empty();
     if reference.deletion_policy == RetainPolicy::Retain || created_in.is_none() || is_shared {
         return Ok(());
     }
-    let namespace = resource.namespace().unwrap_or_default();
-    let cluster = find_cluster(&context.client, &namespace, reference.cluster).await?;
+    let cluster = find_cluster(&context.client, namespace_of(resource), reference.cluster).await?;
     if cluster.cluster_id() != created_in.as_deref() {
         // The cluster was deleted, and another one may have its name now.
         return Ok(());
@@ -98,11 +86,8 @@ async fn delete_collection<K: Collection>(
     if observed.is_some() && resource.plan(observed).is_ok() {
         let deleted = context.collections.delete(&endpoint, reference.key).await;
         deleted.map_err(|error| NotReady::from_call(&reference, &error).while_deleting())?;
-        tracing::info!(
-            cluster = reference.cluster,
-            key = reference.key,
-            "deleted the collection with its resource"
-        );
+        let CollectionRef { cluster, key, .. } = reference;
+        info!(cluster, key, "deleted the collection with its resource");
     }
     Ok(())
 }
@@ -114,8 +99,8 @@ async fn sync<K: Collection>(resource: &K, context: &Context<K>) -> Result<Settl
     if let Some(oldest) = others.first().filter(|oldest| age(&***oldest) < age(resource)) {
         return Err(NotReady::claimed_twice(&reference, kind_of::<K>(), &oldest.name_any()).into());
     }
-    let namespace = resource.namespace().unwrap_or_default();
-    let endpoint = match find_cluster(&context.client, &namespace, reference.cluster).await? {
+    let cluster = find_cluster(&context.client, namespace_of(resource), reference.cluster).await?;
+    let endpoint = match cluster {
         ClusterAccess::Available(endpoint) => endpoint,
         ClusterAccess::Unavailable { .. } => {
             return Err(NotReady::cluster_not_available(&reference).into());
@@ -130,33 +115,39 @@ async fn sync<K: Collection>(resource: &K, context: &Context<K>) -> Result<Settl
         Plan::Change(change) => {
             let observed = context.collections.change(&endpoint, reference.key, &change).await;
             let observed = observed.map_err(|error| NotReady::from_call(&reference, &error))?;
-            info!(
-                kind = kind_of::<K>(),
-                key = reference.key,
-                cluster = reference.cluster,
-                ?change,
-                "changed the collection"
-            );
+            let CollectionRef { cluster, key, .. } = reference;
+            info!(kind = kind_of::<K>(), key, cluster, ?change, "changed the collection");
             observed
         }
     };
     Ok(Settled { cluster_id: endpoint.cluster_id, observed })
 }
 
-/// Writes the status if it has changed.
+/// Writes the status if it has changed. After a failure the earlier counts stay. Equal results give an
+/// equal status, so that nothing is written while nothing changes.
 async fn write_status<K: Collection>(
     resource: &K,
-    result: &Result<Settled<K>, NotReady>,
+    result: Result<Settled<K>, SyncError>,
     context: &Context<K>,
-) -> Result<Action, Error> {
-    let status = status(resource, result, Timestamp::now());
+) -> Result<Action> {
+    let mut status = resource.status().cloned().unwrap_or_default();
+    let delay = if result.is_ok() { REQUEUE_READY } else { REQUEUE_NOT_READY };
+    let state = match result {
+        Ok(settled) => {
+            K::set_counts(&mut status, &settled.observed);
+            K::common_status(&mut status).cluster_id = Some(settled.cluster_id);
+            ConditionStatus::True.because(reason::SETTLED, "it is as its spec says")
+        }
+        Err(SyncError::NotReady(not_ready)) => not_ready.into(),
+        Err(SyncError::Failed(error)) => return Err(error),
+    };
+    let (common, generation) = (K::common_status(&mut status), resource.meta().generation);
+    common.conditions = state.as_ready(&common.conditions, generation, Timestamp::now());
+    common.observed_generation = generation;
     if resource.status() != Some(&status) {
-        let mut updated = resource.clone();
-        *updated.status_mut() = Some(status);
-        replace_status(&context.client, updated).await?;
-        context.metrics.count_write(kind_of::<K>());
+        replace_status(&context.client, &context.metrics, resource, status).await?;
     }
-    Ok(Action::requeue(if result.is_ok() { REQUEUE_READY } else { REQUEUE_NOT_READY }))
+    Ok(Action::requeue(delay))
 }
 
 /// The result of a successful pass: the collection is as its spec says.
@@ -164,30 +155,4 @@ struct Settled<K: Collection> {
     /// The id of its cluster.
     cluster_id: String,
     observed: K::Observed,
-}
-
-/// The status after a pass. After a failure the earlier counts stay. Equal results give an equal
-/// status, so that nothing is written while nothing changes.
-fn status<K: Collection>(
-    resource: &K,
-    result: &Result<Settled<K>, NotReady>,
-    now: Timestamp,
-) -> K::Status {
-    let mut status = resource.status().cloned().unwrap_or_default();
-    let state = match result {
-        Ok(settled) => {
-            K::set_counts(&mut status, &settled.observed);
-            K::common_status(&mut status).cluster_id = Some(settled.cluster_id.clone());
-            ConditionState::new(ConditionStatus::True, reason::SETTLED, "it is as its spec says")
-        }
-        Err(not_ready) => {
-            ConditionState::new(ConditionStatus::False, not_ready.reason, &*not_ready.message)
-        }
-    };
-    let generation = resource.meta().generation;
-    let common_status = K::common_status(&mut status);
-    let ready = state.condition(condition::READY, &common_status.conditions, generation, now);
-    common_status.observed_generation = generation;
-    common_status.conditions = with_stalled(vec![ready]);
-    status
 }

@@ -22,17 +22,14 @@ pub struct CollectionRef<'a> {
 
 /// The other resources with the same key that are not being deleted, the oldest first.
 pub(super) fn with_same_key<K: Collection>(resource: &K, all: &[Arc<K>]) -> Vec<Arc<K>> {
-    let place = |resource: &K| {
-        let reference = resource.reference();
-        (resource.namespace(), reference.cluster.to_owned(), reference.key.to_owned())
+    let own = resource.reference();
+    let has_same_key = |other: &K| {
+        let CollectionRef { cluster, key, .. } = other.reference();
+        other.namespace() == resource.namespace() && cluster == own.cluster && key == own.key
     };
-    let own = place(resource);
-    let mut others: Vec<_> = all
-        .iter()
-        .filter(|other| other.uid() != resource.uid() && place(other) == own)
-        .filter(|other| other.meta().deletion_timestamp.is_none())
-        .cloned()
-        .collect();
+    let others = all.iter().filter(|other| other.uid() != resource.uid() && has_same_key(other));
+    let mut others =
+        Vec::from_iter(others.filter(|it| it.meta().deletion_timestamp.is_none()).cloned());
     others.sort_by_key(|other| age(&**other));
     others
 }

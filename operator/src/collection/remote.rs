@@ -10,12 +10,11 @@ use flin_proto::keys::{
 use tonic::Code;
 
 use super::{Collections, Queue, Topic, TopicChange};
-use crate::nodes::{NodeConnection, NodeError, RemoteNodes};
-use crate::observe::ClusterEndpoint;
+use crate::nodes::{ClusterEndpoint, NodeConnection, NodeError, RemoteNodes, Result};
 
 #[tonic::async_trait]
 impl Collections<FlinQueue> for RemoteNodes {
-    async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<Queue>, NodeError> {
+    async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<Queue>> {
         queue(&at.connect().await?, key, None).await.map(Some)
     }
 
@@ -24,59 +23,49 @@ impl Collections<FlinQueue> for RemoteNodes {
         at: &ClusterEndpoint,
         key: &str,
         settings: &QueueSettings,
-    ) -> Result<Queue, NodeError> {
+    ) -> Result<Queue> {
         queue(&at.connect().await?, key, Some(*settings)).await
     }
 
-    async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<(), NodeError> {
+    async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<()> {
         let connection = at.connect().await?;
         let request = QueueRequest { queue: key.to_owned().into() };
-        let response =
-            QueuesClient::new(connection.channel()).delete(connection.request(request)).await;
+        let response = QueuesClient::new(connection.channel()).delete(request).await;
         connection.check("delete queue", response).map(drop)
     }
 }
 
 #[tonic::async_trait]
 impl Collections<FlinTopic> for RemoteNodes {
-    async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<Topic>, NodeError> {
+    async fn get(&self, at: &ClusterEndpoint, key: &str) -> Result<Option<Topic>> {
         match topic(&at.connect().await?, key).await {
             Err(NodeError::Call { status, .. }) if status.code() == Code::NotFound => Ok(None),
             observed => observed.map(Some),
         }
     }
 
-    async fn change(
-        &self,
-        at: &ClusterEndpoint,
-        key: &str,
-        change: &TopicChange,
-    ) -> Result<Topic, NodeError> {
+    async fn change(&self, at: &ClusterEndpoint, key: &str, change: &TopicChange) -> Result<Topic> {
         let connection = at.connect().await?;
         let mut streams = StreamsClient::new(connection.channel());
         let name = key.to_owned().into();
-        match change {
+        match *change {
             TopicChange::Create { shards, settings } => {
-                let settings = Some(*settings);
-                let request = CreateTopicRequest { name, shards: *shards, settings };
-                let response = streams.create_topic(connection.request(request)).await;
-                connection.check("create topic", response)?;
+                let request = CreateTopicRequest { name, shards, settings: Some(settings) };
+                connection.check("create topic", streams.create_topic(request).await)?;
             }
             TopicChange::Configure(settings) => {
-                let request = ConfigureStreamRequest { name, settings: Some(*settings) };
-                let response = streams.configure(connection.request(request)).await;
-                connection.check("configure topic", response)?;
+                let request = ConfigureStreamRequest { name, settings: Some(settings) };
+                connection.check("configure topic", streams.configure(request).await)?;
             }
         }
         topic(&connection, key).await
     }
 
-    async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<(), NodeError> {
+    async fn delete(&self, at: &ClusterEndpoint, key: &str) -> Result<()> {
         let connection = at.connect().await?;
         let request = TopicRequest { name: key.to_owned().into() };
         let mut streams = StreamsClient::new(connection.channel());
-        let response = streams.delete_topic(connection.request(request)).await;
-        connection.check("delete topic", response).map(drop)
+        connection.check("delete topic", streams.delete_topic(request).await).map(drop)
     }
 }
 
@@ -85,26 +74,22 @@ async fn queue(
     connection: &NodeConnection,
     key: &str,
     settings: Option<QueueSettings>,
-) -> Result<Queue, NodeError> {
+) -> Result<Queue> {
     let mut queues = QueuesClient::new(connection.channel());
     let request = ConfigureQueueRequest { queue: key.to_owned().into(), settings };
-    let response = queues.configure(connection.request(request)).await;
-    let settings = connection.check("configure queue", response)?;
+    let settings = connection.check("configure queue", queues.configure(request).await)?;
     let request = QueueRequest { queue: key.to_owned().into() };
-    let lengths =
-        connection.check("get lengths", queues.get_lengths(connection.request(request)).await)?;
+    let lengths = connection.check("get lengths", queues.get_lengths(request).await)?;
     Ok(Queue { settings, lengths })
 }
 
-async fn topic(connection: &NodeConnection, key: &str) -> Result<Topic, NodeError> {
+async fn topic(connection: &NodeConnection, key: &str) -> Result<Topic> {
     let mut streams = StreamsClient::new(connection.channel());
     let request = TopicRequest { name: key.to_owned().into() };
-    let response = streams.get_topic(connection.request(request.clone())).await;
-    let topic = connection.check("get topic", response)?;
+    let topic = connection.check("get topic", streams.get_topic(request.clone()).await)?;
     if !topic.has_groups {
         return Ok(Topic { topic, groups: Vec::new() });
     }
-    let response = streams.list_groups(connection.request(request)).await;
-    let groups = connection.check("list groups", response)?.groups;
+    let groups = connection.check("list groups", streams.list_groups(request).await)?.groups;
     Ok(Topic { topic, groups })
 }

@@ -3,7 +3,9 @@
 use flin_crds::{CollectionStatus, FlinTopic, FlinTopicSpec, FlinTopicStatus, GroupStatus, reason};
 use flin_proto::keys::{self, StreamSettings, TopicGroup};
 
-use super::{Collection, CollectionRef, NotReady, Plan, counted, milliseconds, number};
+use super::{Collection, CollectionRef, Plan, milliseconds, number};
+use crate::not_ready::NotReady;
+use crate::units::{as_i32, as_i64};
 
 /// The number of groups that a status lists.
 const GROUPS_MAX: usize = 100;
@@ -70,13 +72,13 @@ impl Collection for FlinTopic {
     fn set_counts(status: &mut FlinTopicStatus, observed: &Topic) {
         let shards = &observed.topic.shards;
         let lag = |group: &TopicGroup| group.shards.iter().map(|shard| shard.lag).sum();
-        status.entries = Some(counted(shards.iter().map(|shard| shard.length).sum()));
-        status.bytes = Some(counted(shards.iter().map(|shard| shard.bytes).sum()));
-        status.lag = observed.groups.iter().map(lag).max().map(counted);
+        status.entries = Some(as_i64(shards.iter().map(|shard| shard.length).sum()));
+        status.bytes = Some(as_i64(shards.iter().map(|shard| shard.bytes).sum()));
+        status.lag = observed.groups.iter().map(lag).max().map(as_i64);
         let group = |group: &TopicGroup| GroupStatus {
             name: group.name.clone(),
-            members: i32::try_from(group.members.len()).unwrap_or(i32::MAX),
-            lag: counted(lag(group)),
+            members: as_i32(group.members.len()),
+            lag: as_i64(lag(group)),
         };
         status.groups = observed.groups.iter().take(GROUPS_MAX).map(group).collect();
     }

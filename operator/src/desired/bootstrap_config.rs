@@ -5,7 +5,7 @@ use flin_crds::{BootstrapMember, BootstrapPhase, names};
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde::Serialize;
 
-use super::{SerializeError, metadata};
+use super::{Result, SerializeError, metadata};
 use crate::plan::DesiredState;
 use crate::validate::ValidatedCluster;
 
@@ -30,7 +30,7 @@ struct Member<'a> {
 pub(super) fn bootstrap_config(
     cluster: &ValidatedCluster,
     state: &DesiredState,
-) -> Result<ConfigMap, SerializeError> {
+) -> Result<ConfigMap> {
     let bootstrap = &state.bootstrap;
     let file = BootstrapFile {
         cluster_id: &bootstrap.cluster_id,

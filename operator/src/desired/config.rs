@@ -1,9 +1,8 @@
 //! The ConfigMap with the settings of the nodes, which they read when they start.
 
-use std::fmt::Write;
-
 use flin_crds::{NodeSettings, names};
 use k8s_openapi::api::core::v1::ConfigMap;
+use serde_json::json;
 
 use super::metadata;
 use crate::plan::DesiredState;
@@ -26,10 +25,7 @@ pub(super) fn config(cluster: &ValidatedCluster, state: &DesiredState) -> Config
 /// others.
 fn toml(settings: &NodeSettings) -> String {
     let mut text = String::from("# Written by flin-operator from spec.config.\n");
-    for (key, value) in settings.iter() {
-        // The JSON of a number, flag or word is valid TOML.
-        let value = serde_json::to_string(value).expect("it is a number, a flag or a text");
-        writeln!(text, "{key} = {value}").expect("writing to a String does not fail");
-    }
+    // The JSON of a number, flag or word is valid TOML.
+    text.extend(settings.iter().map(|(key, value)| format!("{key} = {}\n", json!(value))));
     text
 }

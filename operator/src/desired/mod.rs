@@ -26,6 +26,15 @@ use kube::core::ObjectMeta;
 use crate::plan::DesiredState;
 use crate::validate::ValidatedCluster;
 
+/// The ports of a node, by name.
+const PORTS: [(&str, i32); 5] = [
+    ("resp", names::PORT_RESP),
+    ("grpc", names::PORT_GRPC),
+    ("http", names::PORT_HTTP),
+    ("peer", names::PORT_PEER),
+    ("cluster", names::PORT_CLUSTER),
+];
+
 /// The objects of a cluster, in the order in which they are applied. The Secret is not among them:
 /// it is created once and never changed.
 #[derive(Clone, Debug, PartialEq)]
@@ -54,28 +63,24 @@ pub struct DesiredObjects {
 ///
 /// # Errors
 /// If the bootstrap file cannot be serialized, which does not happen with a valid spec.
-pub fn desired_objects(
-    cluster: &ValidatedCluster,
-    state: &DesiredState,
-) -> Result<DesiredObjects, SerializeError> {
+pub fn desired_objects(cluster: &ValidatedCluster, state: &DesiredState) -> Result<DesiredObjects> {
+    let leader = state.leader_selection.as_ref();
+    let statefulset = state.writes_statefulset().then(|| statefulset::statefulset(cluster, state));
     Ok(DesiredObjects {
         service_account: service_account::service_account(cluster),
         bootstrap_config: bootstrap_config::bootstrap_config(cluster, state)?,
         config: config::config(cluster, state),
         headless_service: services::headless_service(cluster),
         client_service: services::client_service(cluster, state.pod_config.http_auth),
-        leader_service: state
-            .leader_selection
-            .as_ref()
-            .map(|selection| services::leader_service(cluster, selection)),
+        leader_service: leader.map(|selection| services::leader_service(cluster, selection)),
         external_services: services::external_services(cluster, state.scale.replicas),
         disruption_budget: disruption_budget::disruption_budget(cluster, state),
-        statefulset: state
-            .writes_statefulset()
-            .then(|| statefulset::statefulset(cluster, state))
-            .transpose()?,
+        statefulset: statefulset.transpose()?,
     })
 }
+
+/// The result of building an object.
+pub type Result<T, E = SerializeError> = std::result::Result<T, E>;
 
 /// Something could not be serialized.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +95,7 @@ pub struct SerializeError {
 /// The metadata of every object of a cluster.
 pub(crate) fn metadata(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     let own = own_metadata(cluster, name);
-    let labels = cluster.labels.clone().into_iter().chain(own.labels.into_iter().flatten());
+    let labels = cluster.spec.labels.clone().into_iter().chain(own.labels.into_iter().flatten());
     ObjectMeta { labels: Some(labels.collect()), ..own }
 }
 

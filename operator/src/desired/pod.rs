@@ -6,16 +6,19 @@ use flin_crds::{Quantity as Amount, Resources, names};
 use flin_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, MODE_FILE};
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource,
-    HTTPGetAction, LocalObjectReference, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity,
-    PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ProjectedVolumeSource,
-    ResourceFieldSelector, ResourceRequirements, SeccompProfile, SecurityContext,
-    TopologySpreadConstraint, Volume, VolumeMount, VolumeProjection, WeightedPodAffinityTerm,
+    HTTPGetAction, LocalObjectReference, ObjectFieldSelector, PodAntiAffinity, PodSecurityContext,
+    PodSpec, PodTemplateSpec, Probe, ResourceFieldSelector, ResourceRequirements, SeccompProfile,
+    SecurityContext, TopologySpreadConstraint, Volume, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::ObjectMeta;
 
+use super::PORTS;
+use crate::object_parts::{
+    LABEL_HOSTNAME, label_selector, machines_of, mount, projected_volume, string_map, variable,
+    variable_from,
+};
 use crate::plan::DesiredState;
 use crate::pod_config::PodConfig;
 use crate::secrets::projection;
@@ -46,11 +49,8 @@ const SECRET_FILE_MODE: i32 = 0o440;
 pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodTemplateSpec {
     let pod_config = &state.pod_config;
     let scheduling = &pod_config.scheduling;
-    let pull_secrets: Vec<_> = scheduling
-        .image_pull_secrets
-        .iter()
-        .map(|name| LocalObjectReference { name: name.clone() })
-        .collect();
+    let reference = |name: &String| LocalObjectReference { name: name.clone() };
+    let pull_secrets = Vec::from_iter(scheduling.image_pull_secrets.iter().map(reference));
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(names::labels(&cluster.name)),
@@ -69,11 +69,10 @@ pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodT
             affinity: Some(host_anti_affinity(cluster)),
             topology_spread_constraints: Some(vec![
                 spread(cluster, names::LABEL_ZONE),
-                spread(cluster, "kubernetes.io/hostname"),
+                spread(cluster, LABEL_HOSTNAME),
             ]),
-            node_selector: non_empty(&scheduling.node_selector),
-            tolerations: (!scheduling.tolerations.is_empty())
-                .then(|| scheduling.tolerations.clone()),
+            node_selector: Some(scheduling.node_selector.clone()).filter(|all| !all.is_empty()),
+            tolerations: Some(scheduling.tolerations.clone()).filter(|all| !all.is_empty()),
             priority_class_name: scheduling.priority_class_name.clone(),
             image_pull_secrets: (!pull_secrets.is_empty()).then_some(pull_secrets),
             ..PodSpec::default()
@@ -82,7 +81,7 @@ pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodT
 }
 
 fn container(cluster: &ValidatedCluster, pod_config: &PodConfig) -> Container {
-    let port = |name: &str, number| ContainerPort {
+    let port = |(name, number): (&str, i32)| ContainerPort {
         name: Some(name.to_owned()),
         container_port: number,
         protocol: Some("TCP".to_owned()),
@@ -94,13 +93,7 @@ fn container(cluster: &ValidatedCluster, pod_config: &PodConfig) -> Container {
         image_pull_policy: Some("IfNotPresent".to_owned()),
         args: Some(vec!["server".to_owned()]),
         env: Some([environment(cluster), listen_addresses(cluster)].concat()),
-        ports: Some(vec![
-            port("resp", names::PORT_RESP),
-            port("grpc", names::PORT_GRPC),
-            port("http", names::PORT_HTTP),
-            port("peer", names::PORT_PEER),
-            port("cluster", names::PORT_CLUSTER),
-        ]),
+        ports: Some(PORTS.map(port).into()),
         resources: resources(&pod_config.resources),
         // A node may take ten minutes to recover a large log. After that it is restarted if it does
         // not respond for a minute.
@@ -123,47 +116,37 @@ fn container(cluster: &ValidatedCluster, pod_config: &PodConfig) -> Container {
 }
 
 fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
-    let field = |name: &str, path: &str| EnvVar {
-        name: name.to_owned(),
-        value_from: Some(EnvVarSource {
-            field_ref: Some(ObjectFieldSelector {
-                api_version: Some("v1".to_owned()),
-                field_path: path.to_owned(),
-            }),
-            ..EnvVarSource::default()
-        }),
-        ..EnvVar::default()
-    };
+    let ValidatedCluster { name, namespace, defaults, .. } = cluster;
     // `$(...)` refers to a variable that is defined before.
-    let host = names::host(
-        "$(FLIN_NODE_NAME)",
-        &cluster.name,
-        &cluster.namespace,
-        &cluster.cluster_domain,
-    );
-    let nodes = names::headless_service(&cluster.name);
+    let host = names::host("$(FLIN_NODE_NAME)", name, namespace, &defaults.cluster_domain);
     // The dot at the end makes the name absolute. Names with fewer than five dots are tried in
     // every search domain first, which may take longer than the timeout of the node.
-    let domain = cluster.cluster_domain.trim_end_matches('.');
-    let nodes = format!("{nodes}.{}.svc.{domain}.", cluster.namespace);
+    let nodes = format!("{}.", cluster.nodes_host());
     let (client, peer) = (names::SECRET_CLIENT_PASSWORD, names::SECRET_PEER_SECRET);
     vec![
         field("FLIN_NODE_NAME", "metadata.name"),
         // Kubernetes copies this label from the machine to its pods since 1.35. Before that it is
         // empty, and the node finds its zone beside the bootstrap file.
         field("FLIN_ZONE", "metadata.labels['topology.kubernetes.io/zone']"),
-        text("FLIN_ADVERTISED_PEER_ADDRESS", format!("{host}:{}", names::PORT_PEER)),
-        text("FLIN_ADVERTISED_CLIENT_ADDRESS", format!("{host}:{}", names::PORT_CLUSTER)),
+        variable("FLIN_ADVERTISED_PEER_ADDRESS", format!("{host}:{}", names::PORT_PEER)),
+        variable("FLIN_ADVERTISED_CLIENT_ADDRESS", format!("{host}:{}", names::PORT_CLUSTER)),
         // The first members may have been removed; this name resolves to the current nodes, ready
         // or not.
-        text("FLIN_JOIN_ADDRESS", format!("{nodes}:{}", names::PORT_PEER)),
-        text("FLIN_CONFIG_FILE", format!("{DIRECTORY_CONFIG}/{}", names::CONFIG_FILE)),
-        text("FLIN_DATA_DIR", DIRECTORY_DATA.to_owned()),
-        text("FLIN_BOOTSTRAP_FILE", format!("{DIRECTORY_BOOTSTRAP}/{}", names::BOOTSTRAP_FILE)),
-        text("FLIN_CLIENT_PASSWORD_FILE", format!("{DIRECTORY_SECRETS}/{client}")),
-        text("FLIN_PEER_SECRET_FILE", format!("{DIRECTORY_SECRETS}/{peer}")),
+        variable("FLIN_JOIN_ADDRESS", format!("{nodes}:{}", names::PORT_PEER)),
+        variable("FLIN_CONFIG_FILE", format!("{DIRECTORY_CONFIG}/{}", names::CONFIG_FILE)),
+        variable("FLIN_DATA_DIR", DIRECTORY_DATA),
+        variable("FLIN_BOOTSTRAP_FILE", format!("{DIRECTORY_BOOTSTRAP}/{}", names::BOOTSTRAP_FILE)),
+        variable("FLIN_CLIENT_PASSWORD_FILE", format!("{DIRECTORY_SECRETS}/{client}")),
+        variable("FLIN_PEER_SECRET_FILE", format!("{DIRECTORY_SECRETS}/{peer}")),
         cpu_request(),
     ]
+}
+
+/// A variable with a field of the pod.
+fn field(name: &str, path: &str) -> EnvVar {
+    let selector =
+        ObjectFieldSelector { api_version: Some("v1".to_owned()), field_path: path.to_owned() };
+    variable_from(name, EnvVarSource { field_ref: Some(selector), ..EnvVarSource::default() })
 }
 
 /// The default of `event_loops` follows it. Older nodes refuse unknown variables that begin with `FLIN_`.
@@ -174,7 +157,7 @@ fn cpu_request() -> EnvVar {
         container_name: None,
     };
     let source = EnvVarSource { resource_field_ref: Some(selector), ..EnvVarSource::default() };
-    EnvVar { name: "POD_CPU_REQUEST".to_owned(), value: None, value_from: Some(source) }
+    variable_from("POD_CPU_REQUEST", source)
 }
 
 /// Nodes listen on IPv4 by default. A socket for IPv6 accepts both.
@@ -186,12 +169,8 @@ fn listen_addresses(cluster: &ValidatedCluster) -> Vec<EnvVar> {
         ("FLIN_PEER_ADDRESS", names::PORT_PEER),
         ("FLIN_CLUSTER_RESP_ADDRESS", names::PORT_CLUSTER),
     ];
-    let ports = ports.into_iter().filter(|_| cluster.platform.ipv6);
-    ports.map(|(name, port)| text(name, format!("[::]:{port}"))).collect()
-}
-
-fn text(name: &str, value: String) -> EnvVar {
-    EnvVar { name: name.to_owned(), value: Some(value), ..EnvVar::default() }
+    let ports = ports.into_iter().filter(|_| cluster.defaults.platform.ipv6);
+    ports.map(|(name, port)| variable(name, format!("[::]:{port}"))).collect()
 }
 
 fn probe(path: &str, period_seconds: i32, timeout_seconds: i32) -> Probe {
@@ -219,52 +198,25 @@ fn volumes(cluster: &ValidatedCluster, requires_tls: bool) -> Vec<Volume> {
         }),
         ..Volume::default()
     };
+    let internal = names::internal_secret(&cluster.name);
+    let of_user = [names::SECRET_CLIENT_PASSWORD, names::SECRET_PEER_SECRET];
+    let of_operator = [names::SECRET_OPERATOR_PASSWORD, names::SECRET_METRICS_PASSWORD];
+    let passwords = vec![
+        projection(cluster.passwords.secret_name(), &of_user, false),
+        projection(&internal, &of_operator, true),
+    ];
+    // Without these files a node has no TLS, so a pod that requires it does not start without them.
+    let tls =
+        projection(&internal, &[CERTIFICATE_FILE, KEY_FILE, CA_FILE, MODE_FILE], !requires_tls);
     vec![
         config_map(VOLUME_BOOTSTRAP, names::bootstrap_config_map(&cluster.name)),
         config_map(VOLUME_CONFIG, names::config_map(&cluster.name)),
         // Every pod has the volumes with passwords and certificates, so that TLS is switched on
         // without a restart. Nodes find the files by their default paths, and those of 0.1.0
         // ignore them.
-        passwords_volume(cluster),
-        tls_volume(cluster, requires_tls),
+        projected_volume(VOLUME_SECRETS, passwords, Some(SECRET_FILE_MODE)),
+        projected_volume(VOLUME_TLS, vec![tls], Some(SECRET_FILE_MODE)),
     ]
-}
-
-fn passwords_volume(cluster: &ValidatedCluster) -> Volume {
-    let of_user = [names::SECRET_CLIENT_PASSWORD, names::SECRET_PEER_SECRET];
-    let internal = [names::SECRET_OPERATOR_PASSWORD, names::SECRET_METRICS_PASSWORD];
-    let sources = vec![
-        projection(cluster.passwords.secret_name(), &of_user, false),
-        projection(&names::internal_secret(&cluster.name), &internal, true),
-    ];
-    projected_volume(VOLUME_SECRETS, sources)
-}
-
-/// Without these files a node has no TLS, so a pod that requires it does not start without them.
-fn tls_volume(cluster: &ValidatedCluster, is_required: bool) -> Volume {
-    let files = [CERTIFICATE_FILE, KEY_FILE, CA_FILE, MODE_FILE];
-    projected_volume(
-        VOLUME_TLS,
-        vec![projection(&names::internal_secret(&cluster.name), &files, !is_required)],
-    )
-}
-
-fn projected_volume(name: &str, sources: Vec<VolumeProjection>) -> Volume {
-    let projected = ProjectedVolumeSource {
-        default_mode: Some(SECRET_FILE_MODE),
-        sources: Some(sources),
-        ..Default::default()
-    };
-    Volume { name: name.to_owned(), projected: Some(projected), ..Volume::default() }
-}
-
-fn mount(volume: &str, path: &str, read_only: bool) -> VolumeMount {
-    VolumeMount {
-        name: volume.to_owned(),
-        mount_path: path.to_owned(),
-        read_only: read_only.then_some(true),
-        ..VolumeMount::default()
-    }
 }
 
 fn pod_security(id: Option<i64>) -> PodSecurityContext {
@@ -276,7 +228,7 @@ fn pod_security(id: Option<i64>) -> PodSecurityContext {
         fs_group_change_policy: Some("OnRootMismatch".to_owned()),
         seccomp_profile: Some(SeccompProfile {
             type_: "RuntimeDefault".to_owned(),
-            ..SeccompProfile::default()
+            localhost_profile: None,
         }),
         ..PodSecurityContext::default()
     }
@@ -286,10 +238,7 @@ fn container_security() -> SecurityContext {
     SecurityContext {
         allow_privilege_escalation: Some(false),
         read_only_root_filesystem: Some(true),
-        capabilities: Some(Capabilities {
-            drop: Some(vec!["ALL".to_owned()]),
-            ..Capabilities::default()
-        }),
+        capabilities: Some(Capabilities { drop: Some(vec!["ALL".to_owned()]), add: None }),
         ..SecurityContext::default()
     }
 }
@@ -297,22 +246,13 @@ fn container_security() -> SecurityContext {
 /// Prefers different hosts, so that the loss of a host affects one node. Nodes share hosts if there
 /// are too few.
 fn host_anti_affinity(cluster: &ValidatedCluster) -> Affinity {
-    Affinity {
-        pod_anti_affinity: Some(PodAntiAffinity {
-            preferred_during_scheduling_ignored_during_execution: Some(vec![
-                WeightedPodAffinityTerm {
-                    weight: 100,
-                    pod_affinity_term: PodAffinityTerm {
-                        topology_key: "kubernetes.io/hostname".to_owned(),
-                        label_selector: Some(selector(cluster)),
-                        ..PodAffinityTerm::default()
-                    },
-                },
-            ]),
-            ..PodAntiAffinity::default()
-        }),
-        ..Affinity::default()
-    }
+    let pod_affinity_term = machines_of(names::selector(&cluster.name));
+    let preference = WeightedPodAffinityTerm { weight: 100, pod_affinity_term };
+    let pod_anti_affinity = Some(PodAntiAffinity {
+        preferred_during_scheduling_ignored_during_execution: Some(vec![preference]),
+        ..PodAntiAffinity::default()
+    });
+    Affinity { pod_anti_affinity, ..Affinity::default() }
 }
 
 fn spread(cluster: &ValidatedCluster, topology_key: &str) -> TopologySpreadConstraint {
@@ -320,44 +260,26 @@ fn spread(cluster: &ValidatedCluster, topology_key: &str) -> TopologySpreadConst
         max_skew: 1,
         topology_key: topology_key.to_owned(),
         when_unsatisfiable: "ScheduleAnyway".to_owned(),
-        label_selector: Some(selector(cluster)),
+        label_selector: Some(label_selector(names::selector(&cluster.name))),
         ..TopologySpreadConstraint::default()
     }
 }
 
-fn selector(cluster: &ValidatedCluster) -> LabelSelector {
-    LabelSelector { match_labels: Some(names::selector(&cluster.name)), ..LabelSelector::default() }
-}
-
 /// The revision of the pod, and where Prometheus scrapes it.
 fn annotations(pod_config: &PodConfig) -> BTreeMap<String, String> {
-    let (port, revision) = (names::PORT_HTTP.to_string(), pod_config.revision());
-    [
-        (names::ANNOTATION_REVISION, revision.as_str()),
+    string_map([
+        (names::ANNOTATION_REVISION, &pod_config.revision()),
         ("prometheus.io/scrape", if pod_config.http_auth { "false" } else { "true" }),
-        ("prometheus.io/port", port.as_str()),
+        ("prometheus.io/port", &names::PORT_HTTP.to_string()),
         ("prometheus.io/path", "/metrics"),
-    ]
-    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-    .into()
+    ])
 }
 
 fn resources(resources: &Resources) -> Option<ResourceRequirements> {
-    let quantities = |amounts: &BTreeMap<String, Amount>| {
-        let pairs = amounts
-            .iter()
-            .map(|(name, amount)| (name.clone(), Quantity(amount.as_str().to_owned())));
-        (!amounts.is_empty()).then(|| pairs.collect())
-    };
-    let requests = quantities(&resources.requests);
-    let limits = quantities(&resources.limits);
-    (requests.is_some() || limits.is_some()).then_some(ResourceRequirements {
-        requests,
-        limits,
-        ..ResourceRequirements::default()
-    })
-}
-
-fn non_empty(map: &BTreeMap<String, String>) -> Option<BTreeMap<String, String>> {
-    (!map.is_empty()).then(|| map.clone())
+    let quantity =
+        |(name, amount): (&String, &Amount)| (name.clone(), Quantity(amount.as_str().to_owned()));
+    let [requests, limits] = [&resources.requests, &resources.limits]
+        .map(|amounts| (!amounts.is_empty()).then(|| amounts.iter().map(quantity).collect()));
+    let requirements = ResourceRequirements { requests, limits, claims: None };
+    (requirements != ResourceRequirements::default()).then_some(requirements)
 }

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 
-use super::metadata;
+use super::{PORTS, metadata};
 use crate::plan::LeaderSelection;
 use crate::validate::ValidatedCluster;
 
@@ -15,30 +15,18 @@ use crate::validate::ValidatedCluster;
 /// through which new nodes join. It includes pods that are not ready, because nodes become ready
 /// only after they have found each other.
 pub(super) fn headless_service(cluster: &ValidatedCluster) -> Service {
-    let ports = [
-        ("resp", names::PORT_RESP),
-        ("grpc", names::PORT_GRPC),
-        ("http", names::PORT_HTTP),
-        ("peer", names::PORT_PEER),
-        ("cluster", names::PORT_CLUSTER),
-    ];
-    Service {
-        metadata: metadata(cluster, names::headless_service(&cluster.name)),
-        spec: Some(ServiceSpec {
-            cluster_ip: Some("None".to_owned()),
-            publish_not_ready_addresses: Some(true),
-            selector: Some(names::selector(&cluster.name)),
-            ports: Some(ports.map(|(name, number)| port(name, number)).into()),
-            ..ServiceSpec::default()
-        }),
-        status: None,
-    }
+    let spec = ServiceSpec {
+        cluster_ip: Some("None".to_owned()),
+        publish_not_ready_addresses: Some(true),
+        ..selecting(cluster, None, PORTS.map(|(name, number)| port(name, number)).into())
+    };
+    service(cluster, names::headless_service(&cluster.name), spec)
 }
 
 /// The Service for clients. It selects every ready node, because each node serves all keys.
 pub(super) fn client_service(cluster: &ValidatedCluster, has_metrics_service: bool) -> Service {
-    let service = &cluster.service;
-    let NodePorts { resp, grpc } = service.node_ports.clone().unwrap_or_default();
+    let wanted = &cluster.spec.service;
+    let NodePorts { resp, grpc } = wanted.node_ports.clone().unwrap_or_default();
     let mut ports = vec![
         ServicePort { node_port: resp, ..port("resp", names::PORT_RESP) },
         ServicePort { node_port: grpc, ..port("grpc", names::PORT_GRPC) },
@@ -46,43 +34,27 @@ pub(super) fn client_service(cluster: &ValidatedCluster, has_metrics_service: bo
     if !has_metrics_service {
         ports.push(port("http", names::PORT_HTTP));
     }
-    let mut metadata = metadata(cluster, cluster.name.clone());
-    if !service.annotations.is_empty() {
-        metadata.annotations = Some(service.annotations.clone());
-    }
-    Service {
-        metadata,
-        spec: Some(ServiceSpec {
-            type_: Some(service.type_.as_str().to_owned()),
-            selector: Some(names::selector(&cluster.name)),
-            ports: Some(ports),
-            load_balancer_source_ranges: service.load_balancer_source_ranges.clone(),
-            load_balancer_class: service.load_balancer_class.clone(),
-            external_traffic_policy: service
-                .external_traffic_policy
-                .map(|it| it.as_str().to_owned()),
-            ip_family_policy: service.dual_stack.then(|| "PreferDualStack".to_owned()),
-            ..ServiceSpec::default()
-        }),
-        status: None,
-    }
+    let spec = ServiceSpec {
+        type_: Some(wanted.type_.as_str().to_owned()),
+        load_balancer_source_ranges: wanted.load_balancer_source_ranges.clone(),
+        load_balancer_class: wanted.load_balancer_class.clone(),
+        external_traffic_policy: wanted.external_traffic_policy.map(|it| it.as_str().to_owned()),
+        ip_family_policy: wanted.dual_stack.then(|| "PreferDualStack".to_owned()),
+        ..selecting(cluster, None, ports)
+    };
+    let mut service = service(cluster, cluster.name.clone(), spec);
+    service.metadata.annotations = Some(wanted.annotations.clone()).filter(|all| !all.is_empty());
+    service
 }
 
 /// The Service that leads to the node that leads most partitions.
 pub(super) fn leader_service(cluster: &ValidatedCluster, selection: &LeaderSelection) -> Service {
-    let mut selector = names::selector(&cluster.name);
-    if let LeaderSelection::Pod(pod) = selection {
-        selector.insert(names::LABEL_POD_NAME.to_owned(), pod.clone());
-    }
-    Service {
-        metadata: metadata(cluster, names::leader_service(&cluster.name)),
-        spec: Some(ServiceSpec {
-            selector: Some(selector),
-            ports: Some(vec![port("resp", names::PORT_RESP), port("grpc", names::PORT_GRPC)]),
-            ..ServiceSpec::default()
-        }),
-        status: None,
-    }
+    let pod = match selection {
+        LeaderSelection::Pod(pod) => Some(pod.clone()),
+        LeaderSelection::AllPods => None,
+    };
+    let ports = vec![port("resp", names::PORT_RESP), port("grpc", names::PORT_GRPC)];
+    service(cluster, names::leader_service(&cluster.name), selecting(cluster, pod, ports))
 }
 
 /// The Services that lead Redis Cluster clients from outside to single nodes, for so many nodes,
@@ -91,7 +63,7 @@ pub(super) fn external_services(
     cluster: &ValidatedCluster,
     replicas: u32,
 ) -> BTreeMap<u32, Service> {
-    let Some(access) = &cluster.external_access else { return BTreeMap::new() };
+    let Some(access) = &cluster.spec.external_access else { return BTreeMap::new() };
     (0..replicas).map(|ordinal| (ordinal, external_service(cluster, access, ordinal))).collect()
 }
 
@@ -101,27 +73,19 @@ fn external_service(cluster: &ValidatedCluster, access: &ExternalAccess, ordinal
     for value in annotations.values_mut() {
         *value = value.replace(ExternalAccess::NODE_PLACEHOLDER, &pod);
     }
-    let mut metadata = metadata(cluster, names::external_service(&cluster.name, ordinal));
-    metadata.annotations = Some(annotations);
-    let mut selector = names::selector(&cluster.name);
-    selector.insert(names::LABEL_POD_NAME.to_owned(), pod);
-    Service {
-        metadata,
-        spec: Some(ServiceSpec {
-            type_: Some(access.type_.as_str().to_owned()),
-            selector: Some(selector),
-            ports: Some(vec![port("cluster", access.port.unwrap_or(names::PORT_CLUSTER))]),
-            // A node may lead partitions before Kubernetes knows that it is ready.
-            publish_not_ready_addresses: Some(true),
-            load_balancer_source_ranges: access.load_balancer_source_ranges.clone(),
-            load_balancer_class: access.load_balancer_class.clone(),
-            external_traffic_policy: access
-                .external_traffic_policy
-                .map(|it| it.as_str().to_owned()),
-            ..ServiceSpec::default()
-        }),
-        status: None,
-    }
+    let ports = vec![port("cluster", access.port.unwrap_or(names::PORT_CLUSTER))];
+    let spec = ServiceSpec {
+        type_: Some(access.type_.as_str().to_owned()),
+        // A node may lead partitions before Kubernetes knows that it is ready.
+        publish_not_ready_addresses: Some(true),
+        load_balancer_source_ranges: access.load_balancer_source_ranges.clone(),
+        load_balancer_class: access.load_balancer_class.clone(),
+        external_traffic_policy: access.external_traffic_policy.map(|it| it.as_str().to_owned()),
+        ..selecting(cluster, Some(pod), ports)
+    };
+    let mut service = service(cluster, names::external_service(&cluster.name, ordinal), spec);
+    service.metadata.annotations = Some(annotations);
+    service
 }
 
 /// The Service that Prometheus scrapes: a headless one with the HTTP port of all nodes, also of
@@ -132,6 +96,21 @@ pub(crate) fn metrics_service(cluster: &ValidatedCluster) -> Service {
     service.labels_mut().insert(names::LABEL_METRICS.to_owned(), "true".to_owned());
     service.spec.get_or_insert_default().ports = Some(vec![port("http", names::PORT_HTTP)]);
     service
+}
+
+fn service(cluster: &ValidatedCluster, name: String, spec: ServiceSpec) -> Service {
+    Service { metadata: metadata(cluster, name), spec: Some(spec), status: None }
+}
+
+/// A spec that selects one pod of the cluster, or with `None` all.
+fn selecting(
+    cluster: &ValidatedCluster,
+    pod: Option<String>,
+    ports: Vec<ServicePort>,
+) -> ServiceSpec {
+    let mut selector = names::selector(&cluster.name);
+    selector.extend(pod.map(|pod| (names::LABEL_POD_NAME.to_owned(), pod)));
+    ServiceSpec { selector: Some(selector), ports: Some(ports), ..ServiceSpec::default() }
 }
 
 /// A port of a Service with the container port of the same name as target.

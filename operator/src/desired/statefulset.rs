@@ -4,8 +4,6 @@
 //! together. Its update strategy is OnDelete, because the operator restarts the nodes, one at a
 //! time.
 
-use std::collections::BTreeMap;
-
 use flin_crds::{Bootstrap, names};
 use k8s_openapi::api::apps::v1::{
     StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
@@ -15,30 +13,28 @@ use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::ObjectMeta;
 use serde_json::json;
 
-use super::{SerializeError, metadata, pod};
+use super::{Result, SerializeError, metadata, pod};
+use crate::object_parts::{label_selector, string_map};
 use crate::plan::{DesiredState, Mode};
 use crate::pod_config::{
     ANNOTATION_DEFAULT_IMAGE, ANNOTATION_ORIGIN, ANNOTATION_RESOURCES, VolumeTemplate,
 };
+use crate::units::as_i32;
 use crate::validate::ValidatedCluster;
 
-pub(super) fn statefulset(
-    cluster: &ValidatedCluster,
-    state: &DesiredState,
-) -> Result<StatefulSet, SerializeError> {
+pub(super) fn statefulset(cluster: &ValidatedCluster, state: &DesiredState) -> Result<StatefulSet> {
     let mut metadata = metadata(cluster, names::statefulset(&cluster.name));
-    let default_image = (ANNOTATION_DEFAULT_IMAGE.to_owned(), state.default_image.clone());
-    let resources =
-        (ANNOTATION_RESOURCES.to_owned(), json!(state.pod_config.resources).to_string());
-    let origin = (ANNOTATION_ORIGIN.to_owned(), json!(state.origin).to_string());
-    metadata.annotations = Some([default_image, resources, origin].into());
+    metadata.annotations = Some(string_map([
+        (ANNOTATION_DEFAULT_IMAGE, &state.default_image),
+        (ANNOTATION_RESOURCES, &json!(state.pod_config.resources).to_string()),
+        (ANNOTATION_ORIGIN, &json!(state.origin).to_string()),
+    ]));
     let replicas = match state.mode {
         Mode::Hibernated => 0,
-        Mode::Active | Mode::Paused => i32::try_from(state.scale.replicas).unwrap_or(i32::MAX),
+        Mode::Active | Mode::Paused => as_i32(state.scale.replicas),
     };
     let mut template = pod::template(cluster, state);
     if let Some(patch) = &state.pod_config.pod_template {
@@ -56,10 +52,7 @@ pub(super) fn statefulset(
                 ..StatefulSetUpdateStrategy::default()
             }),
             persistent_volume_claim_retention_policy: Some(retention()),
-            selector: LabelSelector {
-                match_labels: Some(names::selector(&cluster.name)),
-                ..LabelSelector::default()
-            },
+            selector: label_selector(names::selector(&cluster.name)),
             template,
             volume_claim_templates: Some(vec![claim_template(&state.bootstrap, &state.volume)]),
             ..StatefulSetSpec::default()
@@ -77,7 +70,6 @@ fn retention() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
 }
 
 /// The claim of a pod as the StatefulSet would create it, but with the size of the spec.
-#[must_use]
 pub fn volume_claim(
     cluster: &ValidatedCluster,
     bootstrap: &Bootstrap,
@@ -93,10 +85,10 @@ pub fn volume_claim(
 /// The template of the volume claims. Its annotations identify the cluster, so that another
 /// FlinCluster can adopt the volumes. It must never change, because Kubernetes does not allow it.
 fn claim_template(bootstrap: &Bootstrap, volume: &VolumeTemplate) -> PersistentVolumeClaim {
-    let annotations = BTreeMap::from([
-        (names::ANNOTATION_CLUSTER_ID.to_owned(), bootstrap.cluster_id.clone()),
-        (names::ANNOTATION_PARTITIONS.to_owned(), bootstrap.partitions.to_string()),
-        (names::ANNOTATION_REPLICATION_FACTOR.to_owned(), bootstrap.replication_factor.to_string()),
+    let annotations = string_map([
+        (names::ANNOTATION_CLUSTER_ID, &bootstrap.cluster_id),
+        (names::ANNOTATION_PARTITIONS, &bootstrap.partitions.to_string()),
+        (names::ANNOTATION_REPLICATION_FACTOR, &bootstrap.replication_factor.to_string()),
     ]);
     let size = Quantity(volume.size.clone());
     PersistentVolumeClaim {

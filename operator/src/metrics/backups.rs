@@ -74,9 +74,8 @@ impl Collector for BackupCollector {
         let all = self.series();
         for (name, help, value) in GAUGES {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for (labels, value) in
-                all.iter().filter_map(|(labels, series)| Some((labels, value(series)?)))
-            {
+            for (labels, series) in &all {
+                let Some(value) = value(series) else { continue };
                 ConstGauge::new(value).encode(family.encode_family(labels)?)?;
             }
         }
@@ -97,9 +96,8 @@ impl BackupCollector {
         let mut all = BTreeMap::<_, Series>::new();
         for schedule in self.schedules.all() {
             let status = schedule.status.clone().unwrap_or_default();
-            let series = all
-                .entry(labels(&*schedule, &schedule.spec.cluster, Some(schedule.name_any())))
-                .or_default();
+            let labels = labels(&*schedule, &schedule.spec.cluster, Some(schedule.name_any()));
+            let series = all.entry(labels).or_default();
             (series.last, series.next) = (status.last_backup, status.next_schedule_time);
             series.archived = status.archived_until;
             series.ready = status.conditions.into_iter().find(|one| one.type_ == condition::READY);
@@ -120,12 +118,11 @@ impl BackupCollector {
             }
         }
         for cluster in self.clusters.all() {
-            let restore =
-                cluster.status.as_ref().and_then(|status| status.restore.as_ref()?.progress);
-            let standby = cluster.status.as_ref().and_then(|status| status.standby.clone());
+            let status = cluster.status.as_ref();
             let series = all.entry(labels(&*cluster, &cluster.name_any(), None)).or_default();
-            (series.restore, series.standby) =
-                (restore, standby.filter(|it| it.phase != StandbyPhase::Promoted));
+            series.restore = status.and_then(|status| status.restore.as_ref()?.progress);
+            let standby = status.and_then(|status| status.standby.clone());
+            series.standby = standby.filter(|it| it.phase != StandbyPhase::Promoted);
         }
         all
     }

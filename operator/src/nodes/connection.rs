@@ -1,26 +1,30 @@
 //! An authenticated gRPC connection to a node: how the operator logs in to the nodes of a cluster,
 //! and how it recognizes them.
 
-use std::fmt;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use flin_crds::{TlsMode, names};
-use flin_proto::admin::GetNodeRequest;
 use flin_proto::admin::admin_client::AdminClient;
+use flin_proto::admin::{GetClusterRequest, GetNodeRequest};
 use flin_tls::{Connector, grpc_endpoint};
 use tonic::metadata::{Ascii, MetadataValue};
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-use super::NodeError;
+use super::{NodeError, Result};
 
 /// The timeout for connecting, with the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of a call about a queue, topic or user.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The operator's credentials for one cluster. They are never printed.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, derive_more::Debug)]
+#[debug("Credentials(hidden)")]
 pub struct Credentials {
     /// The password of the operator's own user, which no user changes.
     pub operator_password: Option<String>,
@@ -54,9 +58,41 @@ impl Credentials {
     }
 }
 
-impl fmt::Debug for Credentials {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("Credentials(hidden)")
+/// What the operator needs to call a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterEndpoint {
+    /// The address of a node, or of the Service, which leads to any ready node.
+    pub address: String,
+    /// What the operator logs in with.
+    pub credentials: Credentials,
+    /// Its id, to check that the address does not lead to another cluster.
+    pub cluster_id: String,
+}
+
+impl ClusterEndpoint {
+    /// Connects to the cluster, and checks its id.
+    pub(crate) async fn connect(&self) -> Result<NodeConnection> {
+        let connection =
+            NodeConnection::connect(&self.address, &self.credentials, CALL_TIMEOUT).await?;
+        let response = connection.admin().get_cluster(GetClusterRequest {}).await;
+        if connection.check("get cluster", response)?.cluster_id != self.cluster_id {
+            return Err(NodeError::WrongCluster { address: self.address.clone() });
+        }
+        Ok(connection)
+    }
+}
+
+/// A channel that adds the password to each request.
+type AuthenticatedChannel = InterceptedService<Channel, Authorization>;
+
+/// The value of the header `authorization`.
+#[derive(Clone)]
+pub(crate) struct Authorization(MetadataValue<Ascii>);
+
+impl Interceptor for Authorization {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        request.metadata_mut().insert("authorization", self.0.clone());
+        Ok(request)
     }
 }
 
@@ -76,19 +112,21 @@ impl NodeConnection {
         address: &str,
         credentials: &Credentials,
         timeout: Duration,
-    ) -> Result<Self, NodeError> {
-        let mut connection = Self {
-            address: address.to_owned(),
-            channel: open_channel(address, credentials, timeout).await?,
-            authorization: MetadataValue::from_static(""),
-        };
+    ) -> Result<Self> {
+        let connector =
+            credentials.connector().map_err(|error| invalid(address, &error.to_string()))?;
+        let endpoint = grpc_endpoint(address, CONNECT_TIMEOUT)
+            .map_err(|_| invalid(address, "the address is invalid"))?;
+        let channel = connector.channel(&endpoint.timeout(timeout)).await.map_err(|source| {
+            NodeError::Connect { address: address.to_owned(), source: Box::new(source) }
+        })?;
+
+        let authorization = MetadataValue::from_static("");
+        let mut connection = Self { address: address.to_owned(), channel, authorization };
         for authorization in credentials.authorizations() {
-            connection.authorization = authorization.try_into().map_err(|_| {
-                invalid(
-                    address,
-                    "the client password has characters that are not allowed in a header",
-                )
-            })?;
+            let reason = "the client password has characters that are not allowed in a header";
+            connection.authorization =
+                authorization.try_into().map_err(|_| invalid(address, reason))?;
             if connection.is_accepted().await? {
                 break;
             }
@@ -97,8 +135,8 @@ impl NodeConnection {
     }
 
     /// Whether the node accepts the password.
-    async fn is_accepted(&self) -> Result<bool, NodeError> {
-        match AdminClient::new(self.channel()).get_node(self.request(GetNodeRequest {})).await {
+    async fn is_accepted(&self) -> Result<bool> {
+        match self.admin().get_node(GetNodeRequest {}).await {
             Err(status) if status.code() == Code::Unauthenticated => Ok(false),
             // The timeout: the next call would wait as long again.
             Err(status) if status.code() == Code::Cancelled => self.check("log in", Err(status)),
@@ -107,15 +145,13 @@ impl NodeConnection {
     }
 
     /// The channel, to create clients of the node's services with.
-    pub(crate) fn channel(&self) -> Channel {
-        self.channel.clone()
+    pub(crate) fn channel(&self) -> AuthenticatedChannel {
+        InterceptedService::new(self.channel.clone(), Authorization(self.authorization.clone()))
     }
 
-    /// A request with the password.
-    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        request.metadata_mut().insert("authorization", self.authorization.clone());
-        request
+    /// A client of the administration service.
+    pub(super) fn admin(&self) -> AdminClient<AuthenticatedChannel> {
+        AdminClient::new(self.channel())
     }
 
     /// Returns the message of a response.
@@ -126,28 +162,13 @@ impl NodeConnection {
         &self,
         call: &'static str,
         response: Result<Response<T>, Status>,
-    ) -> Result<T, NodeError> {
+    ) -> Result<T> {
         response.map(Response::into_inner).map_err(|status| NodeError::Call {
             call,
             address: self.address.clone(),
             status: Box::new(status),
         })
     }
-}
-
-async fn open_channel(
-    address: &str,
-    credentials: &Credentials,
-    timeout: Duration,
-) -> Result<Channel, NodeError> {
-    let connector =
-        credentials.connector().map_err(|error| invalid(address, &error.to_string()))?;
-    let endpoint = grpc_endpoint(address, CONNECT_TIMEOUT)
-        .map_err(|_| invalid(address, "the address is invalid"))?;
-    connector.channel(&endpoint.timeout(timeout)).await.map_err(|source| NodeError::Connect {
-        address: address.to_owned(),
-        source: Box::new(source),
-    })
 }
 
 fn invalid(address: &str, reason: &str) -> NodeError {

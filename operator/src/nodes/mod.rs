@@ -5,8 +5,8 @@ mod connection;
 mod loaded_tls;
 mod remote;
 
-pub use connection::Credentials;
 pub(crate) use connection::NodeConnection;
+pub use connection::{ClusterEndpoint, Credentials};
 pub use loaded_tls::LoadedTls;
 pub use remote::RemoteNodes;
 
@@ -62,13 +62,11 @@ pub(crate) const ZONES_FIRST_LEVEL: u32 = 4;
 
 impl Report {
     /// Whether the nodes keep replicas in different zones also where that makes their shares unequal.
-    #[must_use]
     pub fn has_zones_first(&self) -> bool {
         self.feature_level >= ZONES_FIRST_LEVEL
     }
 
     /// What is stalled, or else the slowest of the slow nodes, for a message.
-    #[must_use]
     pub fn transfer_problem(&self) -> Option<String> {
         if !self.rebalance.stalled.is_empty() {
             return Some(self.rebalance.stalled.clone());
@@ -81,7 +79,7 @@ impl Report {
     }
 
     /// The splits and merges that are left, for a message; `None` if there are none.
-    pub(crate) fn remaining_handovers(&self) -> Option<String> {
+    fn remaining_handovers(&self) -> Option<String> {
         let RaftGroups { count, wanted, handovers_running, .. } = self.raft_groups;
         let left = match self.rebalance.handovers_left.max(handovers_running) {
             0 => return None,
@@ -89,6 +87,25 @@ impl Report {
             left => format!("{left} splits or merges"),
         };
         Some(format!("{left} left (Raft groups: {count} now, {wanted} wanted)"))
+    }
+
+    /// Completes a message about `moves` with the splits and merges that are left, and with what holds the work up.
+    /// Returns `None` if no work is left.
+    pub(crate) fn describe_work(&self, moves: Option<String>) -> Option<String> {
+        let work = moves.into_iter().chain(self.remaining_handovers());
+        let mut message = work.reduce(|moves, handovers| format!("{moves}; {handovers}"))?;
+        if self.rebalance.settings().paused {
+            message += "; moves are paused by spec.rebalance.paused";
+        } else if !self.rebalance.blocked.is_empty() {
+            message = format!("{message}; {}", self.rebalance.blocked);
+        }
+        message.extend(self.transfer_problem().map(|problem| format!("; {problem}")));
+        Some(message)
+    }
+
+    /// Whether the node of a pod is a member that the others get heartbeats from.
+    pub(crate) fn is_alive(&self, pod: &str) -> bool {
+        self.members.iter().any(|member| member.name == pod && member.alive)
     }
 
     /// The transfers to the node of a pod.
@@ -145,6 +162,9 @@ pub enum AdminCommand {
     SetDemoted(bool),
 }
 
+/// The result of a call to a node.
+pub type Result<T, E = NodeError> = std::result::Result<T, E>;
+
 /// Why a call to a node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
@@ -185,7 +205,6 @@ pub enum NodeError {
 impl NodeError {
     /// The message of a node that rejected a command. Sending it again does not help until
     /// something changes.
-    #[must_use]
     pub fn rejection(&self) -> Option<&str> {
         match self {
             Self::Call { status, .. }
@@ -202,7 +221,7 @@ impl NodeError {
 #[tonic::async_trait]
 pub trait Nodes: Send + Sync {
     /// Gets the state of the cluster from the node at `address`.
-    async fn report(&self, address: &str, credentials: &Credentials) -> Result<Report, NodeError>;
+    async fn report(&self, address: &str, credentials: &Credentials) -> Result<Report>;
 
     /// Gets the TLS files that the node at `ip` works with; `None` if its version has no TLS.
     async fn loaded_tls(&self, ip: &str) -> io::Result<Option<LoadedTls>>;
@@ -210,31 +229,14 @@ pub trait Nodes: Send + Sync {
     /// Checks that DNS knows a name of the nodes.
     async fn resolve(&self, name: &str) -> io::Result<()>;
 
-    /// Tells the cluster, through the node at `address`, that the status records it as formed.
-    /// Idempotent.
-    async fn confirm_formed(
-        &self,
-        address: &str,
-        credentials: &Credentials,
-        cluster_id: &str,
-    ) -> Result<(), NodeError>;
+    /// Tells the cluster that the status records it as formed. Idempotent.
+    async fn confirm_formed(&self, at: &ClusterEndpoint) -> Result<()>;
 
-    /// Sends a command through the node at `address`. Returns once the cluster has committed it.
-    async fn execute(
-        &self,
-        address: &str,
-        credentials: &Credentials,
-        cluster_id: &str,
-        command: &AdminCommand,
-    ) -> Result<(), NodeError>;
+    /// Sends a command. Returns once the cluster has committed it.
+    async fn execute(&self, at: &ClusterEndpoint, command: &AdminCommand) -> Result<()>;
 
     /// Tells the node at `address` to hand its leaderships over, or with `undo` that it may lead
     /// again. Returns how many it still has; the transfer continues in the background, so call it
     /// again.
-    async fn step_down(
-        &self,
-        address: &str,
-        credentials: &Credentials,
-        undo: bool,
-    ) -> Result<u32, NodeError>;
+    async fn step_down(&self, address: &str, credentials: &Credentials, undo: bool) -> Result<u32>;
 }

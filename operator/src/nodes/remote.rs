@@ -4,11 +4,12 @@ use std::io;
 use std::time::Duration;
 
 use flin_proto::admin;
-use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::backup_client::BackupClient;
 
 use super::loaded_tls::{self, LoadedTls};
-use super::{AdminCommand, Credentials, NodeConnection, NodeError, Nodes, RaftGroups, Report};
+use super::{
+    AdminCommand, ClusterEndpoint, Credentials, NodeConnection, Nodes, RaftGroups, Report, Result,
+};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -23,17 +24,15 @@ pub struct RemoteNodes;
 
 #[tonic::async_trait]
 impl Nodes for RemoteNodes {
-    async fn report(&self, address: &str, credentials: &Credentials) -> Result<Report, NodeError> {
+    async fn report(&self, address: &str, credentials: &Credentials) -> Result<Report> {
         let connection = NodeConnection::connect(address, credentials, READ_TIMEOUT).await?;
-        let mut node = AdminClient::new(connection.channel());
-        let response = node.get_cluster(connection.request(admin::GetClusterRequest {})).await;
+        let mut node = connection.admin();
+        let response = node.get_cluster(admin::GetClusterRequest {}).await;
         let cluster = connection.check("get cluster", response)?;
 
         // The report is useful without the version, too.
-        let version = match node.get_node(connection.request(admin::GetNodeRequest {})).await {
-            Ok(node) => node.into_inner().version,
-            Err(_) => String::new(),
-        };
+        let response = node.get_node(admin::GetNodeRequest {}).await;
+        let version = response.map(|node| node.into_inner().version).unwrap_or_default();
         Ok(report(address, cluster, version))
     }
 
@@ -45,39 +44,23 @@ impl Nodes for RemoteNodes {
         tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((name, 0))).await?.map(drop)
     }
 
-    async fn confirm_formed(
-        &self,
-        address: &str,
-        credentials: &Credentials,
-        cluster_id: &str,
-    ) -> Result<(), NodeError> {
-        let connection = NodeConnection::connect(address, credentials, COMMAND_TIMEOUT).await?;
-        let mut node = AdminClient::new(connection.channel());
-        let request = admin::ConfirmFormedRequest { cluster_id: cluster_id.to_owned() };
-        let response = node.confirm_formed(connection.request(request)).await;
+    async fn confirm_formed(&self, at: &ClusterEndpoint) -> Result<()> {
+        let connection =
+            NodeConnection::connect(&at.address, &at.credentials, COMMAND_TIMEOUT).await?;
+        let request = admin::ConfirmFormedRequest { cluster_id: at.cluster_id.clone() };
+        let response = connection.admin().confirm_formed(request).await;
         connection.check("confirm formed", response).map(drop)
     }
 
-    async fn execute(
-        &self,
-        address: &str,
-        credentials: &Credentials,
-        cluster_id: &str,
-        command: &AdminCommand,
-    ) -> Result<(), NodeError> {
-        let connection = NodeConnection::connect(address, credentials, COMMAND_TIMEOUT).await?;
-        send(&connection, cluster_id.to_owned(), command).await
+    async fn execute(&self, at: &ClusterEndpoint, command: &AdminCommand) -> Result<()> {
+        let connection =
+            NodeConnection::connect(&at.address, &at.credentials, COMMAND_TIMEOUT).await?;
+        send(&connection, at.cluster_id.clone(), command).await
     }
 
-    async fn step_down(
-        &self,
-        address: &str,
-        credentials: &Credentials,
-        undo: bool,
-    ) -> Result<u32, NodeError> {
+    async fn step_down(&self, address: &str, credentials: &Credentials, undo: bool) -> Result<u32> {
         let connection = NodeConnection::connect(address, credentials, READ_TIMEOUT).await?;
-        let mut node = AdminClient::new(connection.channel());
-        let response = node.step_down(connection.request(admin::StepDownRequest { undo })).await;
+        let response = connection.admin().step_down(admin::StepDownRequest { undo }).await;
         connection.check("step down", response).map(|response| response.remaining)
     }
 }
@@ -86,32 +69,27 @@ async fn send(
     connection: &NodeConnection,
     cluster_id: String,
     command: &AdminCommand,
-) -> Result<(), NodeError> {
-    let mut node = AdminClient::new(connection.channel());
+) -> Result<()> {
+    let mut node = connection.admin();
     match command {
-        AdminCommand::SetReplicationFactor(replication_factor) => {
-            let replication_factor = *replication_factor;
+        &AdminCommand::SetReplicationFactor(replication_factor) => {
             let request =
                 admin::ConfigureRequest { cluster_id, replication_factor, rebalance: None };
-            let response = node.configure(connection.request(request)).await;
-            connection.check("configure", response).map(drop)
+            connection.check("configure", node.configure(request).await).map(drop)
         }
         AdminCommand::SetRaftGroups(count) => {
             let request = admin::SetRaftGroupsRequest { cluster_id, count: count.unwrap_or(0) };
-            let response = node.set_raft_groups(connection.request(request)).await;
-            connection.check("set Raft groups", response).map(drop)
+            connection.check("set Raft groups", node.set_raft_groups(request).await).map(drop)
         }
         AdminCommand::SetRebalance(settings) => {
             let rebalance = Some(*settings);
             let request = admin::ConfigureRequest { cluster_id, replication_factor: 0, rebalance };
-            let response = node.configure(connection.request(request)).await;
-            connection.check("configure", response).map(drop)
+            connection.check("configure", node.configure(request).await).map(drop)
         }
         AdminCommand::SetDraining(nodes) => {
             let node_ids = nodes.iter().copied().collect();
             let request = admin::SetDrainingRequest { cluster_id, node_ids };
-            let response = node.set_draining(connection.request(request)).await;
-            connection.check("set draining", response).map(drop)
+            connection.check("set draining", node.set_draining(request).await).map(drop)
         }
         AdminCommand::UpdateDraining { drain, undo } => {
             let request = admin::UpdateDrainingRequest {
@@ -119,23 +97,20 @@ async fn send(
                 drain_node_ids: drain.iter().copied().collect(),
                 undo_node_ids: undo.iter().copied().collect(),
             };
-            let response = node.update_draining(connection.request(request)).await;
-            connection.check("update draining", response).map(drop)
+            connection.check("update draining", node.update_draining(request).await).map(drop)
         }
         AdminCommand::RemoveMember(node_id) => {
             let request = admin::RemoveMemberRequest { cluster_id, node_id: *node_id };
-            let response = node.remove_member(connection.request(request)).await;
-            connection.check("remove member", response).map(drop)
+            connection.check("remove member", node.remove_member(request).await).map(drop)
         }
         AdminCommand::SetDemoted(demoted) => {
-            let request = connection.request(admin::SetDemotedRequest { demoted: *demoted });
+            let request = admin::SetDemotedRequest { demoted: *demoted };
             let response = BackupClient::new(connection.channel()).set_demoted(request).await;
             connection.check("set demoted", response).map(drop)
         }
         AdminCommand::FinalizeUpgrade => {
             let request = admin::FinalizeUpgradeRequest { cluster_id };
-            let response = node.finalize_upgrade(connection.request(request)).await;
-            connection.check("finalize upgrade", response).map(drop)
+            connection.check("finalize upgrade", node.finalize_upgrade(request).await).map(drop)
         }
     }
 }

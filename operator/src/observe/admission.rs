@@ -3,15 +3,14 @@
 
 use flin_crds::names;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{
-    PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod as KubePod, Volume,
-};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod as KubePod, Volume};
 use kube::api::PostParams;
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 
 use super::quota::fits_instead;
-use super::{Error, Pod};
-use crate::requests::{self, Namespaced, kind_of};
+use super::{Error, Pod, Result};
+use crate::object_parts::claim_volume;
+use crate::requests::{self, Namespaced, api_of};
 
 /// Why the API server would refuse the pod of `set` with this ordinal, once `replaced` is gone.
 pub(crate) async fn try_pod(
@@ -19,7 +18,7 @@ pub(crate) async fn try_pod(
     set: &StatefulSet,
     ordinal: u32,
     replaced: Option<&Pod>,
-) -> Result<Option<String>, Error> {
+) -> Result<Option<String>> {
     let new = pod(set, ordinal);
     let refusal = try_create(client, &new).await?;
 
@@ -34,7 +33,7 @@ pub(super) async fn try_claim(
     client: &Client,
     set: &StatefulSet,
     ordinal: u32,
-) -> Result<Option<String>, Error> {
+) -> Result<Option<String>> {
     let mut claim: PersistentVolumeClaim =
         set.spec.volume_claim_templates.iter().flatten().next().cloned().unwrap_or_default();
     claim.metadata.name = Some(names::volume_claim(&set.name_any(), ordinal));
@@ -43,15 +42,15 @@ pub(super) async fn try_claim(
     try_create(client, &claim).await
 }
 
-async fn try_create<K: Namespaced>(client: &Client, object: &K) -> Result<Option<String>, Error> {
-    let api = Api::<K>::namespaced(client.clone(), &object.namespace().unwrap_or_default());
+async fn try_create<K: Namespaced>(client: &Client, object: &K) -> Result<Option<String>> {
+    let api = api_of::<K>(client, object.meta());
     match api.create(&PostParams { dry_run: true, ..requests::post_params() }, object).await {
         Ok(_) => Ok(None),
         // The name is checked last, after admission.
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(None),
         Err(source) => match requests::refusal(&source) {
             Some(words) => Ok(Some(words)),
-            None => Err(Error { kind: kind_of::<K>(), name: object.name_any(), source }),
+            None => Err(Error::new::<K>(object.name_any(), source)),
         },
     }
 }
@@ -67,15 +66,9 @@ fn pod(set: &StatefulSet, ordinal: u32) -> KubePod {
 
     let mut spec = template.spec.unwrap_or_default();
     (spec.hostname, spec.subdomain) = (Some(name), set.spec.service_name.clone());
-    let claim_name = names::volume_claim(&cluster, ordinal);
-    let claims = set.spec.volume_claim_templates.iter().flatten().map(|claim| Volume {
-        name: claim.name_any(),
-        persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
-            claim_name: claim_name.clone(),
-            read_only: None,
-        }),
-        ..Volume::default()
-    });
+    let volume = claim_volume(&names::volume_claim(&cluster, ordinal));
+    let claims = set.spec.volume_claim_templates.iter().flatten();
+    let claims = claims.map(|claim| Volume { name: claim.name_any(), ..volume.clone() });
     spec.volumes.get_or_insert_default().extend(claims);
     KubePod { metadata, spec: Some(spec), status: None }
 }

@@ -19,19 +19,16 @@ pub struct Advertised {
 }
 
 /// The bootstrap file; `None` if it cannot be read.
-#[must_use]
 pub fn published_bootstrap(config: &ConfigMap) -> Option<Bootstrap> {
     serde_json::from_str(config.data.as_ref()?.get(names::BOOTSTRAP_FILE)?).ok()
 }
 
 /// The phase in the bootstrap file; `None` if it cannot be read.
-#[must_use]
 pub fn published_phase(config: &ConfigMap) -> Option<BootstrapPhase> {
     published_bootstrap(config).map(|bootstrap| bootstrap.phase)
 }
 
 /// What nodes are told to advertise, by name.
-#[must_use]
 pub fn published_advertisements(config: &ConfigMap) -> Option<BTreeMap<String, Advertised>> {
     serde_json::from_str(config.data.as_ref()?.get(names::ADVERTISE_FILE)?).ok()
 }

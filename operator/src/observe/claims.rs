@@ -3,12 +3,11 @@
 use flin_crds::{Quantity, names};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
+use kube::ResourceExt;
 use kube::core::ObjectMeta;
-use kube::{Client, ResourceExt};
 
 use super::pods::Pod;
-use super::{Error, Source, list, read as read_object, read_if_allowed};
-use crate::validate::ValidatedCluster;
+use super::{Observer, Result, list, read, read_if_allowed};
 
 /// A volume claim that a pod of this cluster uses, or would use.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -39,48 +38,43 @@ pub struct VolumeClaim {
 
 impl VolumeClaim {
     /// Whether it has a volume with fewer bytes.
-    #[must_use]
     pub fn is_smaller_than(&self, bytes: u64) -> bool {
         self.capacity_bytes.is_some_and(|capacity| capacity < bytes)
     }
 }
 
-/// Reads the claims, by ordinal. Only a new cluster looks at all claims of the namespace.
-pub(super) async fn read(
-    at: Source<'_>,
-    cluster: &ValidatedCluster,
-    pods: &[Pod],
-) -> Result<Vec<VolumeClaim>, Error> {
-    let label = cluster.bootstrap.as_ref().map(|_| cluster.name.as_str());
-    let mut all = list::<PersistentVolumeClaim>(at, "PersistentVolumeClaims", label).await?;
-    for pod in pods {
-        let name = names::volume_claim(&cluster.name, pod.ordinal);
-        if !all.iter().any(|claim| claim.metadata.name.as_ref() == Some(&name)) {
-            all.extend(read_object(at, name).await?);
+impl Observer<'_> {
+    /// Reads the claims, by ordinal. Only a new cluster looks at all claims of the namespace.
+    pub(super) async fn claims(&self, pods: &[Pod]) -> Result<Vec<VolumeClaim>> {
+        let (at, cluster) = (self.source(), self.cluster);
+        let label = cluster.bootstrap.as_ref().map(|_| self.label());
+        let mut all = list::<PersistentVolumeClaim>(at, "PersistentVolumeClaims", label).await?;
+        for pod in pods {
+            let name = names::volume_claim(&cluster.name, pod.ordinal);
+            if !all.iter().any(|claim| claim.metadata.name.as_ref() == Some(&name)) {
+                all.extend(read(at, name).await?);
+            }
         }
+        let mut claims: Vec<_> =
+            all.into_iter().filter_map(|claim| parse(&cluster.name, claim)).collect();
+        claims.sort_by_key(|claim| claim.ordinal);
+        Ok(claims)
     }
-    let mut claims: Vec<_> =
-        all.into_iter().filter_map(|claim| parse(&cluster.name, claim)).collect();
-    claims.sort_by_key(|claim| claim.ordinal);
-    Ok(claims)
-}
 
-/// The StorageClass of claims that are too small, if it is known not to allow their expansion.
-pub(super) async fn read_fixed_size_class(
-    client: &Client,
-    cluster: &ValidatedCluster,
-    claims: &[VolumeClaim],
-) -> Result<Option<String>, Error> {
-    let small = claims.iter().filter(|claim| claim.is_smaller_than(cluster.volume.bytes()));
-    let mut classes: Vec<_> = small.filter_map(|claim| claim.class.as_deref()).collect();
-    classes.dedup();
-    for name in classes {
-        let class = read_if_allowed::<StorageClass>(client, name).await?;
-        if class.is_some_and(|class| class.allow_volume_expansion != Some(true)) {
-            return Ok(Some(name.to_owned()));
+    /// The StorageClass of claims that are too small, if it is known not to allow their expansion.
+    pub(super) async fn fixed_size_class(&self, claims: &[VolumeClaim]) -> Result<Option<String>> {
+        let small =
+            claims.iter().filter(|claim| claim.is_smaller_than(self.cluster.volume.bytes()));
+        let mut classes: Vec<_> = small.filter_map(|claim| claim.class.as_deref()).collect();
+        classes.dedup();
+        for name in classes {
+            let class = read_if_allowed::<StorageClass>(self.client, name).await?;
+            if class.is_some_and(|class| class.allow_volume_expansion != Some(true)) {
+                return Ok(Some(name.to_owned()));
+            }
         }
+        Ok(None)
     }
-    Ok(None)
 }
 
 fn parse(cluster: &str, claim: PersistentVolumeClaim) -> Option<VolumeClaim> {

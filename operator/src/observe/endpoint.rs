@@ -1,20 +1,14 @@
 //! Finds the address and credentials of a cluster, for the controllers of queues, topics and users.
 
-use std::time::Duration;
-
 use flin_crds::{BootstrapPhase, FlinCluster};
-use flin_proto::admin::GetClusterRequest;
-use flin_proto::admin::admin_client::AdminClient;
 use futures::try_join;
 use k8s_openapi::api::core::v1::Service;
 use kube::Client;
 
-use super::{Error, address, passwords, read};
-use crate::nodes::{Credentials, NodeConnection, NodeError};
+use super::{Result, address, passwords, read};
+use crate::nodes::ClusterEndpoint;
+use crate::requests::is_owned_by;
 use crate::validate::PasswordSource;
-
-/// The timeout of a call.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether clients can connect to a FlinCluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,35 +24,8 @@ pub enum ClusterAccess {
     Available(ClusterEndpoint),
 }
 
-/// What a client needs to connect to a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterEndpoint {
-    /// The address of its Service, which leads to any ready node.
-    pub address: String,
-    /// What the operator logs in with.
-    pub credentials: Credentials,
-    /// Its id, to check that the address does not lead to another cluster.
-    pub cluster_id: String,
-}
-
-impl ClusterEndpoint {
-    /// Connects to the cluster, and checks its id.
-    pub(crate) async fn connect(&self) -> Result<NodeConnection, NodeError> {
-        let connection =
-            NodeConnection::connect(&self.address, &self.credentials, CALL_TIMEOUT).await?;
-        let mut admin = AdminClient::new(connection.channel());
-        let response = admin.get_cluster(connection.request(GetClusterRequest {})).await;
-        if connection.check("get cluster", response)?.cluster_id == self.cluster_id {
-            Ok(connection)
-        } else {
-            Err(NodeError::WrongCluster { address: self.address.clone() })
-        }
-    }
-}
-
 impl ClusterAccess {
     /// The id of the cluster.
-    #[must_use]
     pub fn cluster_id(&self) -> Option<&str> {
         match self {
             Self::NotFound => None,
@@ -71,37 +38,27 @@ impl ClusterAccess {
 /// Finds the endpoint of a FlinCluster.
 ///
 /// # Errors
-/// [`Error`] if the API server cannot be read.
-pub async fn find_cluster(
-    client: &Client,
-    namespace: &str,
-    name: &str,
-) -> Result<ClusterAccess, Error> {
+/// [`Error`](super::Error) if the API server cannot be read.
+pub async fn find_cluster(client: &Client, namespace: &str, name: &str) -> Result<ClusterAccess> {
     let at = (client, namespace);
     let found = read::<FlinCluster>(at, name.to_owned()).await?;
     let Some(cluster) = found.filter(|cluster| cluster.metadata.deletion_timestamp.is_none())
     else {
         return Ok(ClusterAccess::NotFound);
     };
-    let is_restoring = cluster.is_restoring();
-    let Some(bootstrap) = cluster.status.and_then(|status| status.bootstrap) else {
+    let Some(bootstrap) = cluster.status.as_ref().and_then(|status| status.bootstrap.as_ref())
+    else {
         return Ok(ClusterAccess::Unavailable { cluster_id: None });
     };
-    let cluster_id = bootstrap.cluster_id;
+    let cluster_id = bootstrap.cluster_id.clone();
     let secret = PasswordSource::of(name, cluster.spec.auth.as_ref());
     let (service, (passwords, _)) =
-        try_join!(read::<Service>(at, name.to_owned()), passwords::read(at, name, &secret),)?;
+        try_join!(read::<Service>(at, name.to_owned()), passwords::read(at, name, &secret))?;
     // A Service that the operator did not create may lead anywhere.
-    let ip = service
-        .filter(|service| {
-            let owners = service.metadata.owner_references.iter().flatten();
-            owners.into_iter().any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref())
-        })
-        .and_then(|service| service.spec?.cluster_ip);
-    Ok(match (ip, passwords.credentials()) {
-        (Some(ip), Some(credentials))
-            if bootstrap.phase == BootstrapPhase::Formed && !is_restoring =>
-        {
+    let service = service.filter(|service| is_owned_by(service, &cluster));
+    let is_open = bootstrap.phase == BootstrapPhase::Formed && !cluster.is_restoring();
+    Ok(match (service.and_then(|service| service.spec?.cluster_ip), passwords.credentials()) {
+        (Some(ip), Some(credentials)) if is_open => {
             let (address, credentials) = (address(&ip), credentials.clone());
             ClusterAccess::Available(ClusterEndpoint { address, credentials, cluster_id })
         }

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use flin_crds::{ServiceType, names};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Node;
-use kube::{Client, ResourceExt};
+use kube::ResourceExt;
 
 use super::pods::Pod;
-use super::{Error, read_if_allowed};
-use crate::validate::ValidatedCluster;
+use super::{Observer, Result, read_if_allowed};
 
 /// A machine that a pod runs on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,20 +19,17 @@ pub struct Machine {
     pub external_ip: Option<String>,
 }
 
-pub(super) async fn read(
-    client: &Client,
-    cluster: &ValidatedCluster,
-    pods: &[Pod],
-) -> Result<BTreeMap<String, Machine>, Error> {
-    let needs_address = cluster
-        .external_access
-        .as_ref()
-        .is_some_and(|access| access.type_ == ServiceType::NodePort && access.host.is_none());
-    let needed = pods.iter().filter(|pod| needs_address || !pod.has_zone);
-    let needed: BTreeSet<_> = needed.filter_map(|pod| pod.machine.as_deref()).collect();
-    let reads = needed.into_iter().map(|name| read_if_allowed::<Node>(client, name));
-    let machines = try_join_all(reads).await?.into_iter().flatten();
-    Ok(machines.map(|machine| (machine.name_any(), parse(machine))).collect())
+impl Observer<'_> {
+    pub(super) async fn machines(&self, pods: &[Pod]) -> Result<BTreeMap<String, Machine>> {
+        let access = self.cluster.spec.external_access.as_ref();
+        let needs_address =
+            access.is_some_and(|it| it.type_ == ServiceType::NodePort && it.host.is_none());
+        let needed = pods.iter().filter(|pod| needs_address || !pod.has_zone);
+        let needed: BTreeSet<_> = needed.filter_map(|pod| pod.machine.as_deref()).collect();
+        let reads = needed.into_iter().map(|name| read_if_allowed::<Node>(self.client, name));
+        let machines = try_join_all(reads).await?.into_iter().flatten();
+        Ok(machines.map(|machine| (machine.name_any(), parse(machine))).collect())
+    }
 }
 
 fn parse(machine: Node) -> Machine {

@@ -19,7 +19,7 @@ pub use bootstrap_config::{
     Advertised, published_advertisements, published_bootstrap, published_phase,
 };
 pub use claims::VolumeClaim;
-pub use endpoint::{ClusterAccess, ClusterEndpoint, find_cluster};
+pub use endpoint::{ClusterAccess, find_cluster};
 pub use machines::Machine;
 pub use obstacle::Obstacle;
 pub(crate) use obstacle::last_warning;
@@ -42,7 +42,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
-use crate::nodes::{Nodes, Report};
+use crate::nodes::{ClusterEndpoint, Nodes, Report};
 use crate::requests::{Namespaced, kind_of};
 use crate::validate::ValidatedCluster;
 
@@ -87,6 +87,9 @@ pub struct Observed {
     pub protection: Option<Protection>,
 }
 
+/// The result of a read.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
 /// Why an object could not be read.
 #[derive(Debug, thiserror::Error)]
 #[error("read {kind} {name}")]
@@ -99,6 +102,12 @@ pub struct Error {
     pub source: kube::Error,
 }
 
+impl Error {
+    fn new<K: Resource<DynamicType = ()>>(name: impl Into<String>, source: kube::Error) -> Self {
+        Self { kind: kind_of::<K>(), name: name.into(), source }
+    }
+}
+
 /// Reads the current state of a cluster.
 ///
 /// # Errors
@@ -107,66 +116,63 @@ pub async fn observe(
     client: &Client,
     nodes: &dyn Nodes,
     cluster: &ValidatedCluster,
-) -> Result<Observed, Error> {
-    let at = (client, cluster.namespace.as_str());
-    let name = &cluster.name;
-    let (service_account, headless_service, client_service) = try_join!(
-        read::<ServiceAccount>(at, name.clone()),
-        read::<Service>(at, names::headless_service(name)),
-        read::<Service>(at, name.clone()),
+) -> Result<Observed> {
+    let observer = Observer { client, nodes, cluster };
+    let (at, name) = (observer.source(), &cluster.name);
+    let mut found = Observed::default();
+    (found.service_account, found.headless_service, found.client_service) = try_join!(
+        read(at, name.clone()),
+        read(at, names::headless_service(name)),
+        read(at, name.clone()),
     )?;
-    let (bootstrap_config, config, disruption_budget, statefulset) = try_join!(
-        read::<ConfigMap>(at, names::bootstrap_config_map(name)),
-        read::<ConfigMap>(at, names::config_map(name)),
-        read::<PodDisruptionBudget>(at, name.clone()),
-        read::<StatefulSet>(at, names::statefulset(name)),
+    (found.bootstrap_config, found.config, found.disruption_budget, found.statefulset) = try_join!(
+        read(at, names::bootstrap_config_map(name)),
+        read(at, names::config_map(name)),
+        read(at, name.clone()),
+        read(at, names::statefulset(name)),
     )?;
-    let ((passwords, internal_secret), mut pods) = try_join!(
+    ((found.passwords, found.internal_secret), found.pods) = try_join!(
         passwords::read(at, name, &cluster.passwords),
-        pods::read(at, cluster, statefulset.as_ref())
+        observer.pods(found.statefulset.as_ref())
     )?;
-    let (claims, (external_services, leader_service), machines) = try_join!(
-        claims::read(at, cluster, &pods),
-        optional_services::read(at, cluster),
-        machines::read(client, cluster, &pods),
+    (found.claims, (found.external_services, found.leader_service), found.machines) = try_join!(
+        observer.claims(&found.pods),
+        observer.optional_services(),
+        observer.machines(&found.pods),
     )?;
-    let fixed_size_class = claims::read_fixed_size_class(client, cluster, &claims).await?;
-    let report = match &cluster.bootstrap {
-        None => None,
-        Some(bootstrap) => {
-            report::query(nodes, &bootstrap.cluster_id, passwords.credentials(), &pods).await
-        }
-    };
-    if let Some(report) = &report {
-        pods::forget_past_disk_errors(&mut pods, report);
-    }
-    let protection = match cluster.deletion_protection {
-        true => Some(protection::read(client).await?),
-        false => None,
-    };
+    found.fixed_size_class = observer.fixed_size_class(&found.claims).await?;
 
-    let mut observed = Observed {
-        service_account,
-        headless_service,
-        client_service,
-        leader_service,
-        bootstrap_config,
-        config,
-        disruption_budget,
-        statefulset,
-        passwords,
-        internal_secret,
-        pods,
-        claims,
-        fixed_size_class,
-        external_services,
-        machines,
-        report,
-        obstacle: None,
-        protection,
-    };
-    observed.obstacle = obstacle::find(client, nodes, cluster, &observed).await?;
-    Ok(observed)
+    if let (Some(bootstrap), Some(credentials)) =
+        (&cluster.bootstrap, found.passwords.credentials())
+    {
+        found.report = report::query(nodes, &bootstrap.cluster_id, credentials, &found.pods).await;
+    }
+    if let Some(report) = &found.report {
+        pods::forget_past_disk_errors(&mut found.pods, report);
+    }
+    if cluster.spec.deletion_protection {
+        found.protection = Some(protection::read(client).await?);
+    }
+    found.obstacle = observer.obstacle(&found).await?;
+    Ok(found)
+}
+
+/// Reads the parts of [`Observed`] for one cluster.
+struct Observer<'a> {
+    client: &'a Client,
+    nodes: &'a dyn Nodes,
+    cluster: &'a ValidatedCluster,
+}
+
+impl Observer<'_> {
+    fn source(&self) -> Source<'_> {
+        (self.client, &self.cluster.namespace)
+    }
+
+    /// The label of the cluster's objects.
+    fn label(&self) -> (&str, &str) {
+        (names::LABEL_CLUSTER, &self.cluster.name)
+    }
 }
 
 impl Observed {
@@ -191,19 +197,28 @@ impl Observed {
     }
 
     /// The number of pods that the StatefulSet asks for.
-    #[must_use]
     pub fn statefulset_replicas(&self) -> Option<u32> {
         u32::try_from(self.statefulset.as_ref()?.spec.replicas?).ok()
     }
 
     /// Whether the bootstrap file says that the cluster is formed.
-    #[must_use]
     pub fn is_published_as_formed(&self) -> bool {
         self.bootstrap_config.as_ref().and_then(published_phase) == Some(BootstrapPhase::Formed)
     }
 
+    /// Whether the pod with this name is ready.
+    pub fn is_ready(&self, name: &str) -> bool {
+        self.pods.iter().any(|pod| pod.name == name && pod.ready)
+    }
+
+    /// The node that has reported, to send commands for the cluster with this id to.
+    pub fn endpoint(&self, cluster_id: &str) -> Option<ClusterEndpoint> {
+        let address = self.report.as_ref()?.address.clone();
+        let credentials = self.passwords.credentials()?.clone();
+        Some(ClusterEndpoint { address, credentials, cluster_id: cluster_id.to_owned() })
+    }
+
     /// The number of ready pods.
-    #[must_use]
     pub fn ready(&self) -> usize {
         self.pods.iter().filter(|pod| pod.ready).count()
     }
@@ -215,33 +230,31 @@ pub(crate) type Source<'a> = (&'a Client, &'a str);
 pub(crate) async fn read<K: Namespaced>(
     (client, namespace): Source<'_>,
     name: String,
-) -> Result<Option<K>, Error> {
+) -> Result<Option<K>> {
     let api = Api::<K>::namespaced(client.clone(), namespace);
-    api.get_opt(&name).await.map_err(|source| Error { kind: kind_of::<K>(), name, source })
+    api.get_opt(&name).await.map_err(|source| Error::new::<K>(name, source))
 }
 
-/// Lists the objects with the label of `cluster`, or all of the namespace.
+/// Lists the objects with this value of a `label`, or all of the namespace.
 pub(crate) async fn list<K: Namespaced>(
     (client, namespace): Source<'_>,
     kind: &'static str,
-    cluster: Option<&str>,
-) -> Result<Vec<K>, Error> {
-    let label_selector = cluster.map(|cluster| format!("{}={cluster}", names::LABEL_CLUSTER));
+    label: Option<(&str, &str)>,
+) -> Result<Vec<K>> {
+    let label_selector = label.map(|(key, value)| format!("{key}={value}"));
     let parameters = ListParams { label_selector, ..ListParams::default() };
     let all = Api::<K>::namespaced(client.clone(), namespace).list(&parameters).await;
-    let name = format!("of {}", cluster.unwrap_or(namespace));
+    let name = format!("of {}", label.map_or(namespace, |(_, value)| value));
     all.map(|all| all.items).map_err(|source| Error { kind, name, source })
 }
 
 /// Reads an object outside of namespaces. An operator with rights in namespaces only gets `None`.
-async fn read_if_allowed<K>(client: &Client, name: &str) -> Result<Option<K>, Error>
+async fn read_if_allowed<K>(client: &Client, name: &str) -> Result<Option<K>>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
 {
     match Api::<K>::all(client.clone()).get_opt(name).await {
         Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(None),
-        result => {
-            result.map_err(|source| Error { kind: kind_of::<K>(), name: name.to_owned(), source })
-        }
+        result => result.map_err(|source| Error::new::<K>(name, source)),
     }
 }

@@ -11,11 +11,9 @@ use kube::{Api, Client};
 use tracing::debug;
 
 use super::admission::{try_claim, try_pod};
-use super::{Error, Observed, Pod, pods};
+use super::{Observed, Observer, Pod, Result};
 use crate::error_chain::error_chain;
-use crate::nodes::Nodes;
 use crate::pod_config;
-use crate::validate::ValidatedCluster;
 
 /// For so long a pod may wait without a word. Most wait a few seconds for their volume.
 const PATIENCE_SECONDS: i64 = 15;
@@ -33,7 +31,6 @@ pub struct Obstacle {
 
 impl Obstacle {
     /// The message of the condition.
-    #[must_use]
     pub fn message(&self) -> String {
         match &self.words {
             Some(words) => format!("{}: {words}", self.summary),
@@ -42,114 +39,104 @@ impl Obstacle {
     }
 
     /// Whether the API server refuses pods.
-    #[must_use]
     pub fn is_refusal(&self) -> bool {
         self.reason == reason::POD_REFUSED
     }
 }
 
-/// Finds the first obstacle in what else is `observed`. A healthy cluster costs no request.
-pub(super) async fn find(
-    client: &Client,
-    nodes: &dyn Nodes,
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-) -> Result<Option<Obstacle>, Error> {
-    let Some(set) = &observed.statefulset else { return Ok(None) };
-    if let Some(refused) = refused_pod(client, cluster, set, observed).await? {
-        return Ok(Some(refused));
+impl Observer<'_> {
+    /// Finds the first obstacle in what else is `observed`. A healthy cluster costs no request.
+    pub(super) async fn obstacle(&self, observed: &Observed) -> Result<Option<Obstacle>> {
+        let Some(set) = &observed.statefulset else { return Ok(None) };
+        if let Some(refused) = self.refused_pod(set, observed).await? {
+            return Ok(Some(refused));
+        }
+
+        let now = Timestamp::now().as_second();
+        let is_old = |since: Option<Timestamp>| {
+            since.is_some_and(|since| now - since.as_second() >= PATIENCE_SECONDS)
+        };
+        if let Some(pod) = observed.pods.iter().find(|pod| is_old(pod.deletion_deadline)) {
+            let summary =
+                format!("{} does not stop: check its machine and its finalizers", pod.name);
+            return Ok(Some(Obstacle { reason: reason::POD_STUCK, summary, words: None }));
+        }
+
+        let mut late =
+            observed.pods.iter().filter(|pod| !pod.terminating && is_old(pod.unready_since));
+        let runs_unready = late.clone().any(|pod| pod.ip.is_some());
+        match late.find(|pod| pod.is_pending || pod.problem().is_some()) {
+            Some(pod) => Ok(self.stuck_pod(pod, observed).await),
+            None if runs_unready && observed.ready() == 0 => Ok(self.unresolved_name().await),
+            None => Ok(None),
+        }
     }
 
-    let is_old = |since: Option<Timestamp>| {
-        since.is_some_and(|since| {
-            Timestamp::now().as_second() - since.as_second() >= PATIENCE_SECONDS
-        })
-    };
-    if let Some(pod) = observed.pods.iter().find(|pod| is_old(pod.deletion_deadline)) {
-        let summary = format!("{} does not stop: check its machine and its finalizers", pod.name);
-        return Ok(Some(Obstacle { reason: reason::POD_STUCK, summary, words: None }));
+    /// Tries the first pod that is missing, or else the one that a rollout deletes next.
+    async fn refused_pod(
+        &self,
+        set: &StatefulSet,
+        observed: &Observed,
+    ) -> Result<Option<Obstacle>> {
+        let replicas = observed.statefulset_replicas().unwrap_or_default();
+        let lacks = |pods: &[Pod], ordinal| pods.iter().all(|pod| pod.ordinal != ordinal);
+        let refused =
+            |summary, words| Obstacle { reason: reason::POD_REFUSED, summary, words: Some(words) };
+
+        if let Some(ordinal) = (0..replicas).find(|ordinal| lacks(&observed.pods, *ordinal)) {
+            let mut words = None;
+            if observed.claims.iter().all(|claim| claim.ordinal != ordinal) {
+                words = try_claim(self.client, set, ordinal).await?;
+            }
+            if words.is_none() {
+                words = try_pod(self.client, set, ordinal, None).await?;
+            }
+            // The StatefulSet may have created the pod meanwhile, and with it used up a quota.
+            if words.is_none() || !lacks(&self.pods(Some(set)).await?, ordinal) {
+                return Ok(None);
+            }
+            let summary = format!("{} cannot be created", names::pod(&self.cluster.name, ordinal));
+            return Ok(words.map(|words| refused(summary, words)));
+        }
+
+        let is_outdated = |pod: &&Pod| pod.revision.as_deref() != pod_config::revision(set);
+        let staying = observed.pods.iter().filter(|pod| pod.ordinal < replicas && !pod.terminating);
+        let Some(next) = staying.rev().find(is_outdated) else { return Ok(None) };
+        let summary =
+            format!("{} is not restarted, because it could not be created again", next.name);
+        let words = try_pod(self.client, set, next.ordinal, Some(next)).await?;
+        Ok(words.map(|words| refused(summary, words)))
     }
 
-    let mut late = observed.pods.iter().filter(|pod| !pod.terminating && is_old(pod.unready_since));
-    let runs_unready = late.clone().any(|pod| pod.ip.is_some());
-    match late.find(|pod| pod.is_pending || pod.problem().is_some()) {
-        Some(pod) => Ok(stuck_pod(client, cluster, pod, observed).await),
-        None if runs_unready && observed.ready() == 0 => Ok(unresolved_name(nodes, cluster).await),
-        None => Ok(None),
-    }
-}
-
-/// Tries the first pod that is missing, or else the one that a rollout deletes next.
-async fn refused_pod(
-    client: &Client,
-    cluster: &ValidatedCluster,
-    set: &StatefulSet,
-    observed: &Observed,
-) -> Result<Option<Obstacle>, Error> {
-    let replicas = observed.statefulset_replicas().unwrap_or_default();
-    let lacks = |pods: &[Pod], ordinal| pods.iter().all(|pod| pod.ordinal != ordinal);
-    let refused = |summary: String, words| Obstacle {
-        reason: reason::POD_REFUSED,
-        summary,
-        words: Some(words),
-    };
-
-    if let Some(ordinal) = (0..replicas).find(|ordinal| lacks(&observed.pods, *ordinal)) {
+    /// `None` for a pod that is only slow, for instance because it pulls its image.
+    async fn stuck_pod(&self, pod: &Pod, observed: &Observed) -> Option<Obstacle> {
         let mut words = None;
-        if observed.claims.iter().all(|claim| claim.ordinal != ordinal) {
-            words = try_claim(client, set, ordinal).await?;
+        let mut claims = observed.claims.iter().filter(|claim| claim.capacity_bytes.is_none());
+        if let Some(claim) = claims.find(|claim| claim.ordinal == pod.ordinal) {
+            words = last_warning(self.client, &claim.metadata).await;
         }
-        if words.is_none() {
-            words = try_pod(client, set, ordinal, None).await?;
+        words = words.or_else(|| pod.waiting_message.clone());
+        if words.is_none() && pod.is_pending {
+            let (namespace, uid) = (Some(self.cluster.namespace.clone()), Some(pod.uid.clone()));
+            let object = ObjectMeta { namespace, uid, ..ObjectMeta::default() };
+            words = last_warning(self.client, &object).await;
         }
-        // The StatefulSet may have created the pod meanwhile, and with it used up a quota.
-        let at = (client, cluster.namespace.as_str());
-        if words.is_none() || !lacks(&pods::read(at, cluster, Some(set)).await?, ordinal) {
-            return Ok(None);
-        }
-        let summary = format!("{} cannot be created", names::pod(&cluster.name, ordinal));
-        return Ok(words.map(|words| refused(summary, words)));
+
+        let problem = pod.problem().or(words.as_ref().map(|_| "Pending"))?;
+        let summary = format!("{} does not start: {problem}", pod.name);
+        Some(Obstacle { reason: reason::POD_STUCK, summary, words })
     }
 
-    let is_outdated = |pod: &&Pod| pod.revision.as_deref() != pod_config::revision(set);
-    let staying = observed.pods.iter().filter(|pod| pod.ordinal < replicas && !pod.terminating);
-    let Some(next) = staying.rev().find(is_outdated) else { return Ok(None) };
-    let summary = format!("{} is not restarted, because it could not be created again", next.name);
-    Ok(try_pod(client, set, next.ordinal, Some(next)).await?.map(|words| refused(summary, words)))
-}
-
-/// `None` for a pod that is only slow, for instance because it pulls its image.
-async fn stuck_pod(
-    client: &Client,
-    cluster: &ValidatedCluster,
-    pod: &Pod,
-    observed: &Observed,
-) -> Option<Obstacle> {
-    let mut words = None;
-    let mut claims = observed.claims.iter().filter(|claim| claim.capacity_bytes.is_none());
-    if let Some(claim) = claims.find(|claim| claim.ordinal == pod.ordinal) {
-        words = last_warning(client, &claim.metadata).await;
+    async fn unresolved_name(&self) -> Option<Obstacle> {
+        let name = format!("{}.", self.cluster.nodes_host());
+        let error = self.nodes.resolve(&name).await.err()?;
+        let summary = format!(
+            "the nodes cannot find each other by the name `{name}`. Check DNS, and that the operator's \
+             clusterDomain is that of Kubernetes"
+        );
+        let words = Some(error.to_string());
+        Some(Obstacle { reason: reason::NAME_NOT_RESOLVED, summary, words })
     }
-    words = words.or_else(|| pod.waiting_message.clone());
-    if words.is_none() && pod.is_pending {
-        let (namespace, uid) = (Some(cluster.namespace.clone()), Some(pod.uid.clone()));
-        words = last_warning(client, &ObjectMeta { namespace, uid, ..ObjectMeta::default() }).await;
-    }
-
-    let problem = pod.problem().or(words.as_ref().map(|_| "Pending"))?;
-    let summary = format!("{} does not start: {problem}", pod.name);
-    Some(Obstacle { reason: reason::POD_STUCK, summary, words })
-}
-
-async fn unresolved_name(nodes: &dyn Nodes, cluster: &ValidatedCluster) -> Option<Obstacle> {
-    let service = names::service_host(&names::headless_service(&cluster.name), &cluster.namespace);
-    let name = format!("{service}.{}.", cluster.cluster_domain.trim_end_matches('.'));
-    let error = nodes.resolve(&name).await.err()?;
-    let summary = format!(
-        "the nodes cannot find each other by the name `{name}`. Check DNS, and that the operator's \
-         clusterDomain is that of Kubernetes"
-    );
-    Some(Obstacle { reason: reason::NAME_NOT_RESOLVED, summary, words: Some(error.to_string()) })
 }
 
 /// The newest warning about an object. An operator without the right to list events does without.

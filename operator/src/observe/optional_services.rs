@@ -7,54 +7,47 @@ use flin_crds::names;
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt;
 
-use super::{Error, Source, list, read as read_object};
-use crate::validate::ValidatedCluster;
+use super::{Observer, Result, list, read};
 
-/// Reads the external Services by ordinal, and the one for the leader. Services of other owners are
-/// included if they have a name which the cluster needs.
-pub(super) async fn read(
-    at: Source<'_>,
-    cluster: &ValidatedCluster,
-) -> Result<(BTreeMap<u32, Service>, Option<Service>), Error> {
-    let labelled = list::<Service>(at, "Services", Some(&cluster.name)).await?;
-    let leader = read_leader(at, cluster, &labelled).await?;
-    Ok((read_external(at, cluster, labelled).await?, leader))
-}
+type ByOrdinal = BTreeMap<u32, Service>;
 
-async fn read_leader(
-    at: Source<'_>,
-    cluster: &ValidatedCluster,
-    labelled: &[Service],
-) -> Result<Option<Service>, Error> {
-    let name = names::leader_service(&cluster.name);
-    let is_ours = |service: &&Service| {
-        service.name_any() == name
-            && service.owner_references().iter().any(|owner| owner.uid == cluster.owner.uid)
-    };
-    match labelled.iter().find(is_ours) {
-        None if cluster.service.leader => read_object(at, name).await,
-        ours => Ok(ours.cloned()),
+impl Observer<'_> {
+    /// Reads the external Services by ordinal, and the one for the leader. Services of other owners are
+    /// included if they have a name which the cluster needs.
+    pub(super) async fn optional_services(&self) -> Result<(ByOrdinal, Option<Service>)> {
+        let labelled = list::<Service>(self.source(), "Services", Some(self.label())).await?;
+        let leader = self.leader_service(&labelled).await?;
+        Ok((self.external_services(labelled).await?, leader))
     }
-}
 
-async fn read_external(
-    at: Source<'_>,
-    cluster: &ValidatedCluster,
-    labelled: Vec<Service>,
-) -> Result<BTreeMap<u32, Service>, Error> {
-    let ordinal =
-        |service: &Service| names::external_service_ordinal(&cluster.name, &service.name_any());
-    let mut services: BTreeMap<_, _> =
-        labelled.into_iter().filter_map(|service| Some((ordinal(&service)?, service))).collect();
-    if cluster.external_access.is_none() {
-        return Ok(services);
-    }
-    for ordinal in 0..cluster.replicas.max(cluster.recorded.replicas) {
-        if !services.contains_key(&ordinal) {
-            let name = names::external_service(&cluster.name, ordinal);
-            let found = read_object(at, name).await?;
-            services.extend(found.map(|service| (ordinal, service)));
+    async fn leader_service(&self, labelled: &[Service]) -> Result<Option<Service>> {
+        let name = names::leader_service(&self.cluster.name);
+        let is_ours = |service: &&Service| {
+            let mut owners = service.owner_references().iter();
+            service.name_any() == name && owners.any(|owner| owner.uid == self.cluster.owner.uid)
+        };
+        match labelled.iter().find(is_ours) {
+            None if self.cluster.spec.service.leader => read(self.source(), name).await,
+            ours => Ok(ours.cloned()),
         }
     }
-    Ok(services)
+
+    async fn external_services(&self, labelled: Vec<Service>) -> Result<ByOrdinal> {
+        let cluster = self.cluster;
+        let ordinal =
+            |service: &Service| names::external_service_ordinal(&cluster.name, &service.name_any());
+        let external = labelled.into_iter().filter_map(|it| Some((ordinal(&it)?, it)));
+        let mut services: ByOrdinal = external.collect();
+        if cluster.spec.external_access.is_none() {
+            return Ok(services);
+        }
+        for ordinal in 0..cluster.replicas.max(cluster.recorded.replicas) {
+            if !services.contains_key(&ordinal) {
+                let name = names::external_service(&cluster.name, ordinal);
+                let found = read(self.source(), name).await?;
+                services.extend(found.map(|service| (ordinal, service)));
+            }
+        }
+        Ok(services)
+    }
 }

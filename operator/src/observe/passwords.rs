@@ -4,7 +4,7 @@ use flin_crds::names;
 use futures::try_join;
 use k8s_openapi::api::core::v1::Secret;
 
-use super::{Error, Source, read as read_object};
+use super::{Result, Source, read as read_object};
 use crate::nodes::Credentials;
 use crate::secrets::text;
 use crate::tls::InternalSecret;
@@ -38,7 +38,6 @@ pub enum SecretProblem {
 
 impl ObservedPasswords {
     /// The credentials of the operator, if the Secret can be used.
-    #[must_use]
     pub fn credentials(&self) -> Option<&Credentials> {
         match self {
             Self::Complete { credentials, .. } => Some(credentials),
@@ -47,7 +46,6 @@ impl ObservedPasswords {
     }
 
     /// The resource version of the Secret, if it can be used.
-    #[must_use]
     pub fn version(&self) -> Option<&str> {
         match self {
             Self::Complete { version, .. } => version.as_deref(),
@@ -61,7 +59,7 @@ pub(super) async fn read(
     at: Source<'_>,
     cluster: &str,
     passwords: &PasswordSource,
-) -> Result<(ObservedPasswords, Option<Secret>), Error> {
+) -> Result<(ObservedPasswords, Option<Secret>)> {
     let (secret, internal) = try_join!(
         read_object::<Secret>(at, passwords.secret_name().to_owned()),
         read_object::<Secret>(at, names::internal_secret(cluster)),

@@ -9,9 +9,9 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::quota::{QuotaUsage, quota_usage};
-use super::{Error, Source, list};
+use super::{Observer, Result, list};
 use crate::nodes::Report;
-use crate::validate::ValidatedCluster;
+use crate::requests::is_owned_by;
 
 /// The exit code of a node that cannot use its data directory, for instance because it belongs to
 /// another cluster, or is damaged while the other nodes cannot do without it.
@@ -82,67 +82,51 @@ pub struct Pod {
 
 impl Pod {
     /// Why the pod cannot become ready.
-    #[must_use]
     pub fn problem(&self) -> Option<&str> {
         self.node_problem().or(self.sidecar_problem.as_deref())
     }
 
     /// Why the node cannot run. Its own words say most.
-    #[must_use]
     pub fn node_problem(&self) -> Option<&str> {
         let problems = [&self.disk_error, &self.settings_error, &self.waiting_reason];
         problems.into_iter().find_map(Option::as_deref)
     }
 
     /// Whether the node cannot start only because its volume is full.
-    #[must_use]
     pub fn has_full_disk(&self) -> bool {
         self.disk_error.as_deref().is_some_and(|it| it.contains(DISK_FULL) || it.contains(NO_SPACE))
     }
 
     /// Whether a newer version has written the data directory, and this one cannot read it.
-    #[must_use]
     pub fn is_too_old(&self) -> bool {
         self.disk_error.as_deref().is_some_and(|error| error.contains(VERSION_TOO_OLD))
     }
 }
 
-pub(super) async fn read(
-    at: Source<'_>,
-    cluster: &ValidatedCluster,
-    statefulset: Option<&StatefulSet>,
-) -> Result<Vec<Pod>, Error> {
-    let Some(owner) = statefulset.and_then(|set| set.metadata.uid.as_deref()) else {
-        return Ok(Vec::new());
-    };
-    let mut pods: Vec<_> = list::<KubePod>(at, "Pods", Some(&cluster.name))
-        .await?
-        .iter()
-        .filter(|pod| is_owned_by(pod, owner))
-        .filter_map(|pod| parse(&cluster.name, pod))
-        .collect();
-    pods.sort_by_key(|pod| pod.ordinal);
-    Ok(pods)
+impl Observer<'_> {
+    pub(super) async fn pods(&self, statefulset: Option<&StatefulSet>) -> Result<Vec<Pod>> {
+        let Some(owner) = statefulset.filter(|set| set.metadata.uid.is_some()) else {
+            return Ok(Vec::new());
+        };
+        let all = list::<KubePod>(self.source(), "Pods", Some(self.label())).await?;
+        let owned = all.iter().filter(|pod| is_owned_by(*pod, owner));
+        let mut pods: Vec<_> = owned.filter_map(|pod| parse(&self.cluster.name, pod)).collect();
+        pods.sort_by_key(|pod| pod.ordinal);
+        Ok(pods)
+    }
 }
 
 /// Kubernetes keeps the last exit of a container for good. A node that takes part again has got over it, for instance by
 /// emptying its damaged data directory, and may be unready for long while it gets its replicas.
 pub(super) fn forget_past_disk_errors(pods: &mut [Pod], report: &Report) {
-    for pod in pods.iter_mut().filter(|pod| pod.is_running) {
-        if report.members.iter().any(|member| member.name == pod.name && member.alive) {
-            pod.disk_error = None;
-        }
+    for pod in pods.iter_mut().filter(|pod| pod.is_running && report.is_alive(&pod.name)) {
+        pod.disk_error = None;
     }
-}
-
-fn is_owned_by(pod: &KubePod, owner: &str) -> bool {
-    pod.metadata.owner_references.iter().flatten().any(|reference| reference.uid == owner)
 }
 
 fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
     let name = pod.metadata.name.clone()?;
     let ordinal = names::pod_ordinal(cluster, &name)?;
-    let annotations = pod.metadata.annotations.as_ref();
     let status = pod.status.as_ref();
     let conditions = || status.and_then(|status| status.conditions.as_ref()).into_iter().flatten();
     let terminating = pod.metadata.deletion_timestamp.is_some();
@@ -172,7 +156,7 @@ fn parse(cluster: &str, pod: &KubePod) -> Option<Pod> {
         name,
         ordinal,
         uid: pod.metadata.uid.clone().unwrap_or_default(),
-        revision: annotations.and_then(|all| all.get(names::ANNOTATION_REVISION)).cloned(),
+        revision: pod.annotations().get(names::ANNOTATION_REVISION).cloned(),
         terminating,
         deletion_deadline: pod.metadata.deletion_timestamp.as_ref().map(|time| time.0),
         is_pending: status.is_some_and(|status| status.phase.as_deref() == Some("Pending")),

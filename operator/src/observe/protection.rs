@@ -5,7 +5,7 @@ use k8s_openapi::api::admissionregistration::v1::{
 };
 use kube::{Api, Client};
 
-use super::Error;
+use super::{Error, Result};
 
 /// The names of the policies, and of their bindings.
 const POLICIES: [&str; 2] = ["protect-clusters.flin.io", "protect-namespaces.flin.io"];
@@ -21,7 +21,7 @@ pub enum Protection {
     Unknown,
 }
 
-pub(super) async fn read(client: &Client) -> Result<Protection, Error> {
+pub(super) async fn read(client: &Client) -> Result<Protection> {
     let policies = Api::<ValidatingAdmissionPolicy>::all(client.clone());
     let bindings = Api::<ValidatingAdmissionPolicyBinding>::all(client.clone());
     for name in POLICIES {
@@ -31,13 +31,7 @@ pub(super) async fn read(client: &Client) -> Result<Protection, Error> {
             Err(kube::Error::Api(status)) if status.is_forbidden() => {
                 return Ok(Protection::Unknown);
             }
-            Err(source) => {
-                return Err(Error {
-                    kind: "ValidatingAdmissionPolicy",
-                    name: name.to_owned(),
-                    source,
-                });
-            }
+            Err(source) => return Err(Error::new::<ValidatingAdmissionPolicy>(name, source)),
         }
     }
     Ok(Protection::Enforced)

@@ -23,38 +23,28 @@ const NODES_QUERIED_MAX: usize = 5;
 pub(super) async fn query(
     nodes: &dyn Nodes,
     cluster_id: &str,
-    credentials: Option<&Credentials>,
+    credentials: &Credentials,
     pods: &[Pod],
 ) -> Option<Report> {
-    let credentials = credentials?;
     let mut candidates: Vec<_> = pods.iter().filter(|pod| pod.ip.is_some()).collect();
     candidates.sort_by_key(|pod| (!pod.ready, pod.ordinal));
-    let addresses: Vec<_> = candidates
-        .into_iter()
-        .take(NODES_QUERIED_MAX)
-        .filter_map(|pod| pod.ip.as_deref())
-        .map(address)
-        .collect();
-    let responses = join_all(addresses.iter().map(|to| nodes.report(to, credentials))).await;
-    let mut reports: Vec<_> = responses
-        .into_iter()
-        .filter_map(|response| {
-            response
-                .inspect_err(|error| debug!(error = %error_chain(error), "node did not report"))
-                .ok()
-        })
-        .filter(|report| report.cluster_id == cluster_id)
-        .collect();
+    let ips = candidates.into_iter().filter_map(|pod| pod.ip.as_deref());
+    let addresses: Vec<_> = ips.take(NODES_QUERIED_MAX).map(address).collect();
+    let mut reports = Vec::new();
+    for response in join_all(addresses.iter().map(|to| nodes.report(to, credentials))).await {
+        match response {
+            Ok(report) => reports.push(report),
+            Err(error) => debug!(error = %error_chain(&error), "node did not report"),
+        }
+    }
+    reports.retain(|report| report.cluster_id == cluster_id);
     // The sort is stable: among equal reports the one of the first ready node is used, so that the
     // status does not change with the order of responses.
     reports.sort_by_key(|report| {
         (Reverse(report.revision), report.leaderless, report.under_replicated)
     });
-    let lowest = reports
-        .iter()
-        .map(|report| report.version.clone())
-        .filter(|version| !version.is_empty())
-        .min_by_key(|version| Version::parse(version));
+    let versions = reports.iter().map(|report| &report.version).filter(|it| !it.is_empty());
+    let lowest = versions.min_by_key(|version| Version::parse(version)).cloned();
     let mut best = with_versions(reports)?;
     best.members.sort_by_key(|member| member.node_id);
     best.version = lowest.unwrap_or_default();
@@ -81,13 +71,11 @@ fn with_versions(reports: Vec<Report>) -> Option<Report> {
 }
 
 /// The address of a node's administration service.
-#[must_use]
 pub fn address(ip: &str) -> String {
     host_and_port(ip, names::PORT_GRPC)
 }
 
 /// Joins them; an IPv6 address gets brackets.
-#[must_use]
 pub fn host_and_port(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

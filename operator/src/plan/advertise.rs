@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use flin_crds::{ExternalAccess, ServiceType, names};
 use k8s_openapi::api::core::v1::Service;
 
-use super::scale::join_names;
-use crate::observe::{Advertised, Observed, host_and_port, published_advertisements};
-use crate::validate::ValidatedCluster;
+use super::input::PlanInput;
+use crate::observe::{Advertised, host_and_port, published_advertisements};
+use crate::units::join_names;
 
 /// The plan for what nodes advertise.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,19 +24,14 @@ pub struct Advertisements {
 
 impl Advertisements {
     /// Which nodes still wait for their external address.
-    #[must_use]
     pub fn progress(&self) -> Option<String> {
-        let names: Vec<_> = self.pending.iter().map(String::as_str).collect();
-        (!names.is_empty())
-            .then(|| format!("waiting for the external address of {}", join_names(&names)))
+        let names = join_names(&self.pending);
+        (!self.pending.is_empty()).then(|| format!("waiting for the external address of {names}"))
     }
 }
 
-pub(super) fn plan(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-    replicas: u32,
-) -> Advertisements {
+pub(super) fn plan(input: PlanInput<'_>, replicas: u32) -> Advertisements {
+    let PlanInput { cluster, observed, .. } = input;
     let published = observed.bootstrap_config.as_ref().and_then(published_advertisements);
     let mut published = published.unwrap_or_default();
     let mut plan = Advertisements::default();
@@ -54,8 +49,8 @@ pub(super) fn plan(
             None => zone,
         };
         let mut upcoming = None;
-        match &cluster.external_access {
-            _ if cluster.paused => {}
+        match &cluster.spec.external_access {
+            _ if cluster.spec.paused => {}
             None => client_address = None,
             Some(access) => {
                 let public_ip = machine.and_then(|machine| machine.external_ip.clone());

@@ -2,20 +2,17 @@
 //! created, existing data is never overwritten, and `Formed` is recorded only when every first
 //! member takes part.
 
-use std::collections::BTreeSet;
-
 use flin_crds::{Bootstrap, BootstrapMember, BootstrapPhase, Phase, names, reason};
 use kube::ResourceExt;
 use kube::core::ObjectMeta;
 
-use super::{Blocker, NewClusterId, Plan};
+use super::input::PlanInput;
+use super::{NewClusterId, Plan};
 use crate::nodes::Report;
 use crate::observe::{self, Observed, VolumeClaim};
 use crate::pod_config::Origin;
+use crate::units::{as_i32, join_names};
 use crate::validate::ValidatedCluster;
-
-/// The number of volume claims that a message names.
-const CLAIMS_NAMED_MAX: usize = 5;
 
 /// What is left of an attempt to form the cluster with another spec.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -34,14 +31,10 @@ pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &New
     }
     let claims = &observed.claims;
     if let Some(claim) = claims.iter().find(|claim| claim.terminating) {
-        return Plan::Blocked(Blocker {
-            phase: Phase::Pending,
-            reason: reason::WAITING_FOR_DELETION,
-            message: format!(
-                "PersistentVolumeClaim {} of an earlier cluster is still being deleted",
-                claim.name
-            ),
-        });
+        let name = &claim.name;
+        let message =
+            format!("PersistentVolumeClaim {name} of an earlier cluster is still being deleted");
+        return Plan::blocked(Phase::Pending, reason::WAITING_FOR_DELETION, message);
     }
     if claims.is_empty() {
         return Plan::RecordBootstrap(new_bootstrap(cluster, &new_id.0, BootstrapPhase::Forming));
@@ -57,25 +50,18 @@ pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &New
         return Plan::Discard(Box::new(Abandoned { statefulset: None, claims }));
     }
     if !claims.iter().all(|claim| cluster.may_adopt(claim.cluster_id.as_deref())) {
-        return Plan::Blocked(Blocker {
-            phase: Phase::FoundExistingData,
-            reason: reason::FOUND_EXISTING_DATA,
-            message: format!(
-                "found the volumes of an earlier cluster: {}. To use them with their data set \
+        let message = format!(
+            "found the volumes of an earlier cluster: {}. To use them with their data set \
                  spec.adopt=true; to start without the data delete these PersistentVolumeClaims",
-                claim_names(claims)
-            ),
-        });
+            claim_names(claims)
+        );
+        return Plan::blocked(Phase::FoundExistingData, reason::FOUND_EXISTING_DATA, message);
     }
     match check_adoption(cluster, claims) {
         Ok(cluster_id) => {
             Plan::RecordBootstrap(new_bootstrap(cluster, cluster_id, BootstrapPhase::Formed))
         }
-        Err(message) => Plan::Blocked(Blocker {
-            phase: Phase::FoundExistingData,
-            reason: reason::ADOPTION_REFUSED,
-            message,
-        }),
+        Err(message) => Plan::blocked(Phase::FoundExistingData, reason::ADOPTION_REFUSED, message),
     }
 }
 
@@ -84,20 +70,24 @@ pub(super) fn published(observed: &Observed) -> Option<Bootstrap> {
     observed.bootstrap_config.as_ref().and_then(observe::published_bootstrap)
 }
 
+/// The phase in the bootstrap file, if the file is that of this bootstrap.
+fn phase_in_file(bootstrap: &Bootstrap, observed: &Observed) -> Option<BootstrapPhase> {
+    let file = published(observed)?;
+    (file.cluster_id == bootstrap.cluster_id).then_some(file.phase)
+}
+
 /// Plans the next step of a forming cluster; `None` while it waits for its nodes.
 pub(super) fn advance(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
+    input: PlanInput<'_>,
     bootstrap: &Bootstrap,
     new_id: &NewClusterId,
 ) -> Option<Plan> {
+    let PlanInput { cluster, observed, .. } = input;
     if let Some(abandoned) = abandoned(bootstrap, observed) {
         return Some(Plan::Discard(Box::new(abandoned)));
     }
     // The status may be from a backup, and older than the file.
-    let was_formed = published(observed).is_some_and(|file| {
-        file.cluster_id == bootstrap.cluster_id && file.phase == BootstrapPhase::Formed
-    });
+    let was_formed = phase_in_file(bootstrap, observed) == Some(BootstrapPhase::Formed);
     let next = if must_start_over(cluster, observed, bootstrap) {
         Bootstrap {
             abandoned_cluster_id: Some(bootstrap.cluster_id.clone()),
@@ -106,18 +96,15 @@ pub(super) fn advance(
     } else if was_formed || is_complete(bootstrap, observed.report.as_ref()) {
         Bootstrap { phase: BootstrapPhase::Formed, abandoned_cluster_id: None, ..bootstrap.clone() }
     } else {
-        return change_domain(cluster, observed, bootstrap);
+        return change_domain(input, bootstrap);
     };
     Some(Plan::RecordBootstrap(next))
 }
 
 /// Gives the first members their addresses in the current DNS domain, if they have not found each
 /// other in an earlier one. Their pods are created again, and keep their volumes.
-fn change_domain(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-    bootstrap: &Bootstrap,
-) -> Option<Plan> {
+fn change_domain(input: PlanInput<'_>, bootstrap: &Bootstrap) -> Option<Plan> {
+    let PlanInput { cluster, observed, .. } = input;
     let members =
         Vec::from_iter((0..).map(|ordinal| member(cluster, ordinal)).take(bootstrap.members.len()));
     let has_leaders = observed.report.as_ref().is_some_and(|report| report.meta_led);
@@ -149,9 +136,7 @@ fn must_start_over(cluster: &ValidatedCluster, observed: &Observed, bootstrap: &
 /// Whether the volumes certainly have no data of clients. The status alone does not prove it,
 /// because it may be from a backup.
 fn has_never_served(bootstrap: &Bootstrap, observed: &Observed) -> bool {
-    let file_agrees = published(observed).is_some_and(|file| {
-        file.cluster_id == bootstrap.cluster_id && file.phase == BootstrapPhase::Forming
-    });
+    let file_agrees = phase_in_file(bootstrap, observed) == Some(BootstrapPhase::Forming);
     // Nodes without a majority do not report. A first member without a volume has never run.
     let volumes = observed.claims.iter().filter(|claim| claim.capacity_bytes.is_some()).count();
     let nodes_agree =
@@ -178,20 +163,16 @@ fn abandoned(bootstrap: &Bootstrap, observed: &Observed) -> Option<Abandoned> {
 /// able to start.
 fn is_complete(bootstrap: &Bootstrap, report: Option<&Report>) -> bool {
     let Some(report) = report else { return false };
-    let alive: BTreeSet<_> =
-        report.members.iter().filter(|member| member.alive).map(|member| &member.name).collect();
     report.cluster_id == bootstrap.cluster_id
         && report.partitions > 0
         && report.leaderless == 0
-        && bootstrap.members.iter().all(|member| alive.contains(&member.name))
+        && bootstrap.members.iter().all(|member| report.is_alive(&member.name))
 }
 
-/// The address of a node to tell that the cluster is recorded as formed, unless the nodes know it.
-pub(super) fn confirm_at(bootstrap: &Bootstrap, report: Option<&Report>) -> Option<String> {
-    report
-        .filter(|_| bootstrap.phase == BootstrapPhase::Formed)
-        .filter(|report| !report.formed && report.partitions > 0 && report.leaderless == 0)
-        .map(|report| report.address.clone())
+/// Whether the nodes have to be told that the cluster is recorded as formed.
+pub(super) fn needs_confirmation(bootstrap: &Bootstrap, report: Option<&Report>) -> bool {
+    bootstrap.phase == BootstrapPhase::Formed
+        && report.is_some_and(|it| !it.formed && it.partitions > 0 && it.leaderless == 0)
 }
 
 /// The phase for the bootstrap file. It changes from `Forming` to `Formed` once the nodes have
@@ -219,17 +200,14 @@ fn new_bootstrap(cluster: &ValidatedCluster, cluster_id: &str, phase: BootstrapP
 }
 
 fn member(cluster: &ValidatedCluster, ordinal: u32) -> BootstrapMember {
-    let host = names::pod_host(&cluster.name, &cluster.namespace, ordinal, &cluster.cluster_domain);
+    let ValidatedCluster { name, namespace, defaults, .. } = cluster;
+    let host = names::pod_host(name, namespace, ordinal, &defaults.cluster_domain);
     BootstrapMember {
-        name: names::pod(&cluster.name, ordinal),
+        name: names::pod(name, ordinal),
         node_id: i64::from(ordinal) + 1,
         peer_address: format!("{host}:{}", names::PORT_PEER),
         client_address: format!("{host}:{}", names::PORT_CLUSTER),
     }
-}
-
-fn as_i32(number: u32) -> i32 {
-    i32::try_from(number).expect("validation limits it to 1024")
 }
 
 /// Checks that these are all volumes of one cluster, and that the spec fits it. Returns the id of
@@ -251,16 +229,13 @@ fn check_adoption<'a>(
         if *cluster_id.get_or_insert(id) != id {
             return refuse(format!("they are of different clusters: {}", claim_names(claims)));
         }
-        if claim.partitions.is_some_and(|found| found != cluster.partitions) {
-            let found = claim.partitions.unwrap_or_default();
+        if let Some(found) = claim.partitions.filter(|found| *found != cluster.partitions) {
             return refuse(format!(
                 "their cluster has {found} partitions: set spec.partitions={found}"
             ));
         }
     }
-    let ordinals: Vec<_> = claims.iter().map(|claim| claim.ordinal).collect();
-    let expected: Vec<_> = (0..cluster.replicas).collect();
-    if ordinals != expected {
+    if !claims.iter().map(|claim| claim.ordinal).eq(0..cluster.replicas) {
         return refuse(format!(
             "spec.replicas={} needs the volumes of exactly {} to {}, and there are {}",
             cluster.replicas,
@@ -273,17 +248,9 @@ fn check_adoption<'a>(
 }
 
 fn claim_names(claims: &[VolumeClaim]) -> String {
-    let mut message = claims
-        .iter()
-        .take(CLAIMS_NAMED_MAX)
-        .map(|claim| match &claim.cluster_id {
-            Some(id) => format!("{} (cluster {id})", claim.name),
-            None => claim.name.clone(),
-        })
-        .collect::<Vec<_>>()
-        .join(", ");
-    if claims.len() > CLAIMS_NAMED_MAX {
-        message = format!("{message} and {} more", claims.len() - CLAIMS_NAMED_MAX);
-    }
-    message
+    let name = |claim: &VolumeClaim| match &claim.cluster_id {
+        Some(id) => format!("{} (cluster {id})", claim.name),
+        None => claim.name.clone(),
+    };
+    join_names(&Vec::from_iter(claims.iter().map(name)))
 }

@@ -4,6 +4,7 @@
 use flin_crds::{Bootstrap, BootstrapPhase};
 use k8s_openapi::jiff::Timestamp;
 
+use super::input::PlanInput;
 use super::maintenance::Maintenance;
 use super::mode::Mode;
 use super::rollout::{self, Rollout};
@@ -15,17 +16,15 @@ use crate::validate::ValidatedCluster;
 /// For so long a new pod is expected to join by itself.
 const JOIN_SECONDS_MAX: i64 = 60;
 
-/// Plans both. `report` is that of a formed cluster, and `revision` that of the desired pods.
+/// Plans both. `revision` is that of the desired pods.
 pub(super) fn plan(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
+    input: PlanInput<'_>,
     bootstrap: &Bootstrap,
-    report: Option<&Report>,
     revision: &str,
     maintenance: &Maintenance,
-    now: Timestamp,
 ) -> (Scale, Rollout) {
-    let recorded = recorded_replicas(cluster, observed, bootstrap);
+    let PlanInput { cluster, observed, report, now } = input;
+    let recorded = recorded_replicas(input, bootstrap);
     let mut rollout = rollout::Input {
         revision,
         replicas: recorded,
@@ -102,11 +101,8 @@ fn wanted_replicas(cluster: &ValidatedCluster, observed: &Observed, now: Timesta
 }
 
 /// The number of nodes after the last pass.
-fn recorded_replicas(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-    bootstrap: &Bootstrap,
-) -> u32 {
+fn recorded_replicas(input: PlanInput<'_>, bootstrap: &Bootstrap) -> u32 {
+    let PlanInput { cluster, observed, .. } = input;
     match (bootstrap.phase, cluster.recorded.replicas) {
         (BootstrapPhase::Forming, _) => u32::try_from(bootstrap.members.len()).unwrap_or(u32::MAX),
         // The status was lost, or volumes are adopted.

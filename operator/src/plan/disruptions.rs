@@ -5,10 +5,10 @@ use flin_crds::{ScalePhase, names};
 use flin_proto::admin::Member;
 use flin_proto::admin::member::State;
 
+use super::input::PlanInput;
 use super::scale::Scale;
 use crate::nodes::Report;
-use crate::observe::{Observed, Obstacle, Pod};
-use crate::validate::ValidatedCluster;
+use crate::observe::{Obstacle, Pod};
 
 /// The content of the PodDisruptionBudget.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,12 +20,8 @@ pub struct Disruptions {
 }
 
 /// Plans the budget. `is_reserved`: the operator itself takes a node out of service.
-pub(super) fn plan(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-    scale: &Scale,
-    is_reserved: bool,
-) -> Disruptions {
+pub(super) fn plan(input: PlanInput<'_>, scale: &Scale, is_reserved: bool) -> Disruptions {
+    let PlanInput { cluster, observed, .. } = input;
     let Some(report) = &observed.report else { return Disruptions::default() };
     // Only pods that the StatefulSet counts both before and after this pass.
     let replicas = observed.statefulset_replicas().unwrap_or_default().min(scale.replicas);
@@ -44,7 +40,7 @@ pub(super) fn plan(
     // A change that ends by itself is awaited; one that is halted must not halt a drain, too.
     let progress = &report.rebalance;
     let is_quiet = match scale.status.phase {
-        _ if cluster.paused => true,
+        _ if cluster.spec.paused => true,
         ScalePhase::Idle => true,
         ScalePhase::Joining => scale.status.joining.iter().all(|name| exempt.contains(name)),
         _ => progress.settings().paused || !progress.blocked.is_empty(),

@@ -5,10 +5,9 @@ use flin_crds::names;
 use flin_proto::admin::Member;
 use flin_proto::admin::member::State;
 
+use super::input::PlanInput;
 use super::maintenance::Maintenance;
 use super::rollout::Rollout;
-use crate::observe::Observed;
-use crate::validate::ValidatedCluster;
 
 /// The pods that the Service selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,13 +21,14 @@ pub enum LeaderSelection {
 /// Plans the selection; `None` if the cluster has no such Service. A paused cluster neither gets
 /// nor loses it, but its selection is kept up.
 pub(super) fn plan(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
+    input: PlanInput<'_>,
     rollout: &Rollout,
     maintenance: &Maintenance,
 ) -> Option<LeaderSelection> {
+    let PlanInput { cluster, observed, .. } = input;
     let service = observed.leader_service.as_ref();
-    let is_desired = if cluster.paused { service.is_some() } else { cluster.service.leader };
+    let is_desired =
+        if cluster.spec.paused { service.is_some() } else { cluster.spec.service.leader };
     if !is_desired {
         return None;
     }
@@ -49,7 +49,5 @@ pub(super) fn plan(
         .filter(stays_in_service)
         .filter(|member| member.leaders > 0)
         .max_by_key(|member| (member.leaders, selected == Some(&member.name)));
-    Some(
-        leader.map_or(LeaderSelection::AllPods, |leader| LeaderSelection::Pod(leader.name.clone())),
-    )
+    Some(leader.map_or(LeaderSelection::AllPods, |it| LeaderSelection::Pod(it.name.clone())))
 }

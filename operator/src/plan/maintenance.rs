@@ -5,10 +5,10 @@
 use flin_crds::ScalePhase;
 
 use super::disruptions::can_spare_a_node;
+use super::input::PlanInput;
 use super::rollout::PodRef;
 use crate::nodes::Report;
-use crate::observe::{Observed, Pod};
-use crate::validate::ValidatedCluster;
+use crate::observe::Pod;
 
 /// The plan for `spec.maintenance` in this pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,16 +23,14 @@ pub struct Maintenance {
     pub waiting: Option<String>,
 }
 
-pub(super) fn plan(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-    report: Option<&Report>,
-) -> Maintenance {
-    let (requested, recorded) = (cluster.maintenance.as_deref(), &cluster.recorded.maintenance);
-    if cluster.paused {
+pub(super) fn plan(input: PlanInput<'_>) -> Maintenance {
+    let PlanInput { cluster, observed, report, .. } = input;
+    let requested = cluster.spec.maintenance.as_ref().map(|it| it.node.as_str());
+    let recorded = &cluster.recorded.maintenance;
+    if cluster.spec.paused {
         return Maintenance { node: recorded.clone(), ..Maintenance::default() };
     }
-    let obstacle = requested.and_then(|node| obstacle(cluster, observed, report, node));
+    let obstacle = requested.and_then(|node| obstacle(input, node));
     let desired = requested.filter(|_| obstacle.is_none());
     let pod = observed.pods.iter().find(|pod| Some(&pod.name) == recorded.as_ref());
     let mut plan = Maintenance::default();
@@ -57,32 +55,25 @@ pub(super) fn plan(
 
 /// The pod of a lost machine looks as if it ran, so the other nodes are asked, too.
 fn runs(pod: &Pod, report: Option<&Report>) -> bool {
-    let is_alive = report.is_none_or(|report| {
-        report.members.iter().any(|member| member.name == pod.name && member.alive)
-    });
+    let is_alive = report.is_none_or(|report| report.is_alive(&pod.name));
     is_alive && pod.ip.is_some() && !pod.terminating
 }
 
 /// Why the cluster cannot do without `node`.
-fn obstacle(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-    report: Option<&Report>,
-    node: &str,
-) -> Option<&'static str> {
+fn obstacle(input: PlanInput<'_>, node: &str) -> Option<&'static str> {
+    let PlanInput { cluster, observed, report, .. } = input;
     let recorded = &cluster.recorded;
     let Some(report) = report else { return Some("no node answers the operator") };
-    let is_ready = |name: &str| observed.pods.iter().any(|pod| pod.name == name && pod.ready);
     let mut others = report.members.iter().filter(|member| member.name != node && member.holds > 0);
     if report.replication_factor == 1 {
         Some("its partitions have no other replica")
-    } else if others.any(|member| !member.alive || !is_ready(&member.name)) {
+    } else if others.any(|member| !member.alive || !observed.is_ready(&member.name)) {
         Some("another node is missing")
     } else if recorded.maintenance.as_deref() == Some(node) {
         None
     } else if recorded.scale.phase != ScalePhase::Idle || recorded.rollout.current.is_some() {
         Some("waiting for the change that is in progress")
-    } else if is_ready(node) && !can_spare_a_node(report) {
+    } else if observed.is_ready(node) && !can_spare_a_node(report) {
         Some("waiting for every partition to have a leader and all replicas")
     } else {
         None

@@ -6,6 +6,7 @@ mod bootstrap;
 mod capacity;
 mod changes;
 mod disruptions;
+mod input;
 mod leader_service;
 mod maintenance;
 mod mode;
@@ -33,8 +34,6 @@ pub use upgrade::Upgrade;
 pub use volumes::Volumes;
 pub use zones::SharedZones;
 
-use std::fmt;
-
 use flin_crds::{
     Bootstrap, BootstrapPhase, Demotion, Phase, StandbyStatus, TlsMode, TransferStatus, names,
     reason,
@@ -43,10 +42,12 @@ use flin_proto::admin::member::State;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::nodes::{AdminCommand, Report};
+use crate::not_ready::NotReady;
 use crate::observe::{Observed, ObservedPasswords, SecretProblem};
 use crate::pod_config::{self, HTTP_AUTH_SETTING, Origin, PodConfig, VolumeTemplate};
 use crate::validate::{PasswordSource, ValidatedCluster};
 use crate::version::Version;
+use input::PlanInput;
 
 /// What a pass does.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,6 +60,12 @@ pub enum Plan {
     Discard(Box<Abandoned>),
     /// Bring objects and nodes to the desired state.
     Apply(Box<DesiredState>),
+}
+
+impl Plan {
+    fn blocked(phase: Phase, reason: &'static str, message: String) -> Self {
+        Self::Blocked(Blocker { phase, reason, message })
+    }
 }
 
 /// Why nothing is changed.
@@ -109,16 +116,16 @@ pub struct DesiredState {
     pub commands: Vec<AdminCommand>,
     /// Changes of the spec that are rejected.
     pub rejections: Vec<Rejection>,
-    /// The address of a node to tell that the cluster is recorded as formed. After that, the pass
-    /// plans again.
-    pub confirm_at: Option<String>,
+    /// Whether to tell the nodes that the cluster is recorded as formed. After that, the pass plans
+    /// again.
+    pub needs_confirmation: bool,
     /// Whether to create the Secret with random passwords: only if no node was ever created with
     /// others.
     pub generate_passwords: bool,
     /// Whether pods must not start without a certificate. It is set when their Secret is written.
     pub requires_tls: bool,
     /// Why nodes cannot start with the Secret that exists.
-    pub passwords_problem: Option<PasswordsProblem>,
+    pub passwords_problem: Option<NotReady>,
     /// Which pods may be evicted.
     pub disruptions: Disruptions,
     /// Whether the cluster is paused or hibernated.
@@ -133,15 +140,6 @@ pub struct DesiredState {
     pub sets_user_ids: bool,
 }
 
-/// Why there are no usable passwords.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PasswordsProblem {
-    /// The reason in the conditions.
-    pub reason: &'static str,
-    /// The message in the conditions, which says what to do.
-    pub message: String,
-}
-
 /// The state of `spec.bootstrap.restoreFrom`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Restore {
@@ -153,13 +151,11 @@ pub struct Restore {
 
 impl DesiredState {
     /// Whether nodes have passwords, or get them in this pass.
-    #[must_use]
     pub fn has_passwords(&self) -> bool {
         self.passwords_problem.is_none()
     }
 
     /// Whether the StatefulSet is written. It needs passwords, and an image that nodes may run.
-    #[must_use]
     pub fn writes_statefulset(&self) -> bool {
         let lacks_image = |rejection: &Rejection| {
             matches!(rejection, Rejection::VersionTooNew { has_statefulset: false, .. })
@@ -188,96 +184,69 @@ impl NewClusterId {
     }
 }
 
-impl fmt::Display for NewClusterId {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.0)
-    }
-}
-
 /// Plans a pass over `cluster` in the state `observed`.
-#[must_use]
 pub fn plan(
     cluster: &ValidatedCluster,
     observed: &Observed,
     new_id: &NewClusterId,
     now: Timestamp,
 ) -> Plan {
-    if let Some(blocker) = ownership::conflicting_object(cluster, observed) {
-        return Plan::Blocked(blocker);
+    let report = observed.report.as_ref().filter(|report| cluster.is_formed() && report.formed);
+    let input = PlanInput { cluster, observed, report, now };
+    if let Some(blocked) = ownership::conflicting_object(input) {
+        return blocked;
     }
     let Some(bootstrap) = &cluster.bootstrap else {
-        if cluster.paused {
+        if cluster.spec.paused {
             let message = "spec.paused is set: nothing is created".to_owned();
-            return Plan::Blocked(Blocker {
-                phase: Phase::Pending,
-                reason: reason::PAUSED,
-                message,
-            });
+            return Plan::blocked(Phase::Pending, reason::PAUSED, message);
         }
         return bootstrap::plan(cluster, observed, new_id);
     };
     if bootstrap.phase == BootstrapPhase::Forming
-        && !cluster.paused
-        && let Some(step) = bootstrap::advance(cluster, observed, bootstrap, new_id)
+        && !cluster.spec.paused
+        && let Some(step) = bootstrap::advance(input, bootstrap, new_id)
     {
         return step;
     }
-    Plan::Apply(Box::new(desired_state(cluster, observed, bootstrap, now)))
+    Plan::Apply(Box::new(desired_state(input, bootstrap)))
 }
 
-fn desired_state(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-    bootstrap: &Bootstrap,
-    now: Timestamp,
-) -> DesiredState {
+fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
+    let PlanInput { cluster, observed, report, now } = input;
     let set = observed.statefulset.as_ref();
     // Until the cluster is formed, a wrong default can be corrected.
     let kept_image = set.and_then(pod_config::default_image).filter(|_| cluster.is_formed());
-    let default_image = kept_image.unwrap_or(&cluster.default_image);
-    let report = formed_report(bootstrap, observed.report.as_ref());
-    let (pod_config, image_rejection) = plan_pod_config(cluster, observed, default_image, report);
+    let default_image = kept_image.unwrap_or(&cluster.defaults.node_image);
+    let (pod_config, image_rejection) = plan_pod_config(input, default_image);
     let volume = set.and_then(VolumeTemplate::of).unwrap_or_else(|| cluster.volume.clone());
     let origin = Origin::of(set, &cluster.volume);
     let mode = Mode::of(cluster, observed);
-    let maintenance = maintenance::plan(cluster, observed, report);
-    let (scale, rollout) = changes::plan(
-        cluster,
-        observed,
-        bootstrap,
-        report,
-        &pod_config.revision(),
-        &maintenance,
-        now,
-    );
-    let volumes = volumes::plan(cluster, observed, &bootstrap.cluster_id, scale.replicas);
+    let maintenance = maintenance::plan(input);
+    let (scale, rollout) = changes::plan(input, bootstrap, &pod_config.revision(), &maintenance);
+    let volumes = volumes::plan(input, &bootstrap.cluster_id, scale.replicas);
     let is_reserved = rollout.status.current.is_some() || maintenance.node.is_some();
-    let raft_groups = raft_groups::plan(cluster, report, is_reserved);
+    let raft_groups = raft_groups::plan(input, is_reserved);
 
     let mut rejections = Vec::from_iter(volumes.rejection.clone());
     rejections.extend(scale.rejection.clone());
     rejections.extend(raft_groups.rejection.clone());
     rejections.extend(image_rejection.clone());
     rejections.extend(cluster.rejection.clone());
-    rejections.extend(
-        (!cluster.is_formed() && origin.excludes(&cluster.volume))
-            .then_some(Rejection::VolumesExist),
-    );
+    let needs_other_volumes = !cluster.is_formed() && origin.excludes(&cluster.volume);
+    rejections.extend(needs_other_volumes.then_some(Rejection::VolumesExist));
     rejections.sort();
-    let mut commands: Vec<_> = report
-        .and_then(|report| rebalance_command(cluster, report, &rollout))
-        .into_iter()
-        .collect();
+    let mut commands = Vec::from_iter(rebalance_command(input, &rollout));
     commands.extend(raft_groups.command.clone());
     commands.extend(scale.commands.iter().cloned());
-    let (generate_passwords, passwords_problem) = check_passwords(cluster, observed);
+    let (generate_passwords, passwords_problem) = check_passwords(input);
     let is_idle = !scale.is_under_way() && !rollout.is_under_way();
     let is_settled =
         mode == Mode::Active && is_idle && !is_reserved && report.is_some_and(is_healthy);
     // An image that is too new waits for an upgrade to be finalized, so it must not hold that up.
     let wants_older_image = matches!(image_rejection, Some(Rejection::VersionTooOld { .. }));
     let mut upgrade = upgrade::plan(&upgrade::Input {
-        settings: &cluster.upgrade,
+        settings: &cluster.spec.upgrade,
         // A cluster that is told to be formed raises its feature level by itself, which the report
         // from before does not show.
         report: report.filter(|_| observed.is_published_as_formed()),
@@ -296,13 +265,13 @@ fn desired_state(
         demotion: None,
         bootstrap: bootstrap.clone(),
         published_phase: bootstrap::published_phase(bootstrap, observed),
-        confirm_at: bootstrap::confirm_at(bootstrap, observed.report.as_ref()),
+        needs_confirmation: bootstrap::needs_confirmation(bootstrap, observed.report.as_ref()),
         default_image: default_image.to_owned(),
-        disruptions: disruptions::plan(cluster, observed, &scale, is_reserved),
-        advertisements: advertise::plan(cluster, observed, scale.replicas),
-        leader_selection: leader_service::plan(cluster, observed, &rollout, &maintenance),
+        disruptions: disruptions::plan(input, &scale, is_reserved),
+        advertisements: advertise::plan(input, scale.replicas),
+        leader_selection: leader_service::plan(input, &rollout, &maintenance),
         // Pods that have run with the ids were granted them, and their files belong to them.
-        sets_user_ids: !cluster.platform.assigns_user_ids
+        sets_user_ids: !cluster.defaults.platform.assigns_user_ids
             || (bootstrap.phase == BootstrapPhase::Formed
                 && set.and_then(pod_config::user_id).is_some()),
         mode,
@@ -324,16 +293,12 @@ fn desired_state(
 }
 
 /// The configuration of the pods, and why it does not have the image of the spec.
-fn plan_pod_config(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-    default_image: &str,
-    report: Option<&Report>,
-) -> (PodConfig, Option<Rejection>) {
+fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Option<Rejection>) {
+    let PlanInput { cluster, observed, report, .. } = input;
     let set = observed.statefulset.as_ref();
     let mut pod_config = cluster.pod_config.clone();
     pod_config.http_auth = http_auth(cluster, observed);
-    if !cluster.names_image {
+    if cluster.spec.image.is_none() {
         // Without an image in the spec, nodes keep theirs when the operator is upgraded.
         default_image.clone_into(&mut pod_config.image);
     }
@@ -344,10 +309,10 @@ fn plan_pod_config(
 
     // No node would start with a rejected image, so all keep theirs.
     let current_image = set.and_then(pod_config::image);
-    let oldest_version = oldest_version(cluster, report);
+    let oldest_version = oldest_version(input);
     let mut image_rejection = rejection::of_image(&pod_config.image, current_image, oldest_version);
     if image_rejection.is_some() {
-        current_image.unwrap_or(&cluster.default_image).clone_into(&mut pod_config.image);
+        current_image.unwrap_or(&cluster.defaults.node_image).clone_into(&mut pod_config.image);
     }
 
     // A deleted StatefulSet may have left its pods running. If it has not, a start of all nodes
@@ -367,23 +332,12 @@ fn plan_pod_config(
     (pod_config, image_rejection)
 }
 
-/// The report of a formed cluster. Before that, neither scale nor pods are changed.
-fn formed_report<'a>(bootstrap: &Bootstrap, report: Option<&'a Report>) -> Option<&'a Report> {
-    report.filter(|report| bootstrap.phase == BootstrapPhase::Formed && report.formed)
-}
-
 /// The oldest version that can read the data of the cluster. It is recorded, because nodes that do
 /// not respond at the moment must not get an older image.
-fn oldest_version<'a>(
-    cluster: &'a ValidatedCluster,
-    report: Option<&'a Report>,
-) -> Option<&'a str> {
-    let reported = report.map(|report| report.oldest_version.as_str());
-    reported.filter(|version| !version.is_empty()).or(cluster
-        .recorded
-        .upgrade
-        .oldest_version
-        .as_deref())
+fn oldest_version(input: PlanInput<'_>) -> Option<&str> {
+    let recorded = input.cluster.recorded.upgrade.oldest_version.as_deref();
+    let reported = input.report.map(|report| report.oldest_version.as_str());
+    reported.filter(|version| !version.is_empty()).or(recorded)
 }
 
 /// The feature level of the cluster, as reported or recorded; `None` if it is neither. Nodes of the
@@ -396,13 +350,10 @@ fn feature_level(cluster: &ValidatedCluster, report: Option<&Report>) -> Option<
 
 /// The command that applies `spec.rebalance`, if the nodes have other settings. A node must not be
 /// replaced while it restarts or is in maintenance.
-fn rebalance_command(
-    cluster: &ValidatedCluster,
-    report: &Report,
-    rollout: &Rollout,
-) -> Option<AdminCommand> {
+fn rebalance_command(input: PlanInput<'_>, rollout: &Rollout) -> Option<AdminCommand> {
+    let (cluster, report) = (input.cluster, input.report?);
     // A pause in the middle of a restart must not leave replacements switched off.
-    if cluster.paused && cluster.recorded.rollout.current.is_none() {
+    if cluster.spec.paused && cluster.recorded.rollout.current.is_none() {
         return None;
     }
     let mut settings = cluster.rebalance;
@@ -420,41 +371,32 @@ fn is_healthy(report: &Report) -> bool {
 
 /// Returns whether to generate passwords, or what is wrong with the Secret. A deleted Secret is not
 /// created again, because a new password would lock all clients out.
-fn check_passwords(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-) -> (bool, Option<PasswordsProblem>) {
+fn check_passwords(input: PlanInput<'_>) -> (bool, Option<NotReady>) {
+    let PlanInput { cluster, observed, .. } = input;
     let name = cluster.passwords.secret_name();
     let generated = matches!(cluster.passwords, PasswordSource::Generated(_));
-    let problem = match &observed.passwords {
+    let message = match &observed.passwords {
         ObservedPasswords::Complete { .. } => return (false, None),
         ObservedPasswords::Missing if generated && observed.statefulset.is_none() => {
             return (true, None);
         }
-        ObservedPasswords::Missing if generated => PasswordsProblem {
-            reason: reason::SECRET_MISSING,
-            message: format!(
-                "Secret {name} was deleted and is not created again, because clients know the old \
-                 passwords: restore it, or create one with the keys client-password and peer-secret"
-            ),
-        },
-        ObservedPasswords::Missing => PasswordsProblem {
-            reason: reason::SECRET_MISSING,
-            message: format!(
-                "Secret {name}, named by spec.auth.secretName, does not exist: create it with the keys \
-                 client-password and peer-secret"
-            ),
-        },
-        ObservedPasswords::Unusable(SecretProblem::MissingKey(key)) => PasswordsProblem {
-            reason: reason::SECRET_INCOMPLETE,
-            message: format!("Secret {name} has no value for the key {key}: add it"),
-        },
-        ObservedPasswords::Unusable(SecretProblem::Terminating) => PasswordsProblem {
-            reason: reason::SECRET_MISSING,
-            message: format!("Secret {name} is being deleted"),
-        },
+        ObservedPasswords::Unusable(SecretProblem::MissingKey(key)) => {
+            let message = format!("Secret {name} has no value for the key {key}: add it");
+            return (false, Some(NotReady::new(reason::SECRET_INCOMPLETE, message)));
+        }
+        ObservedPasswords::Missing if generated => format!(
+            "Secret {name} was deleted and is not created again, because clients know the old \
+             passwords: restore it, or create one with the keys client-password and peer-secret"
+        ),
+        ObservedPasswords::Missing => format!(
+            "Secret {name}, named by spec.auth.secretName, does not exist: create it with the keys \
+             client-password and peer-secret"
+        ),
+        ObservedPasswords::Unusable(SecretProblem::Terminating) => {
+            format!("Secret {name} is being deleted")
+        }
     };
-    (false, Some(problem))
+    (false, Some(NotReady::new(reason::SECRET_MISSING, message)))
 }
 
 /// Whether the HTTP port asks for credentials: as the spec says. Otherwise an existing cluster
@@ -463,5 +405,6 @@ fn http_auth(cluster: &ValidatedCluster, observed: &Observed) -> bool {
     let file =
         observed.config.as_ref().and_then(|config| config.data.as_ref()?.get(names::CONFIG_FILE));
     let current = file.map(|file| file.contains(HTTP_AUTH_SETTING));
-    cluster.metrics_authentication.or(current).unwrap_or(cluster.tls.mode != TlsMode::Off)
+    let of_spec = cluster.spec.metrics.as_ref().map(|metrics| metrics.authentication);
+    of_spec.or(current).unwrap_or(cluster.tls.mode != TlsMode::Off)
 }

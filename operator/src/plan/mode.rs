@@ -22,9 +22,10 @@ impl Mode {
     pub(super) fn of(cluster: &ValidatedCluster, observed: &Observed) -> Self {
         let is_idle =
             observed.is_published_as_formed() && cluster.recorded.scale.phase == ScalePhase::Idle;
-        if cluster.paused {
+        if cluster.spec.paused {
             Self::Paused
-        } else if cluster.hibernated && (is_idle || observed.statefulset_replicas() == Some(0)) {
+        } else if cluster.spec.hibernated && (is_idle || observed.statefulset_replicas() == Some(0))
+        {
             Self::Hibernated
         } else {
             Self::Active

@@ -3,15 +3,13 @@
 use flin_crds::{Phase, names, reason};
 use kube::core::ObjectMeta;
 
-use super::{Blocker, bootstrap};
-use crate::observe::Observed;
+use super::input::PlanInput;
+use super::{Plan, bootstrap};
 use crate::validate::ValidatedCluster;
 
-/// An object that has a name of this cluster's objects and belongs to another owner.
-pub(super) fn conflicting_object(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-) -> Option<Blocker> {
+/// Blocks the plan if an object has a name of this cluster's objects and belongs to another owner.
+pub(super) fn conflicting_object(input: PlanInput<'_>) -> Option<Plan> {
+    let PlanInput { cluster, observed, .. } = input;
     let adopts_orphans = bootstrap::published(observed).is_some_and(|file| {
         cluster.may_adopt(Some(&file.cluster_id))
             && file.partitions.unsigned_abs() == cluster.partitions
@@ -33,20 +31,14 @@ pub(super) fn conflicting_object(
             && owner.uid != cluster.owner.uid
     });
     if meta.deletion_timestamp.is_some() || of_earlier_cluster {
-        return Some(Blocker {
-            phase: Phase::Pending,
-            reason: reason::WAITING_FOR_DELETION,
-            message: format!("{kind} {name} of an earlier cluster is still being deleted"),
-        });
+        let message = format!("{kind} {name} of an earlier cluster is still being deleted");
+        return Some(Plan::blocked(Phase::Pending, reason::WAITING_FOR_DELETION, message));
     }
-    Some(Blocker {
-        phase: Phase::Pending,
-        reason: reason::OBJECT_NOT_OURS,
-        message: format!(
-            "{kind} {name} exists and does not belong to this FlinCluster: delete it, or give the \
-             FlinCluster another name"
-        ),
-    })
+    let message = format!(
+        "{kind} {name} exists and does not belong to this FlinCluster: delete it, or give the \
+         FlinCluster another name"
+    );
+    Some(Plan::blocked(Phase::Pending, reason::OBJECT_NOT_OURS, message))
 }
 
 /// Whether the operator created an object that has no owner any more, as after a restore by a

@@ -3,10 +3,10 @@
 use flin_proto::admin::member::State;
 use flin_proto::raft_groups::FEATURE_LEVEL;
 
-use super::capacity;
+use super::capacity::{self, Distribution};
+use super::input::PlanInput;
 use super::rejection::Rejection;
 use crate::nodes::{AdminCommand, Report};
-use crate::validate::ValidatedCluster;
 
 /// The plan for `spec.raftGroups` in this pass. It is empty if the nodes have that setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,13 +20,10 @@ pub struct RaftGroupsPlan {
 }
 
 /// Plans the setting. `is_reserved`: the operator takes a node out of service.
-pub(super) fn plan(
-    cluster: &ValidatedCluster,
-    report: Option<&Report>,
-    is_reserved: bool,
-) -> RaftGroupsPlan {
+pub(super) fn plan(input: PlanInput<'_>, is_reserved: bool) -> RaftGroupsPlan {
+    let PlanInput { cluster, report, .. } = input;
     let desired = cluster.raft_groups;
-    let differs = |report: &&Report| report.raft_groups.fixed != desired && !cluster.paused;
+    let differs = |report: &&Report| report.raft_groups.fixed != desired && !cluster.spec.paused;
     let Some(report) = report.filter(differs) else { return RaftGroupsPlan::default() };
     let waiting = |reason: &str| {
         let value = desired.map_or_else(|| "not set".to_owned(), |count| count.to_string());
@@ -58,10 +55,7 @@ fn lack_of_space(report: &Report, raft_groups: u32) -> Option<Rejection> {
     }
     let serving: Vec<_> =
         report.members.iter().filter(|member| member.state() == State::Serving).collect();
-    let distribution = capacity::Distribution {
-        raft_groups: Some(raft_groups),
-        ..capacity::Distribution::of(report)
-    };
+    let distribution = Distribution { raft_groups: Some(raft_groups), ..Distribution::of(report) };
     let shortage = capacity::check(report, &serving, distribution).err()?;
     Some(Rejection::RaftGroupsCapacity { raft_groups, shortage })
 }

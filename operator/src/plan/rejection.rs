@@ -15,16 +15,10 @@ const INTERMEDIATE_LEVEL: u32 = 3;
 /// A rejected change of the spec.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rejection {
-    /// The spec is invalid.
-    InvalidSpec {
-        /// Why.
-        message: String,
-    },
-    /// The API server refuses an object.
-    ByKubernetes {
-        /// Its message.
-        message: String,
-    },
+    /// The spec is invalid, for this reason.
+    InvalidSpec(String),
+    /// The API server refuses an object, with this message.
+    ByKubernetes(String),
     /// The data does not fit on the remaining nodes, or with the new replication factor.
     Capacity {
         /// `spec.replicas`.
@@ -41,11 +35,8 @@ pub enum Rejection {
         /// The node without enough space.
         shortage: DiskShortage,
     },
-    /// The nodes rejected the change.
-    ByNodes {
-        /// Their message.
-        message: String,
-    },
+    /// The nodes rejected the change, with this message.
+    ByNodes(String),
     /// The volumes cannot grow.
     StorageResize {
         /// The current size.
@@ -75,21 +66,19 @@ pub enum Rejection {
 
 impl Rejection {
     /// Whether it keeps the whole spec from being applied.
-    #[must_use]
     pub fn is_of_whole_spec(&self) -> bool {
-        matches!(self, Self::InvalidSpec { .. } | Self::ByKubernetes { .. })
+        matches!(self, Self::InvalidSpec(_) | Self::ByKubernetes(_))
     }
 
     /// The reason in the condition.
-    #[must_use]
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Capacity { .. } | Self::RaftGroupsCapacity { .. } => {
                 reason::INSUFFICIENT_CAPACITY
             }
-            Self::InvalidSpec { .. } => reason::INVALID_SPEC,
-            Self::ByKubernetes { .. } => reason::REFUSED_BY_KUBERNETES,
-            Self::ByNodes { .. } => reason::REFUSED_BY_NODES,
+            Self::InvalidSpec(_) => reason::INVALID_SPEC,
+            Self::ByKubernetes(_) => reason::REFUSED_BY_KUBERNETES,
+            Self::ByNodes(_) => reason::REFUSED_BY_NODES,
             Self::StorageResize { .. } => reason::STORAGE_RESIZE_NOT_SUPPORTED,
             Self::VolumesExist => reason::FOUND_EXISTING_DATA,
             Self::VersionTooOld { .. } => reason::VERSION_TOO_OLD,
@@ -98,7 +87,6 @@ impl Rejection {
     }
 
     /// The message in the condition, which says what to do.
-    #[must_use]
     pub fn message(&self) -> String {
         match self {
             Self::Capacity { replicas, replication_factor, shortage } => format!(
@@ -109,9 +97,9 @@ impl Rejection {
                 "spec.raftGroups {raft_groups} has no space for the data, nothing was changed: {shortage}. Use more \
                  Raft groups, or larger volumes"
             ),
-            Self::InvalidSpec { message } => format!("{message}; nothing was changed"),
-            Self::ByKubernetes { message } => message.clone(),
-            Self::ByNodes { message } => format!("the nodes refused: {message}"),
+            Self::InvalidSpec(message) => format!("{message}; nothing was changed"),
+            Self::ByKubernetes(message) => message.clone(),
+            Self::ByNodes(message) => format!("the nodes refused: {message}"),
             Self::StorageResize { current, requested, cause } => format!(
                 "spec.storage.size is {requested} and the volumes have {current}: {cause}. Resolve that, or set \
                  the size back to {current}"

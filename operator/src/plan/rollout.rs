@@ -20,9 +20,9 @@ use flin_proto::admin::member::State;
 use k8s_openapi::jiff::Timestamp;
 
 use super::disruptions::can_spare_a_node;
-use super::scale::join_names;
 use crate::nodes::Report;
 use crate::observe::Pod;
+use crate::units::{as_i32, join_names};
 
 /// After this time a restarted pod whose container does not run blocks the rollout.
 const STUCK_SECONDS_MAX: i64 = 20;
@@ -75,13 +75,11 @@ impl Rollout {
     }
 
     /// Whether pods are left to restart.
-    #[must_use]
     pub fn is_under_way(&self) -> bool {
         self.status.phase != RolloutPhase::Idle
     }
 
     /// Whether a pod is being restarted. Its node must not be replaced while it is down.
-    #[must_use]
     pub fn is_restarting_a_pod(&self) -> bool {
         self.status.phase == RolloutPhase::Rolling && self.status.current.is_some()
     }
@@ -116,7 +114,6 @@ impl From<&Pod> for PodRef {
 }
 
 /// Why scaling must wait for the rollout; `None` if it need not.
-#[must_use]
 pub fn obstacle(input: &Input<'_>) -> Option<String> {
     let outdated = input.pods.iter().filter(|pod| input.is_outdated(pod)).count();
     let total = input.replicas;
@@ -128,10 +125,9 @@ pub fn obstacle(input: &Input<'_>) -> Option<String> {
 }
 
 /// Plans the rollout.
-#[must_use]
 pub fn plan(input: &Input<'_>) -> Rollout {
     if let Some(broken) = input.broken() {
-        let status = input.status(broken, RolloutStep::Restarting, input.problem_of(broken));
+        let status = input.status(&broken.name, RolloutStep::Restarting, input.problem_of(broken));
         return Rollout { status, action: Some(PodAction::Delete(broken.into())) };
     }
     if let Some(stuck) = input.stuck() {
@@ -191,8 +187,7 @@ impl Input<'_> {
             let Some(report) = self.report else {
                 return pod.sidecar_problem.is_some() && self.pods.iter().all(|pod| !pod.ready);
             };
-            let is_alive =
-                report.members.iter().any(|member| member.name == pod.name && member.alive);
+            let is_alive = report.is_alive(&pod.name);
             if pod.sidecar_problem.is_some() {
                 // Its node may be needed for a majority.
                 return !is_alive || (can_spare_a_node(report) && !self.is_any_pod_restarting());
@@ -216,10 +211,6 @@ impl Input<'_> {
     /// A pod of the desired revision that does not become ready during a rollout.
     fn stuck(&self) -> Option<&Pod> {
         let is_rolling = self.prior.phase != RolloutPhase::Idle || self.outdated().next().is_some();
-        let was_stuck = |pod: &Pod| {
-            self.prior.phase == RolloutPhase::Blocked
-                && self.prior.current.as_deref() == Some(pod.name.as_str())
-        };
         self.pods
             .iter()
             .filter(|pod| is_rolling && !pod.ready && !pod.terminating && !self.is_outdated(pod))
@@ -228,19 +219,23 @@ impl Input<'_> {
                 let seconds = self.unready_seconds(pod);
                 let waits = pod.waiting_reason.is_some() || pod.sidecar_problem.is_some();
                 let cannot_run = waits && seconds >= STUCK_SECONDS_MAX;
-                was_stuck(pod) || cannot_run || seconds >= STARTING_SECONDS_MAX
+                self.was_stuck(pod) || cannot_run || seconds >= STARTING_SECONDS_MAX
             })
+    }
+
+    /// Whether this pod blocked the rollout in the last pass.
+    fn was_stuck(&self, pod: &Pod) -> bool {
+        self.prior.phase == RolloutPhase::Blocked && self.prior.current.as_ref() == Some(&pod.name)
     }
 
     /// Whether the node of a pod that is not ready runs, and only needs time to get its data.
     fn is_catching_up(&self, pod: &Pod) -> bool {
         let Some(report) = self.report.filter(|_| pod.problem().is_none()) else { return false };
-        let is_alive = report.members.iter().any(|member| member.name == pod.name && member.alive);
         let transfers: Vec<_> = report.transfers_to(&pod.name).collect();
         let is_late = self.unready_seconds(pod) >= CATCHING_UP_SECONDS_MAX;
         // A node that crashes is up for moments, which must not end the block.
         let has_time = !is_late && self.prior.phase != RolloutPhase::Blocked;
-        is_alive
+        report.is_alive(&pod.name)
             && transfers.iter().all(|transfer| !transfer.is_stalled)
             && (has_time || transfers.iter().any(|transfer| transfer.bytes_done > 0))
     }
@@ -254,18 +249,13 @@ impl Input<'_> {
     }
 
     fn blocked(&self, pod: &Pod) -> Rollout {
-        let is_same = self.prior.phase == RolloutPhase::Blocked
-            && self.prior.current.as_deref() == Some(pod.name.as_str());
         // Kubernetes reports no reason between two attempts: keep the message with the last one.
         let prior_message =
-            self.prior.message.clone().filter(|_| is_same && pod.problem().is_none());
-        let message = prior_message.unwrap_or_else(|| {
-            format!(
-                "{}; the other nodes are not restarted. Change the spec again, or revert it",
-                self.problem_of(pod)
-            )
-        });
-        let mut status = self.status(pod, RolloutStep::Restarting, message);
+            self.prior.message.clone().filter(|_| self.was_stuck(pod) && pod.problem().is_none());
+        let remedy = "the other nodes are not restarted. Change the spec again, or revert it";
+        let message =
+            prior_message.unwrap_or_else(|| format!("{}; {remedy}", self.problem_of(pod)));
+        let mut status = self.status(&pod.name, RolloutStep::Restarting, message);
         status.phase = RolloutPhase::Blocked;
         Rollout { status, action: None }
     }
@@ -295,7 +285,7 @@ impl Input<'_> {
         match (self.is_outdated(pod), was_handing_over, self.unmet_gate()) {
             (true, true, None) => {
                 let message = format!("{name} hands its leaderships over and is restarted");
-                let status = self.status(pod, RolloutStep::HandingOver, message);
+                let status = self.status(&pod.name, RolloutStep::HandingOver, message);
                 Rollout { status, action: Some(PodAction::Restart(pod.into())) }
             }
             // The spec was reverted before the restart, or a gate does not hold any more.
@@ -318,7 +308,7 @@ impl Input<'_> {
         let status = match self.unmet_gate() {
             None if cancelled != Some(pod.name.as_str()) => {
                 let message = format!("{} is restarted next", pod.name);
-                self.status(pod, RolloutStep::HandingOver, message)
+                self.status(&pod.name, RolloutStep::HandingOver, message)
             }
             unmet_gate => RolloutStatus { message: unmet_gate, ..idle },
         };
@@ -326,20 +316,13 @@ impl Input<'_> {
     }
 
     fn waiting(&self, name: &str, message: String) -> Rollout {
-        let status = RolloutStatus {
-            phase: RolloutPhase::Rolling,
-            current: Some(name.to_owned()),
-            step: Some(RolloutStep::Restarting),
-            message: Some(message),
-            ..self.idle_status()
-        };
-        Rollout { status, action: None }
+        Rollout { status: self.status(name, RolloutStep::Restarting, message), action: None }
     }
 
-    fn status(&self, pod: &Pod, step: RolloutStep, message: String) -> RolloutStatus {
+    fn status(&self, pod: &str, step: RolloutStep, message: String) -> RolloutStatus {
         RolloutStatus {
             phase: RolloutPhase::Rolling,
-            current: Some(pod.name.clone()),
+            current: Some(pod.to_owned()),
             step: Some(step),
             message: Some(message),
             ..self.idle_status()
@@ -350,70 +333,59 @@ impl Input<'_> {
         let updated = self.pods.iter().filter(|pod| {
             pod.ordinal < self.replicas && !pod.terminating && !self.is_outdated(pod)
         });
-        let number = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
-        RolloutStatus {
-            phase: RolloutPhase::Idle,
-            updated: number(updated.count()),
-            total: i32::try_from(self.replicas).unwrap_or(i32::MAX),
-            ..RolloutStatus::default()
-        }
+        let (updated, total) = (as_i32(updated.count()), as_i32(self.replicas));
+        RolloutStatus { phase: RolloutPhase::Idle, updated, total, ..RolloutStatus::default() }
     }
 
     /// The first gate that does not hold: its name and the reason.
     fn unmet_gate(&self) -> Option<String> {
-        let unmet = |gate: &str, reason: String| Some(format!("{gate}: {reason}"));
+        let unmet = |gate: &str, reason: &str| Some(format!("{gate}: {reason}"));
         if self.scale_under_way {
-            return unmet(
-                gate::NO_SCALE_UNDER_WAY,
-                "waiting for the change of nodes or replicas".to_owned(),
-            );
+            return unmet(gate::NO_SCALE_UNDER_WAY, "waiting for the change of nodes or replicas");
         }
         let pods = self.pods.iter().filter(|pod| pod.ordinal < self.replicas);
         let unready: Vec<_> =
             pods.clone().filter(|pod| !pod.ready).map(|pod| pod.name.as_str()).collect();
         if !unready.is_empty() {
-            return unmet(gate::ALL_PODS_READY, format!("{} not ready", join_names(&unready)));
+            return unmet(gate::ALL_PODS_READY, &format!("{} not ready", join_names(&unready)));
         }
         let count = pods.count();
-        if count != usize::try_from(self.replicas).unwrap_or(usize::MAX) {
+        if count != self.replicas as usize {
             let message = format!("{count} of {} pods exist", self.replicas);
-            return unmet(gate::ALL_PODS_READY, message);
+            return unmet(gate::ALL_PODS_READY, &message);
         }
         let Some(report) = self.report else {
-            return unmet(gate::NODES_ANSWER, "no node answers the operator".to_owned());
+            return unmet(gate::NODES_ANSWER, "no node answers the operator");
         };
-        let not_serving: Vec<_> = report
-            .members
-            .iter()
-            .filter(|member| !member.alive || member.state() != State::Serving)
-            .map(|member| member.name.as_str())
-            .collect();
+        let not_serving =
+            report.members.iter().filter(|it| !it.alive || it.state() != State::Serving);
+        let not_serving: Vec<_> = not_serving.map(|member| member.name.as_str()).collect();
         if !not_serving.is_empty() {
             let message =
                 format!("{} not alive, or being drained or replaced", join_names(&not_serving));
-            return unmet(gate::ALL_MEMBERS_SERVE, message);
+            return unmet(gate::ALL_MEMBERS_SERVE, &message);
         }
         if report.members.len() < count {
             let message = format!("{} of {count} nodes are members", report.members.len());
-            return unmet(gate::ALL_MEMBERS_SERVE, message);
+            return unmet(gate::ALL_MEMBERS_SERVE, &message);
         }
         let Report { leaderless, under_replicated, partitions, meta_led, .. } = *report;
         if !meta_led {
-            return unmet(gate::ALL_PARTITIONS_LED, "the meta group has no leader".to_owned());
+            return unmet(gate::ALL_PARTITIONS_LED, "the meta group has no leader");
         }
         if leaderless > 0 {
             let message = format!("{leaderless} of {partitions} partitions have no leader");
-            return unmet(gate::ALL_PARTITIONS_LED, message);
+            return unmet(gate::ALL_PARTITIONS_LED, &message);
         }
         if under_replicated > 0 {
             let message = format!("{under_replicated} of {partitions} partitions miss a replica");
-            return unmet(gate::FULL_STRENGTH, message);
+            return unmet(gate::FULL_STRENGTH, &message);
         }
         if report.rebalance.moving > 0 {
-            return unmet(gate::NOTHING_MOVES, "replicas are being moved".to_owned());
+            return unmet(gate::NOTHING_MOVES, "replicas are being moved");
         }
         if report.raft_groups.handovers_running > 0 {
-            return unmet(gate::NOTHING_MOVES, "Raft groups are being split or merged".to_owned());
+            return unmet(gate::NOTHING_MOVES, "Raft groups are being split or merged");
         }
         None
     }

@@ -27,12 +27,9 @@ use super::rejection::Rejection;
 use super::zones::{self, SharedZones};
 use crate::nodes::{AdminCommand, Report, UPDATES_FEATURE_LEVEL};
 use crate::observe::Pod;
-use crate::units;
+use crate::units::{self, as_i32, as_i64, join_names};
 use joining_nodes::JoiningNodes;
 use preconditions::UnmetPrecondition;
-
-/// The number of nodes that a message names.
-const NODES_NAMED_MAX: usize = 5;
 
 /// The input of the plan.
 #[derive(Clone, Copy, Debug)]
@@ -76,20 +73,17 @@ pub struct Scale {
 
 impl Scale {
     /// Whether a change is in progress.
-    #[must_use]
     pub fn is_under_way(&self) -> bool {
         self.status.phase != ScalePhase::Idle
     }
 
     /// Why a requested change has not started.
-    #[must_use]
     pub fn waiting_reason(&self) -> Option<&str> {
         self.status.message.as_deref().filter(|_| !self.is_under_way() && self.rejection.is_none())
     }
 }
 
 /// Plans the number of nodes and replicas.
-#[must_use]
 pub fn plan(input: &Input<'_>) -> Scale {
     match input.report {
         Some(report) => Planner { input, report }.plan(),
@@ -157,62 +151,37 @@ impl<'a> Planner<'a> {
         let mut commands = Vec::new();
         let mut obstacle = None;
         // The first obstacle is reported.
-        let mut note = |found: UnmetPrecondition| {
-            obstacle.get_or_insert(found);
+        let mut passes = |check: Result<(), UnmetPrecondition>| {
+            let is_met = check.is_ok();
+            obstacle = obstacle.take().or(check.err());
+            is_met
         };
 
-        let mut has_started = is_under_way(prior);
-        if self.report.replication_factor != self.input.replication_factor {
-            match self.check_can_change_replication_factor() {
-                Ok(()) => {
-                    // The change is recorded before the command, because afterwards the report does
-                    // not show that it is in progress.
-                    has_started = true;
-                    let is_recorded = is_under_way(prior);
-                    commands.extend(is_recorded.then_some(AdminCommand::SetReplicationFactor(
-                        self.input.replication_factor,
-                    )));
-                }
-                Err(found) => note(found),
-            }
+        let factor = self.input.replication_factor;
+        let changes_factor = self.report.replication_factor != factor
+            && passes(self.check_can_change_replication_factor());
+        // The change is recorded before the command, because afterwards the report does not show
+        // that it is in progress.
+        if changes_factor && is_under_way(prior) {
+            commands.push(AdminCommand::SetReplicationFactor(factor));
         }
 
-        let mut replicas = current.min(spec_replicas).max(self.least_replicas(current));
-        if spec_replicas > current {
-            match self.check_can_begin() {
-                Ok(()) => {
-                    has_started = true;
-                    replicas = spec_replicas;
-                }
-                Err(found) => note(found),
-            }
-        }
+        let grows = spec_replicas > current && passes(self.check_can_begin());
+        let replicas = match grows {
+            true => spec_replicas,
+            false => current.min(spec_replicas).max(self.least_replicas(current)),
+        };
 
-        let mut may_leave = false;
-        if self.leaving_members().next().is_some() {
-            let added: BTreeSet<u64> =
-                self.to_drain().difference(&self.draining()).copied().collect();
-            let allowed = if added.is_empty() { Ok(()) } else { self.check_can_drain() };
-            match allowed {
-                Ok(()) => {
-                    may_leave = true;
-                    has_started = true;
-                }
-                Err(found) => note(found),
-            }
-        }
+        let may_leave = self.leaving_members().next().is_some()
+            && (self.to_drain().is_subset(&self.draining()) || passes(self.check_can_drain()));
         commands.extend(self.drain_command(may_leave));
-        let is_recorded = prior.phase == ScalePhase::Removing;
-        if may_leave
-            && is_recorded
-            && commands.is_empty()
-            && self.leaving_members().all(|m| m.holds == 0)
-        {
-            commands.extend(
-                self.leaving_members().map(|member| AdminCommand::RemoveMember(member.node_id)),
-            );
+        let may_remove = may_leave && prior.phase == ScalePhase::Removing && commands.is_empty();
+        if may_remove && self.leaving_members().all(|member| member.holds == 0) {
+            let leaving = self.leaving_members().map(|member| member.node_id);
+            commands.extend(leaving.map(AdminCommand::RemoveMember));
         }
 
+        let has_started = is_under_way(prior) || changes_factor || grows || may_leave;
         let joining_nodes =
             JoiningNodes::find(self.input, self.report, replicas.min(spec_replicas));
         let phase = self.phase(has_started, may_leave, replicas, &joining_nodes);
@@ -276,11 +245,8 @@ impl<'a> Planner<'a> {
     }
 
     fn draining(&self) -> BTreeSet<u64> {
-        let members = self.report.members.iter();
-        members
-            .filter(|member| member.state() == State::Draining)
-            .map(|member| member.node_id)
-            .collect()
+        let draining = self.report.members.iter().filter(|it| it.state() == State::Draining);
+        draining.map(|member| member.node_id).collect()
     }
 
     fn to_drain(&self) -> BTreeSet<u64> {
@@ -374,9 +340,8 @@ impl<'a> Planner<'a> {
         if status.phase == ScalePhase::Idle {
             return;
         }
-        let number = |nodes: u32| i32::try_from(nodes).unwrap_or(i32::MAX);
-        status.from = prior.from.filter(|_| is_under_way(prior)).or(Some(number(before)));
-        status.to = Some(number(spec_replicas));
+        status.from = prior.from.filter(|_| is_under_way(prior)).or(Some(as_i32(before)));
+        status.to = Some(as_i32(spec_replicas));
         let (replicas_left, bytes_left) = match status.phase {
             // What the leaving nodes have is known before the balancer has planned the moves.
             ScalePhase::Draining => (
@@ -385,11 +350,11 @@ impl<'a> Planner<'a> {
             ),
             _ => (u64::from(progress.replicas_left), progress.bytes_left),
         };
-        status.replicas_left = Some(i64::try_from(replicas_left).unwrap_or(i64::MAX));
-        status.bytes_left = Some(i64::try_from(bytes_left).unwrap_or(i64::MAX));
+        status.replicas_left = Some(as_i64(replicas_left));
+        status.bytes_left = Some(as_i64(bytes_left));
         let amount = units::replicas(replicas_left, bytes_left);
         let leaving: Vec<_> = self.leaving_members().map(|member| member.name.as_str()).collect();
-        let mut message = match status.phase {
+        let message = match status.phase {
             ScalePhase::Idle => return,
             ScalePhase::Joining => joining_nodes.waiting(pods),
             ScalePhase::Rebalancing if replicas_left > 0 => format!("{amount} left to move"),
@@ -397,27 +362,13 @@ impl<'a> Planner<'a> {
                 joining_nodes.waiting(pods)
             }
             ScalePhase::Rebalancing => "balancing replicas and leaders".to_owned(),
-            ScalePhase::Draining => {
-                format!("draining {}, {amount} left", join_names(&leaving))
-            }
-            ScalePhase::Removing => {
-                format!("removing {} from the cluster", join_names(&leaving))
-            }
+            ScalePhase::Draining => format!("draining {}, {amount} left", join_names(&leaving)),
+            ScalePhase::Removing => format!("removing {} from the cluster", join_names(&leaving)),
             ScalePhase::Shrinking => "waiting for the other pods to be deleted".to_owned(),
         };
         let moves = matches!(status.phase, ScalePhase::Rebalancing | ScalePhase::Draining);
-        if let Some(handovers) = self.report.remaining_handovers().filter(|_| moves) {
-            message = format!("{message}; {handovers}");
-        }
-        if moves && progress.settings().paused {
-            message += "; moves are paused by spec.rebalance.paused";
-        } else if moves && !progress.blocked.is_empty() {
-            message = format!("{message}; {}", progress.blocked);
-        }
-        if let Some(problem) = self.report.transfer_problem().filter(|_| moves) {
-            message = format!("{message}; {problem}");
-        }
-        status.message = Some(message);
+        status.message =
+            if moves { self.report.describe_work(Some(message)) } else { Some(message) };
     }
 
     /// The data of a leaving node that has not arrived at another one yet.
@@ -425,14 +376,5 @@ impl<'a> Planner<'a> {
         let transfers = self.report.rebalance.transfers.iter();
         let copied = transfers.filter(|it| it.replaces == member.node_id).map(|it| it.bytes_done);
         member.data_bytes.saturating_sub(copied.sum())
-    }
-}
-
-/// The first names of a list, for a message.
-pub(crate) fn join_names(names: &[&str]) -> String {
-    let first = names.iter().take(NODES_NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(NODES_NAMED_MAX) {
-        0 => first,
-        others => format!("{first} and {others} more"),
     }
 }

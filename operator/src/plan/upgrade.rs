@@ -14,6 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::nodes::Report;
+use crate::units::as_i32;
 use crate::version::Version;
 
 /// The feature level of the first release, whose nodes do not report it.
@@ -51,7 +52,6 @@ impl Upgrade {
 }
 
 /// Plans the upgrade.
-#[must_use]
 pub fn plan(input: &Input<'_>) -> Upgrade {
     let unchanged = Upgrade { status: input.prior.clone(), finalize: false };
     let Some(report) = input.report else { return unchanged };
@@ -93,10 +93,6 @@ fn level_of(report: &Report, prior: &UpgradeStatus) -> UpgradeStatus {
     }
 }
 
-fn as_i32(level: u32) -> i32 {
-    i32::try_from(level).unwrap_or(i32::MAX)
-}
-
 fn with_versions(
     status: UpgradeStatus,
     nodes_by_version: &BTreeMap<(Option<Version>, &str), usize>,
@@ -133,11 +129,9 @@ impl Input<'_> {
             || finalize_at.as_ref().is_some_and(|at| at.0 <= self.now);
         let message = match &finalize_at {
             _ if is_due && is_ready => format!("the upgrade to {version} is being finalized"),
-            _ if is_due || upgraded_at.is_none() => {
-                format!(
-                    "all nodes run {version}; waiting until they are healthy and no change is in progress"
-                )
-            }
+            _ if is_due || upgraded_at.is_none() => format!(
+                "all nodes run {version}; waiting until they are healthy and no change is in progress"
+            ),
             Some(at) => format!(
                 "all nodes run {version}; go back by setting the previous image until {}, when the upgrade \
                  becomes final",

@@ -8,11 +8,11 @@ use flin_crds::{RetainPolicy, names};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::core::ObjectMeta;
 
+use super::input::PlanInput;
 use super::rejection::Rejection;
-use super::scale::join_names;
 use crate::observe::{Observed, VolumeClaim};
 use crate::pod_config::VolumeTemplate;
-use crate::units::quantity;
+use crate::units::{join_names, quantity};
 use crate::validate::ValidatedCluster;
 
 /// The plan for the volume claims in this pass.
@@ -35,16 +35,12 @@ pub struct Volumes {
 }
 
 /// Plans the claims of the cluster with this id, whose StatefulSet gets `replicas` pods.
-pub(super) fn plan(
-    cluster: &ValidatedCluster,
-    observed: &Observed,
-    cluster_id: &str,
-    replicas: u32,
-) -> Volumes {
+pub(super) fn plan(input: PlanInput<'_>, cluster_id: &str, replicas: u32) -> Volumes {
+    let PlanInput { cluster, observed, .. } = input;
     let mut volumes = plan_size(cluster, observed, replicas);
     let is_own = |claim: &&VolumeClaim| claim.cluster_id.as_deref() == Some(cluster_id);
     for claim in observed.claims.iter().filter(is_own).filter(|claim| !claim.terminating) {
-        let is_deleted = cluster.on_scale_down == RetainPolicy::Delete
+        let is_deleted = cluster.spec.storage.on_scale_down == RetainPolicy::Delete
             && claim.ordinal >= replicas
             && is_scaled_away(cluster, observed, claim.ordinal);
         if is_deleted {
@@ -110,13 +106,13 @@ fn with_desired_metadata(cluster: &ValidatedCluster, claim: &ObjectMeta) -> Opti
     let current = claim.owner_references.clone().unwrap_or_default();
     let mut desired = current.clone();
     desired.retain(|owner| owner.kind != cluster.owner.kind && owner.kind != "StatefulSet");
-    if cluster.retain == RetainPolicy::Delete && !cluster.deletion_protection {
+    if cluster.spec.storage.retain == RetainPolicy::Delete && !cluster.spec.deletion_protection {
         desired.push(OwnerReference { controller: None, ..cluster.owner.clone() });
     }
 
     let mut labels = claim.labels.clone().unwrap_or_default();
     let selector = names::selector(&cluster.name);
-    let wanted = cluster.labels.iter().filter(|(key, _)| !selector.contains_key(*key));
+    let wanted = cluster.spec.labels.iter().filter(|(key, _)| !selector.contains_key(*key));
     let missing = Vec::from_iter(wanted.filter(|(key, value)| labels.get(*key) != Some(value)));
     labels.extend(missing.iter().map(|(key, value)| ((*key).clone(), (*value).clone())));
 

@@ -2,21 +2,22 @@
 //! pod.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use flin_crds::{FlinClusterStatus, RolloutStep, ScalePhase};
 use flin_proto::admin::member::State;
-use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{DeleteParams, Preconditions};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{Context, Error};
+use super::{Context, Error, Pass, Result};
+use crate::desired::DesiredObjects;
 use crate::error_chain::error_chain;
 use crate::failpoint::Failpoint;
-use crate::nodes::{AdminCommand, Credentials, Report};
+use crate::nodes::{self, AdminCommand, ClusterEndpoint, Report};
 use crate::observe::{Observed, address};
 use crate::plan::{DesiredState, PodAction, PodRef, Rejection};
 use crate::pod_config::revision;
@@ -40,48 +41,46 @@ pub(super) async fn send_commands(
     state: &mut DesiredState,
     observed: &mut Observed,
 ) -> bool {
-    let (Some(report), Some(credentials)) =
-        (&mut observed.report, observed.passwords.credentials())
-    else {
-        return false;
-    };
-    let cluster_id = &state.bootstrap.cluster_id;
+    let endpoint = observed.endpoint(&state.bootstrap.cluster_id);
+    let (Some(endpoint), Some(report)) = (endpoint, &mut observed.report) else { return false };
     let mut failed = state.commands.is_empty();
     for command in &state.commands {
-        let result = context.nodes.execute(&report.address, credentials, cluster_id, command).await;
-        match result {
-            Ok(()) => {
-                info!(%cluster_id, ?command, "command was committed");
-                reach_after_command(context, command);
-                apply_to_report(command, report);
+        let Err(error) = execute(context, &endpoint, command).await else {
+            reach_after_command(context, command);
+            apply_to_report(command, report);
+            continue;
+        };
+        failed = true;
+        if *command == AdminCommand::FinalizeUpgrade {
+            // No change of the spec is rejected, and the next pass tries again.
+            if let Some(reason) = error.rejection() {
+                state.upgrade.refuse(reason);
             }
-            Err(error) => {
-                warn!(%cluster_id, ?command, error = %error_chain(&error), "command failed");
-                failed = true;
-                if *command == AdminCommand::FinalizeUpgrade {
-                    // No change of the spec is rejected, and the next pass tries again.
-                    if let Some(reason) = error.rejection() {
-                        state.upgrade.refuse(reason);
-                    }
-                    continue;
-                }
-                if let Some(message) = error.rejection() {
-                    state.rejections.push(Rejection::ByNodes { message: message.to_owned() });
-                }
-                if !matches!(
-                    command,
-                    AdminCommand::SetRebalance(_) | AdminCommand::SetRaftGroups(_)
-                ) {
-                    // Record the earlier target: which nodes the operator drains is known from the
-                    // status.
-                    let status = &mut state.scale.status;
-                    status.to = cluster.recorded.scale.to.or(status.to);
-                    break;
-                }
-            }
+            continue;
+        }
+        state.rejections.extend(error.rejection().map(str::to_owned).map(Rejection::ByNodes));
+        if !matches!(command, AdminCommand::SetRebalance(_) | AdminCommand::SetRaftGroups(_)) {
+            // Record the earlier target: which nodes the operator drains is known from the status.
+            let status = &mut state.scale.status;
+            status.to = cluster.recorded.scale.to.or(status.to);
+            break;
         }
     }
     !failed
+}
+
+/// Sends a command to the nodes, and logs the result.
+pub(super) async fn execute(
+    context: &Context,
+    at: &ClusterEndpoint,
+    command: &AdminCommand,
+) -> nodes::Result<()> {
+    let (cluster_id, result) = (&at.cluster_id, context.nodes.execute(at, command).await);
+    match &result {
+        Ok(()) => info!(%cluster_id, ?command, "command was committed"),
+        Err(error) => warn!(%cluster_id, ?command, error = %error_chain(error), "command failed"),
+    }
+    result
 }
 
 fn reach_after_command(context: &Context, command: &AdminCommand) {
@@ -116,27 +115,9 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
             report.rebalance.balanced = false;
         }
         AdminCommand::SetRebalance(settings) => report.rebalance.settings = Some(*settings),
-        AdminCommand::SetDraining(nodes) => {
-            report.rebalance.balanced = false;
-            for member in &mut report.members {
-                let is_named = nodes.contains(&member.node_id);
-                match member.state() {
-                    State::Serving if is_named => member.set_state(State::Draining),
-                    State::Draining if !is_named => member.set_state(State::Serving),
-                    _ => {}
-                }
-            }
-        }
+        AdminCommand::SetDraining(nodes) => change_drains(report, nodes, |id| !nodes.contains(&id)),
         AdminCommand::UpdateDraining { drain, undo } => {
-            report.rebalance.balanced = false;
-            for member in &mut report.members {
-                let id = member.node_id;
-                match member.state() {
-                    State::Serving if drain.contains(&id) => member.set_state(State::Draining),
-                    State::Draining if undo.contains(&id) => member.set_state(State::Serving),
-                    _ => {}
-                }
-            }
+            change_drains(report, drain, |id| undo.contains(&id))
         }
         AdminCommand::RemoveMember(node) => report.members.retain(|member| member.node_id != *node),
         AdminCommand::SetDemoted(_) => {}
@@ -152,24 +133,130 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
     }
 }
 
-/// Reaches the failpoints after a change of the StatefulSet.
-pub(super) fn reach_after_apply(
-    context: &Context,
-    desired: Option<&StatefulSet>,
-    before: Option<&StatefulSet>,
-) {
-    let Some(desired) = desired else { return };
-    let Some(before) = before else {
-        context.failpoints.reach(Failpoint::AfterCreate);
-        return;
-    };
-    match desired.spec.replicas.cmp(&before.spec.replicas) {
-        Ordering::Greater => context.failpoints.reach(Failpoint::AfterGrow),
-        Ordering::Less => context.failpoints.reach(Failpoint::AfterShrink),
-        Ordering::Equal => {}
+fn change_drains(report: &mut Report, drain: &BTreeSet<u64>, is_undone: impl Fn(u64) -> bool) {
+    report.rebalance.balanced = false;
+    for member in &mut report.members {
+        match member.state() {
+            State::Serving if drain.contains(&member.node_id) => member.set_state(State::Draining),
+            State::Draining if is_undone(member.node_id) => member.set_state(State::Serving),
+            _ => {}
+        }
     }
-    if revision(desired) != revision(before) {
-        context.failpoints.reach(Failpoint::AfterTemplate);
+}
+
+impl Pass<'_> {
+    /// Reaches the failpoints after a change of the StatefulSet.
+    pub(super) fn reach_after_apply(&self, objects: &DesiredObjects) {
+        let reach = |failpoint| self.context.failpoints.reach(failpoint);
+        let Some(desired) = &objects.statefulset else { return };
+        let Some(before) = &self.observed.statefulset else { return reach(Failpoint::AfterCreate) };
+        match desired.spec.replicas.cmp(&before.spec.replicas) {
+            Ordering::Greater => reach(Failpoint::AfterGrow),
+            Ordering::Less => reach(Failpoint::AfterShrink),
+            Ordering::Equal => {}
+        }
+        if revision(desired) != revision(before) {
+            reach(Failpoint::AfterTemplate);
+        }
+    }
+
+    /// Carries out the action on a pod that the rollout plans, and updates the planned status with the
+    /// result.
+    pub(super) async fn act_on_pod(&self, state: &mut DesiredState) -> Result<()> {
+        let Some(action) = &state.rollout.action else { return Ok(()) };
+        let status = &mut state.rollout.status;
+        match action {
+            PodAction::Restart(target) => {
+                self.hand_over(target).await;
+                let report = self.observed.report.as_ref();
+                if report.is_some_and(|report| stops_too_soon(report, &target.pod)) {
+                    sleep(ENDPOINT_REMOVAL_TIME).await;
+                }
+                self.delete_pod(target).await?;
+                status.step = Some(RolloutStep::Restarting);
+                status.message = Some(format!("waiting for {} to restart", target.pod));
+            }
+            PodAction::Delete(target) => self.delete_pod(target).await?,
+            PodAction::CancelRestart(target) => {
+                if self.allow_leading(target).await {
+                    self.context.failpoints.reach(Failpoint::AfterRelease);
+                } else {
+                    let recorded = &self.cluster.recorded.rollout;
+                    status.phase = recorded.phase;
+                    status.current.clone_from(&recorded.current);
+                    status.step = recorded.step;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes a node out of service for its maintenance, or back into it.
+    pub(super) async fn maintain(&self, state: &mut DesiredState) {
+        let plan = &mut state.maintenance;
+        if let Some(target) = &plan.step_down {
+            self.hand_over(target).await;
+        }
+        if let Some(target) = &plan.release
+            && !self.allow_leading(target).await
+        {
+            plan.node = Some(target.pod.clone());
+        }
+    }
+
+    /// Tells a node to hand its leaderships over, and waits until it has none or the timeout is
+    /// reached.
+    async fn hand_over(&self, target: &PodRef) {
+        let credentials = self.observed.passwords.credentials();
+        let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return };
+        let (pod, to) = (&target.pod, address(ip));
+        let until = Instant::now() + HAND_OVER_TIMEOUT;
+        loop {
+            let left = match self.context.nodes.step_down(&to, credentials, false).await {
+                Ok(0) => {
+                    info!(%pod, "handed all leaderships over");
+                    self.context.failpoints.reach(Failpoint::AfterStepdown);
+                    return;
+                }
+                Ok(left) => {
+                    self.context.failpoints.reach(Failpoint::AfterStepdown);
+                    left.to_string()
+                }
+                Err(error) => error_chain(&error),
+            };
+            if Instant::now() >= until {
+                warn!(%pod, %left, "the node still has leaderships");
+                return;
+            }
+            sleep(HAND_OVER_POLL).await;
+        }
+    }
+
+    /// Tells a node that it may lead again. Returns whether that succeeded.
+    async fn allow_leading(&self, target: &PodRef) -> bool {
+        let credentials = self.observed.passwords.credentials();
+        let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return false };
+        let result = self.context.nodes.step_down(&address(ip), credentials, true).await;
+        result.inspect_err(|error| warn!(pod = %target.pod, error = %error_chain(error), "cannot let the node lead again")).is_ok()
+    }
+
+    /// Deletes this pod, and not a later one with the same name. A pod that does not exist any more is
+    /// no error.
+    async fn delete_pod(&self, target: &PodRef) -> Result<()> {
+        let api = Api::<Pod>::namespaced(self.context.client.clone(), &self.cluster.namespace);
+        let same = Preconditions { uid: Some(target.uid.clone()), resource_version: None };
+        match api.delete(&target.pod, &DeleteParams::default().preconditions(same)).await {
+            Ok(_) => {
+                info!(pod = %target.pod, uid = %target.uid, "deleted the pod");
+                self.context.metrics.count_write("Pod");
+                self.context.failpoints.reach(Failpoint::AfterDeletePod);
+                Ok(())
+            }
+            Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {
+                Ok(())
+            }
+            Err(source) => Err(Error::Delete { pod: target.pod.clone(), source: Box::new(source) }),
+        }
     }
 }
 
@@ -198,124 +285,12 @@ pub(super) fn recorded_step(
     }
 }
 
-/// Carries out the action on a pod that the rollout plans, and updates the planned status with the
-/// result.
-pub(super) async fn act_on_pod(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    state: &mut DesiredState,
-    observed: &Observed,
-) -> Result<(), Error> {
-    let Some(action) = &state.rollout.action else { return Ok(()) };
-    let credentials = observed.passwords.credentials();
-    let status = &mut state.rollout.status;
-    match action {
-        PodAction::Restart(target) => {
-            hand_over(context, target, credentials).await;
-            if observed.report.as_ref().is_some_and(|report| stops_too_soon(report, &target.pod)) {
-                sleep(ENDPOINT_REMOVAL_TIME).await;
-            }
-            delete(context, cluster, target).await?;
-            status.step = Some(RolloutStep::Restarting);
-            status.message = Some(format!("waiting for {} to restart", target.pod));
-        }
-        PodAction::Delete(target) => delete(context, cluster, target).await?,
-        PodAction::CancelRestart(target) => {
-            if allow_leading(context, target, credentials).await {
-                context.failpoints.reach(Failpoint::AfterRelease);
-            } else {
-                let recorded = &cluster.recorded.rollout;
-                status.phase = recorded.phase;
-                status.current.clone_from(&recorded.current);
-                status.step = recorded.step;
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Takes a node out of service for its maintenance, or back into it.
-pub(super) async fn maintain(context: &Context, state: &mut DesiredState, observed: &Observed) {
-    let (plan, credentials) = (&mut state.maintenance, observed.passwords.credentials());
-    if let Some(target) = &plan.step_down {
-        hand_over(context, target, credentials).await;
-    }
-    if let Some(target) = &plan.release
-        && !allow_leading(context, target, credentials).await
-    {
-        plan.node = Some(target.pod.clone());
-    }
-}
-
 /// Whether a node runs version 0.1.0, which closes its ports before the Service knows that its pod
 /// is deleted. A report of that version has no versions of members.
 fn stops_too_soon(report: &Report, pod: &str) -> bool {
     let member = report.members.iter().find(|member| member.name == pod);
     let version = member.map(|member| &member.version).filter(|version| !version.is_empty());
     version.unwrap_or(&report.version) == "0.1.0"
-}
-
-/// Tells a node to hand its leaderships over, and waits until it has none or the timeout is
-/// reached.
-async fn hand_over(context: &Context, target: &PodRef, credentials: Option<&Credentials>) {
-    let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return };
-    let (pod, to) = (&target.pod, address(ip));
-    let until = Instant::now() + HAND_OVER_TIMEOUT;
-    loop {
-        let left = match context.nodes.step_down(&to, credentials, false).await {
-            Ok(0) => {
-                info!(%pod, "handed all leaderships over");
-                context.failpoints.reach(Failpoint::AfterStepdown);
-                return;
-            }
-            Ok(left) => {
-                context.failpoints.reach(Failpoint::AfterStepdown);
-                left.to_string()
-            }
-            Err(error) => error_chain(&error),
-        };
-        if Instant::now() >= until {
-            warn!(%pod, %left, "the node still has leaderships");
-            return;
-        }
-        sleep(HAND_OVER_POLL).await;
-    }
-}
-
-/// Tells a node that it may lead again. Returns whether that succeeded.
-async fn allow_leading(
-    context: &Context,
-    target: &PodRef,
-    credentials: Option<&Credentials>,
-) -> bool {
-    let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return false };
-    let result = context.nodes.step_down(&address(ip), credentials, true).await;
-    result.inspect_err(|error| warn!(pod = %target.pod, error = %error_chain(error), "cannot let the node lead again")).is_ok()
-}
-
-/// Deletes this pod, and not a later one with the same name. A pod that does not exist any more is
-/// no error.
-async fn delete(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    target: &PodRef,
-) -> Result<(), Error> {
-    let api = Api::<Pod>::namespaced(context.client.clone(), &cluster.namespace);
-    let uid = Some(target.uid.clone());
-    let parameters = DeleteParams {
-        preconditions: Some(Preconditions { uid, resource_version: None }),
-        ..DeleteParams::default()
-    };
-    match api.delete(&target.pod, &parameters).await {
-        Ok(_) => {
-            info!(pod = %target.pod, uid = %target.uid, "deleted the pod");
-            context.metrics.count_write("Pod");
-            context.failpoints.reach(Failpoint::AfterDeletePod);
-            Ok(())
-        }
-        Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => Ok(()),
-        Err(source) => Err(Error::Delete { pod: target.pod.clone(), source: Box::new(source) }),
-    }
 }
 
 #[cfg(test)]

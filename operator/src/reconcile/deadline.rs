@@ -11,7 +11,7 @@ use kube::runtime::controller::Action;
 use kube::{Resource, ResourceExt};
 use tracing::{debug, warn};
 
-use super::Error;
+use super::{Error, Result};
 use crate::error_chain::error_chain;
 use crate::metrics::Metrics;
 use crate::requests::kind_of;
@@ -30,8 +30,8 @@ pub(crate) async fn run_with_deadline<K: Resource>(
     object: &K,
     metrics: &Metrics,
     failures: &Failures,
-    pass: impl Future<Output = Result<Action, Error>>,
-) -> Result<Action, Error> {
+    pass: impl Future<Output = Result<Action>>,
+) -> Result<Action> {
     let start = Instant::now();
     let result = tokio::time::timeout(PASS_TIMEOUT, pass).await.unwrap_or(Err(Error::TimedOut));
     metrics.observe_reconcile(result.is_ok(), start.elapsed());

@@ -14,12 +14,12 @@ use kube::runtime::controller::Action;
 use kube::{Client, ResourceExt};
 use tokio_util::sync::CancellationToken;
 
-use super::{Context, Error, pass};
+use super::{Context, Result, pass};
 use crate::cache::Responses;
-use crate::nodes::{AdminCommand, Credentials, LoadedTls, NodeError, Nodes, Report};
+use crate::nodes::{self, AdminCommand, ClusterEndpoint, Credentials, LoadedTls, Nodes, Report};
 
 /// Returns the result of the pass; `None` if nothing is cached, or there is something to do.
-pub(super) async fn run(cluster: &FlinCluster, context: &Context) -> Option<Result<Action, Error>> {
+pub(super) async fn run(cluster: &FlinCluster, context: &Context) -> Option<Result<Action>> {
     let responses = context.cache.of(&cluster.namespace()?, &cluster.name_any());
     if responses.is_empty() {
         return None;
@@ -64,7 +64,7 @@ struct ReadOnlyNodes {
 
 #[tonic::async_trait]
 impl Nodes for ReadOnlyNodes {
-    async fn report(&self, address: &str, credentials: &Credentials) -> Result<Report, NodeError> {
+    async fn report(&self, address: &str, credentials: &Credentials) -> nodes::Result<Report> {
         self.nodes.report(address, credentials).await
     }
 
@@ -76,21 +76,15 @@ impl Nodes for ReadOnlyNodes {
         self.nodes.resolve(name).await
     }
 
-    async fn confirm_formed(&self, _: &str, _: &Credentials, _: &str) -> Result<(), NodeError> {
+    async fn confirm_formed(&self, _: &ClusterEndpoint) -> nodes::Result<()> {
         end(&self.stop).await
     }
 
-    async fn execute(
-        &self,
-        _: &str,
-        _: &Credentials,
-        _: &str,
-        _: &AdminCommand,
-    ) -> Result<(), NodeError> {
+    async fn execute(&self, _: &ClusterEndpoint, _: &AdminCommand) -> nodes::Result<()> {
         end(&self.stop).await
     }
 
-    async fn step_down(&self, _: &str, _: &Credentials, _: bool) -> Result<u32, NodeError> {
+    async fn step_down(&self, _: &str, _: &Credentials, _: bool) -> nodes::Result<u32> {
         end(&self.stop).await
     }
 }

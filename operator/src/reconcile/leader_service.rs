@@ -6,16 +6,17 @@ use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt;
 use serde_json::json;
 
-use super::Error;
+use super::Result;
 use crate::apply::{self, Applier};
 use crate::observe;
+use crate::requests::{is_owned_by, namespace_of};
 
 /// Creates, updates or deletes the Service. Returns whether it was created or updated.
 pub(super) async fn write(
     applier: Applier<'_>,
     desired: Option<&Service>,
     observed: Option<&Service>,
-) -> Result<bool, apply::Error> {
+) -> apply::Result<bool> {
     match (desired, observed) {
         (Some(desired), _) => applier.apply(desired, observed).await,
         (None, Some(observed)) => {
@@ -26,18 +27,11 @@ pub(super) async fn write(
 }
 
 /// Lets the Service select all pods. This is for passes that end without a plan for it.
-pub(super) async fn select_all_pods(
-    applier: Applier<'_>,
-    cluster: &FlinCluster,
-) -> Result<(), Error> {
-    let namespace = cluster.namespace().unwrap_or_default();
+pub(super) async fn select_all_pods(applier: Applier<'_>, cluster: &FlinCluster) -> Result<()> {
     let name = names::leader_service(&cluster.name_any());
-    let service = observe::read::<Service>((applier.client, &namespace), name).await?;
+    let service = observe::read::<Service>((applier.client, namespace_of(cluster)), name).await?;
     let Some(service) = service else { return Ok(()) };
-    let is_ours = service
-        .owner_references()
-        .iter()
-        .any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref());
+    let is_ours = is_owned_by(&service, cluster);
     let selector = service.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     if is_ours && selector.is_some_and(|selector| selector.contains_key(names::LABEL_POD_NAME)) {
         let patch = json!({"spec": {"selector": {names::LABEL_POD_NAME: null}}});

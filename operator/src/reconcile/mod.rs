@@ -7,7 +7,7 @@
 //! |---|---|
 //! | a changed spec, in the dry run | goes on with the last valid spec ([`pass`]) |
 //! | a certificate | goes on with the old one, and the TLS condition says why ([`security`]) |
-//! | an object of the cluster | holds rollouts, and goes on with budget, healing and status ([`apply_state`]) |
+//! | an object of the cluster | holds rollouts, and goes on with budget, healing and status ([`Pass::apply_state`]) |
 //! | anything that the later steps need | ends, after the status has the reason ([`report_refusal`]) |
 
 mod actions;
@@ -33,6 +33,7 @@ pub(crate) use status_writer::{publish, replace_status, write_error};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use flin_crds::names::OPERATOR;
 use flin_crds::{BootstrapPhase, FlinCluster};
 use k8s_openapi::jiff::Timestamp;
 use kube::runtime::controller::Action;
@@ -41,14 +42,14 @@ use kube::{Client, ResourceExt};
 use tracing::{info, warn};
 
 use crate::apply::{self, Applier, NormalizationCache};
-use crate::backup::{Closure, restore, standby};
+use crate::backup::{Closure, ClusterStep, restore, standby};
 use crate::cache::ResponseCache;
 use crate::desired::{DesiredObjects, desired_objects, secret};
 use crate::error_chain::error_chain;
 use crate::failpoint::{Failpoint, Failpoints};
 use crate::metrics::Metrics;
 use crate::nodes::Nodes;
-use crate::observe::{self, Observed, observe};
+use crate::observe::{self, Observed, Source, observe};
 use crate::plan::{DesiredState, Mode, NewClusterId, Plan, Rejection, plan};
 use crate::requests;
 use crate::status::{self, StatusInput};
@@ -86,7 +87,6 @@ pub struct Context {
 
 impl Context {
     /// The context of an operator that has just started.
-    #[must_use]
     pub fn new(
         client: Client,
         nodes: Arc<dyn Nodes>,
@@ -95,23 +95,18 @@ impl Context {
         pod_name: String,
         failpoints: Failpoints,
     ) -> Self {
-        let reporter = Reporter {
-            controller: flin_crds::names::OPERATOR.to_owned(),
-            instance: Some(pod_name),
-        };
-        let recorder = Recorder::new(client.clone(), reporter);
-        let (normalization, failures) = (NormalizationCache::default(), Failures::default());
+        let reporter = Reporter { controller: OPERATOR.to_owned(), instance: Some(pod_name) };
         Self {
+            recorder: Recorder::new(client.clone(), reporter),
             client,
             nodes,
             defaults,
             metrics,
-            normalization,
+            normalization: NormalizationCache::default(),
             cache: ResponseCache::default(),
-            failures,
+            failures: Failures::default(),
             failpoints,
             pod_monitor_labels: None,
-            recorder,
             spanning: SpanningTimers::default(),
         }
     }
@@ -125,6 +120,9 @@ impl Context {
         }
     }
 }
+
+/// The result of a pass, or of a step of it.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Why a pass failed. The next one starts from the beginning, which is safe because all steps are
 /// idempotent.
@@ -191,14 +189,9 @@ impl Error {
 ///
 /// # Errors
 /// [`Error`]; the controller schedules the next attempt.
-pub async fn reconcile(cluster: Arc<FlinCluster>, context: Arc<Context>) -> Result<Action, Error> {
-    run_with_deadline(
-        &*cluster,
-        &context.metrics,
-        &context.failures,
-        Box::pin(pass(&cluster, &context)),
-    )
-    .await
+pub async fn reconcile(cluster: Arc<FlinCluster>, context: Arc<Context>) -> Result<Action> {
+    let pass = Box::pin(pass(&cluster, &context));
+    run_with_deadline(&*cluster, &context.metrics, &context.failures, pass).await
 }
 
 /// As [`reconcile`], for a caller that reports the events of its watches to [`Context::cache`]. A cluster at rest
@@ -206,10 +199,7 @@ pub async fn reconcile(cluster: Arc<FlinCluster>, context: Arc<Context>) -> Resu
 ///
 /// # Errors
 /// As [`reconcile`].
-pub async fn reconcile_watched(
-    cluster: Arc<FlinCluster>,
-    context: Arc<Context>,
-) -> Result<Action, Error> {
+pub async fn reconcile_watched(cluster: Arc<FlinCluster>, context: Arc<Context>) -> Result<Action> {
     let passes = async {
         if let Some(result) = dry_run::run(&cluster, &context).await {
             return result;
@@ -221,7 +211,7 @@ pub async fn reconcile_watched(
     run_with_deadline(&*cluster, &context.metrics, &context.failures, passes).await
 }
 
-async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action, Error> {
+async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action> {
     if cluster.metadata.deletion_timestamp.is_some() {
         // The garbage collector deletes its objects.
         return Ok(Action::await_change());
@@ -230,10 +220,10 @@ async fn pass(cluster: &FlinCluster, context: &Context) -> Result<Action, Error>
     let context = &Context { client: guarded_client(&context.client, cluster), ..context.clone() };
     let rejection = match validate(cluster, &context.defaults) {
         Ok(validated) => match Box::pin(follow(cluster, validated, context)).await {
-            Err(Error::SpecRefused(message)) => Rejection::ByKubernetes { message },
+            Err(Error::SpecRefused(message)) => Rejection::ByKubernetes(message),
             result => return result,
         },
-        Err(invalid) => Rejection::InvalidSpec { message: invalid.to_string() },
+        Err(invalid) => Rejection::InvalidSpec(invalid.to_string()),
     };
     if let Some(earlier) = last_valid(cluster, &context.defaults, rejection.clone()) {
         return Box::pin(follow(cluster, earlier, context)).await;
@@ -250,7 +240,7 @@ async fn follow(
     cluster: &FlinCluster,
     mut validated: ValidatedCluster,
     context: &Context,
-) -> Result<Action, Error> {
+) -> Result<Action> {
     let mut observed = observe(&context.client, context.nodes.as_ref(), &validated).await?;
     let mut cluster = cluster.clone();
     let (new_id, now) = (NewClusterId::generate()?, Timestamp::now());
@@ -279,17 +269,13 @@ async fn follow(
                 return Ok(Action::requeue(REQUEUE_CHANGING));
             }
             Plan::Apply(mut state) => {
-                preflight::check(context.applier(), &cluster, &validated, &state, &observed)
-                    .await?;
-                if confirm(context, &state, &mut observed).await {
-                    continue;
-                }
-                let plan_again =
-                    actions::send_commands(context, &validated, &mut state, &mut observed).await;
+                let (object, cluster) = (&cluster, &validated);
+                Pass { context, object, cluster, observed: &observed }.preflight(&state).await?;
+                let plan_again = confirm(context, &state, &mut observed).await
+                    || actions::send_commands(context, cluster, &mut state, &mut observed).await;
                 if !plan_again {
-                    let result =
-                        apply_state(context, &cluster, &validated, *state, &observed).await;
-                    return report_refusal(context, &cluster, result).await;
+                    let pass = Pass { context, object, cluster, observed: &observed };
+                    return report_refusal(context, object, pass.apply_state(*state).await).await;
                 }
             }
         }
@@ -301,12 +287,10 @@ async fn follow(
 /// they confirmed it, and the caller must plan again. After a failure the pass continues, and the
 /// next one tells them again.
 async fn confirm(context: &Context, state: &DesiredState, observed: &mut Observed) -> bool {
-    let (Some(address), Some(credentials)) = (&state.confirm_at, observed.passwords.credentials())
-    else {
-        return false;
-    };
     let cluster_id = &state.bootstrap.cluster_id;
-    match context.nodes.confirm_formed(address, credentials, cluster_id).await {
+    let endpoint = observed.endpoint(cluster_id).filter(|_| state.needs_confirmation);
+    let Some(endpoint) = endpoint else { return false };
+    match context.nodes.confirm_formed(&endpoint).await {
         Ok(()) => {
             info!(%cluster_id, "told the nodes that the cluster is formed");
             context.failpoints.reach(Failpoint::AfterConfirm);
@@ -322,100 +306,111 @@ async fn confirm(context: &Context, state: &DesiredState, observed: &mut Observe
     }
 }
 
-/// Applies the objects, restarts a pod if planned, and writes the status.
-async fn apply_state(
-    context: &Context,
-    cluster: &FlinCluster,
-    validated: &ValidatedCluster,
-    mut state: DesiredState,
-    observed: &Observed,
-) -> Result<Action, Error> {
-    if state.generate_passwords {
-        context.applier().create_secret(&secret(validated)?).await?;
-        context.failpoints.reach(Failpoint::AfterSecret);
-    }
-    let security = security::Security { context, object: cluster, cluster: validated, observed };
-    let tls = security.reconcile(&mut state).await?;
-    state.restore = restore::reconcile(context.applier(), cluster, &state, observed).await?;
-    state.demotion = demotion::reconcile(context, cluster, &mut state, observed).await;
-    state.standby = standby::reconcile(context.applier(), cluster, &state, observed).await?;
-    let mut objects = desired_objects(validated, &state).map_err(apply::Error::from)?;
-    if state.restore.as_ref().is_some_and(|restore| restore.blocks_clients) {
-        Closure::UNTIL_RESTORED.apply(&mut objects);
-    } else if standby::is_closed(&state, observed) {
-        Closure::UNTIL_LOADED.apply(&mut objects);
-    }
-
-    let writes = match write_objects(context.applier(), validated, &mut state, &objects, observed)
-        .await
-    {
-        Ok(writes) => {
-            actions::reach_after_apply(
-                context,
-                objects.statefulset.as_ref(),
-                observed.statefulset.as_ref(),
-            );
-            writes
-        }
-        // The status and the budget go on.
-        Err(error) => {
-            let message = error.refusal().ok_or(error)?;
-            state.rejections.insert(0, Rejection::ByKubernetes { message });
-            state.rollout.abandon(&validated.recorded.rollout, &observed.pods);
-            let budget = observed.disruption_budget.as_ref();
-            if let Err(error) = context.applier().apply(&objects.disruption_budget, budget).await {
-                error.refusal().ok_or(error)?;
-            }
-            0
-        }
-    };
-    actions::maintain(context, &mut state, observed).await;
-    actions::act_on_pod(context, validated, &mut state, observed).await?;
-    let mut status = status::applied(status_input(cluster), validated, &state, observed);
-    tls.report(&mut status, status_input(cluster));
-    if let (Some(groups), Some(report)) = (&mut status.raft_groups, &observed.report) {
-        let (uid, reported) = (&validated.owner.uid, report.raft_groups.spanning);
-        context.spanning.update_hint(uid, groups, reported, Timestamp::now());
-    }
-    monitoring::reconcile(context, validated, &state, &status).await;
-    let is_changing = writes > 0 || (tls.is_loading() && observed.ready() > 0);
-    let waits_for_pods = observed.statefulset.is_some()
-        && observed.pods.is_empty()
-        && state.rejections.is_empty()
-        && state.passwords_problem.is_none()
-        && !cluster.is_restoring();
-    let delay = requeue_delay(&status, is_changing, waits_for_pods, Timestamp::now());
-    let recorded_step = actions::recorded_step(&validated.recorded, &status);
-    status_writer::update(context, cluster, status).await?;
-    if let Some(failpoint) = recorded_step {
-        context.failpoints.reach(failpoint);
-    }
-    annotations::record_identity(context.applier(), cluster, &state.bootstrap).await?;
-    Ok(Action::requeue(delay))
+/// A pass over a cluster that is observed, and whose plan is carried out.
+#[derive(Clone, Copy)]
+struct Pass<'a> {
+    context: &'a Context,
+    object: &'a FlinCluster,
+    cluster: &'a ValidatedCluster,
+    observed: &'a Observed,
 }
 
-/// Writes the objects and the volume claims. Returns how many of the objects differed.
-async fn write_objects(
-    applier: Applier<'_>,
-    cluster: &ValidatedCluster,
-    state: &mut DesiredState,
-    objects: &DesiredObjects,
-    observed: &Observed,
-) -> Result<usize, apply::Error> {
-    let (desired, found) = (objects.leader_service.as_ref(), observed.leader_service.as_ref());
-    let has_new_leader = leader_service::write(applier, desired, found).await?;
-    claims::update_metadata(applier, state).await?;
-    if state.mode == Mode::Paused {
-        let budget = observed.disruption_budget.as_ref();
-        return applier.apply(&objects.disruption_budget, budget).await.map(usize::from);
+impl Pass<'_> {
+    fn applier(&self) -> Applier<'_> {
+        self.context.applier()
     }
-    claims::create(applier, cluster, state).await?;
-    let writes = applier.apply_all(objects, observed).await?;
-    preflight::check_held_rollout(applier, cluster, state, objects, observed).await?;
-    claims::update(applier, cluster, state).await?;
-    annotations::notify_pods(applier, cluster, state, observed).await?;
-    annotations::wake_statefulset(applier, cluster, observed).await?;
-    Ok(writes + usize::from(has_new_leader))
+
+    fn source(&self) -> Source<'_> {
+        (&self.context.client, &self.cluster.namespace)
+    }
+
+    fn backup_step<'a>(&'a self, state: &'a DesiredState) -> ClusterStep<'a> {
+        let Self { object, observed, .. } = *self;
+        ClusterStep { applier: self.applier(), cluster: object, state, observed }
+    }
+
+    /// Applies the objects, restarts a pod if planned, and writes the status.
+    async fn apply_state(&self, mut state: DesiredState) -> Result<Action> {
+        let Self { context, object, cluster, observed } = *self;
+        if state.generate_passwords {
+            self.applier().create_secret(&secret(cluster)?).await?;
+            context.failpoints.reach(Failpoint::AfterSecret);
+        }
+        let tls = self.secure(&mut state).await?;
+        state.restore = restore::reconcile(self.backup_step(&state)).await?;
+        state.demotion = self.demotion(&mut state).await;
+        state.standby = standby::reconcile(self.backup_step(&state)).await?;
+        let mut objects = desired_objects(cluster, &state).map_err(apply::Error::from)?;
+        if state.restore.as_ref().is_some_and(|restore| restore.blocks_clients) {
+            Closure::UNTIL_RESTORED.apply(&mut objects);
+        } else if standby::is_closed(&state, observed) {
+            Closure::UNTIL_LOADED.apply(&mut objects);
+        }
+
+        let writes = match self.write_objects(&mut state, &objects).await {
+            Ok(writes) => {
+                self.reach_after_apply(&objects);
+                writes
+            }
+            // The status and the budget go on.
+            Err(error) => {
+                let message = error.refusal().ok_or(error)?;
+                state.rejections.insert(0, Rejection::ByKubernetes(message));
+                state.rollout.abandon(&cluster.recorded.rollout, &observed.pods);
+                let budget = observed.disruption_budget.as_ref();
+                if let Err(error) = self.applier().apply(&objects.disruption_budget, budget).await {
+                    error.refusal().ok_or(error)?;
+                }
+                0
+            }
+        };
+        self.maintain(&mut state).await;
+        self.act_on_pod(&mut state).await?;
+        let mut status = status::applied(status_input(object), cluster, &state, observed);
+        tls.report(&mut status, status_input(object));
+        if let (Some(groups), Some(report)) = (&mut status.raft_groups, &observed.report) {
+            let (uid, reported) = (&cluster.owner.uid, report.raft_groups.spanning);
+            context.spanning.update_hint(uid, groups, reported, Timestamp::now());
+        }
+        self.keep_pod_monitor(&state, &status).await;
+        let is_changing = writes > 0 || (tls.is_loading() && observed.ready() > 0);
+        let waits_for_pods = observed.statefulset.is_some()
+            && observed.pods.is_empty()
+            && state.rejections.is_empty()
+            && state.passwords_problem.is_none()
+            && !object.is_restoring();
+        let delay = requeue_delay(&status, is_changing, waits_for_pods, Timestamp::now());
+        let recorded_step = actions::recorded_step(&cluster.recorded, &status);
+        status_writer::update(context, object, status).await?;
+        if let Some(failpoint) = recorded_step {
+            context.failpoints.reach(failpoint);
+        }
+        self.record_identity(&state.bootstrap).await?;
+        Ok(Action::requeue(delay))
+    }
+
+    /// Writes the objects and the volume claims. Returns how many of the objects differed.
+    async fn write_objects(
+        &self,
+        state: &mut DesiredState,
+        objects: &DesiredObjects,
+    ) -> apply::Result<usize> {
+        let (applier, observed) = (self.applier(), self.observed);
+        let (desired, found) = (objects.leader_service.as_ref(), observed.leader_service.as_ref());
+        let has_new_leader = leader_service::write(applier, desired, found).await?;
+        self.update_claim_metadata(state).await?;
+        if state.mode == Mode::Paused {
+            let budget = observed.disruption_budget.as_ref();
+            return applier.apply(&objects.disruption_budget, budget).await.map(usize::from);
+        }
+        self.create_claims(state).await?;
+        let writes = applier.apply_all(objects, observed).await?;
+        self.check_held_rollout(state, objects).await?;
+        self.update_claims(state).await?;
+        self.notify_pods(state).await?;
+        self.wake_statefulset().await?;
+        Ok(writes + usize::from(has_new_leader))
+    }
 }
 
 /// Shows in the status why the API server refused a write that the rest of the pass needs. The pass
@@ -423,10 +418,10 @@ async fn write_objects(
 async fn report_refusal(
     context: &Context,
     cluster: &FlinCluster,
-    result: Result<Action, Error>,
-) -> Result<Action, Error> {
+    result: Result<Action>,
+) -> Result<Action> {
     if let Some(message) = result.as_ref().err().and_then(Error::refusal) {
-        let status = status::rejected(status_input(cluster), &Rejection::ByKubernetes { message });
+        let status = status::rejected(status_input(cluster), &Rejection::ByKubernetes(message));
         status_writer::update(context, cluster, status).await?;
     }
     result

@@ -4,42 +4,33 @@ use flin_crds::{FlinClusterStatus, TlsMode, names};
 use kube::ResourceExt;
 use tracing::warn;
 
-use super::{Context, Error};
+use super::{Pass, Result};
 use crate::desired::pod_monitor::{PodMonitor, ScrapeSecurity, pod_monitor};
 use crate::error_chain::error_chain;
 use crate::observe;
 use crate::plan::{DesiredState, Mode};
-use crate::validate::ValidatedCluster;
 
-/// A failure is only logged: a broken monitoring stack must not stop the management of a cluster.
-pub(super) async fn reconcile(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    state: &DesiredState,
-    status: &FlinClusterStatus,
-) {
-    let Some(labels) = &context.pod_monitor_labels else { return };
-    if state.mode == Mode::Paused {
-        return;
+impl Pass<'_> {
+    /// A failure is only logged: a broken monitoring stack must not stop the management of a cluster.
+    pub(super) async fn keep_pod_monitor(&self, state: &DesiredState, status: &FlinClusterStatus) {
+        let Some(labels) = &self.context.pod_monitor_labels else { return };
+        if state.mode == Mode::Paused {
+            return;
+        }
+        let tls = status.tls.as_ref().is_some_and(|tls| tls.mode != TlsMode::Off);
+        let security = ScrapeSecurity { tls, password: state.pod_config.http_auth };
+        if let Err(error) = self.apply_monitor(&pod_monitor(self.cluster, labels, security)).await {
+            warn!(error = %error_chain(&error), "cannot write the PodMonitor");
+        }
     }
-    let tls = status.tls.as_ref().is_some_and(|tls| tls.mode != TlsMode::Off);
-    let security = ScrapeSecurity { tls, password: state.pod_config.http_auth };
-    if let Err(error) = apply(context, cluster, &pod_monitor(cluster, labels, security)).await {
-        warn!(error = %error_chain(&error), "cannot write the PodMonitor");
-    }
-}
 
-/// Leaves a user's own PodMonitor with the same name as it is.
-async fn apply(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    desired: &PodMonitor,
-) -> Result<(), Error> {
-    let at = (&context.client, cluster.namespace.as_str());
-    let observed = observe::read::<PodMonitor>(at, desired.name_any()).await?;
-    let manager = |monitor: &PodMonitor| monitor.labels().get(names::LABEL_MANAGED_BY).cloned();
-    if observed.as_ref().is_none_or(|observed| manager(observed) == manager(desired)) {
-        context.applier().apply(desired, observed.as_ref()).await?;
+    /// Leaves a user's own PodMonitor with the same name as it is.
+    async fn apply_monitor(&self, desired: &PodMonitor) -> Result<()> {
+        let observed = observe::read::<PodMonitor>(self.source(), desired.name_any()).await?;
+        let manager = |monitor: &PodMonitor| monitor.labels().get(names::LABEL_MANAGED_BY).cloned();
+        if observed.as_ref().is_none_or(|observed| manager(observed) == manager(desired)) {
+            self.applier().apply(desired, observed.as_ref()).await?;
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -1,70 +1,65 @@
 //! Tries a changed spec in a dry run, before anything is written for it. A spec that Kubernetes
 //! refuses must not reach the StatefulSet, which could then not replace a lost pod.
 
-use flin_crds::FlinCluster;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::Error;
+use super::{Error, Pass, Result};
 use crate::apply::{self, Applier};
 use crate::desired::{DesiredObjects, desired_objects};
-use crate::observe::{Observed, try_pod};
+use crate::observe::try_pod;
 use crate::plan::DesiredState;
 use crate::pod_config::revision;
-use crate::validate::ValidatedCluster;
 
-/// Checks the objects that differ, and a pod if their template does.
-///
-/// # Errors
-/// [`Error::SpecRefused`], or that of a request.
-pub(super) async fn check(
-    applier: Applier<'_>,
-    object: &FlinCluster,
-    cluster: &ValidatedCluster,
-    state: &DesiredState,
-    observed: &Observed,
-) -> Result<(), Error> {
-    let recorded = object.status.as_ref().and_then(|status| status.last_valid_spec.as_ref());
-    let is_changed = recorded.is_some_and(|recorded| *recorded != cluster.spec_json);
-    if !is_changed || !cluster.is_formed() || cluster.paused || cluster.rejection.is_some() {
-        return Ok(());
+impl Pass<'_> {
+    /// Checks the objects that differ, and a pod if their template does.
+    ///
+    /// # Errors
+    /// [`Error::SpecRefused`], or that of a request.
+    pub(super) async fn preflight(&self, state: &DesiredState) -> Result<()> {
+        let Self { context, object, cluster, observed } = *self;
+        let recorded = object.status.as_ref().and_then(|status| status.last_valid_spec.as_ref());
+        let is_changed = recorded.is_some_and(|recorded| *recorded != cluster.spec_json);
+        if !is_changed || !cluster.is_formed() || cluster.spec.paused || cluster.rejection.is_some()
+        {
+            return Ok(());
+        }
+
+        let objects = desired_objects(cluster, state).map_err(apply::Error::from)?;
+        if let Err(error) = self.dry_run().apply_all(&objects, observed).await {
+            return Err(error.refusal().map_or(error.into(), Error::SpecRefused));
+        }
+
+        let sets = objects.statefulset.zip(observed.statefulset.as_ref());
+        let Some((mut desired, current)) = sets.filter(|(new, old)| revision(new) != revision(old))
+        else {
+            return Ok(());
+        };
+        desired.metadata.uid.clone_from(&current.metadata.uid);
+        let replaced = observed.pods.last();
+        let ordinal = replaced.map_or(0, |pod| pod.ordinal);
+        let refusal = try_pod(&context.client, &desired, ordinal, replaced).await?;
+        refusal.map_or(Ok(()), |words| Err(Error::SpecRefused(words)))
     }
 
-    let objects = desired_objects(cluster, state).map_err(apply::Error::from)?;
-    if let Err(error) =
-        (Applier { is_dry_run: true, ..applier }).apply_all(&objects, observed).await
-    {
-        return Err(error.refusal().map_or(error.into(), Error::SpecRefused));
+    /// A rollout that a refusal holds back leaves the disruption budget open. If it was the closed budget that was refused, only
+    /// this dry run tells whether the refusal lasts.
+    ///
+    /// # Errors
+    /// That of the request.
+    pub(super) async fn check_held_rollout(
+        &self,
+        state: &DesiredState,
+        objects: &DesiredObjects,
+    ) -> apply::Result<()> {
+        if !(self.cluster.recorded.was_refused && state.rollout.is_under_way()) {
+            return Ok(());
+        }
+        let mut closed = objects.disruption_budget.clone();
+        closed.spec.get_or_insert_default().max_unavailable = Some(IntOrString::Int(0));
+        self.dry_run().apply(&closed, self.observed.disruption_budget.as_ref()).await.map(drop)
     }
 
-    let sets = objects.statefulset.zip(observed.statefulset.as_ref());
-    let Some((mut desired, current)) = sets.filter(|(new, old)| revision(new) != revision(old))
-    else {
-        return Ok(());
-    };
-    desired.metadata.uid.clone_from(&current.metadata.uid);
-    let replaced = observed.pods.last();
-    let refusal =
-        try_pod(applier.client, &desired, replaced.map_or(0, |pod| pod.ordinal), replaced).await?;
-    refusal.map_or(Ok(()), |words| Err(Error::SpecRefused(words)))
-}
-
-/// A rollout that a refusal holds back leaves the disruption budget open. If it was the closed budget that was refused, only
-/// this dry run tells whether the refusal lasts.
-///
-/// # Errors
-/// That of the request.
-pub(super) async fn check_held_rollout(
-    applier: Applier<'_>,
-    cluster: &ValidatedCluster,
-    state: &DesiredState,
-    objects: &DesiredObjects,
-    observed: &Observed,
-) -> Result<(), apply::Error> {
-    if !(cluster.recorded.was_refused && state.rollout.is_under_way()) {
-        return Ok(());
+    fn dry_run(&self) -> Applier<'_> {
+        Applier { is_dry_run: true, ..self.applier() }
     }
-    let mut closed = objects.disruption_budget.clone();
-    closed.spec.get_or_insert_default().max_unavailable = Some(IntOrString::Int(0));
-    let dry_run = Applier { is_dry_run: true, ..applier };
-    dry_run.apply(&closed, observed.disruption_budget.as_ref()).await.map(drop)
 }

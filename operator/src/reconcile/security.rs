@@ -1,7 +1,7 @@
 //! Reconciles the Secrets that the nodes follow without a restart, and reports the state of TLS.
 //! The decisions are in [`crate::tls`].
 
-use flin_crds::{FlinCluster, FlinClusterStatus, TlsMode, condition, names, reason};
+use flin_crds::{FlinClusterStatus, TlsMode, condition, names, reason};
 use flin_tls::{CA_FILE, Pem};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
@@ -11,16 +11,16 @@ use kube::api::Patch;
 use serde_json::json;
 use tracing::warn;
 
-use super::{Context, Error};
+use super::{Error, Pass, Result};
 use crate::desired::{metrics_service, own_metadata};
 use crate::error_chain::error_chain;
-use crate::observe::{self, Observed};
-use crate::plan::{DesiredState, PasswordsProblem};
+use crate::not_ready::NotReady;
+use crate::observe::{self};
+use crate::plan::DesiredState;
 use crate::requests::patch_params;
 use crate::secrets::{self, Data, ManagedSecret, random_password, text};
-use crate::status::{ConditionState, ConditionStatus, StatusInput};
-use crate::tls::{self, InternalSecret, TlsState, Waiting};
-use crate::validate::ValidatedCluster;
+use crate::status::{ConditionStatus, StatusInput};
+use crate::tls::{self, InternalSecret, TlsState};
 
 /// The first feature level whose nodes all have TLS.
 const FEATURE_LEVEL_TLS: i32 = 2;
@@ -29,39 +29,31 @@ const METRICS_USER: &str = "flin-metrics";
 /// A change of this annotation makes the kubelet update the files of a pod at once.
 const ANNOTATION_REFRESHED: &str = "flin.io/secrets-refreshed";
 
-/// One pass over the Secrets of a cluster. It runs for a paused one, too: certificates expire.
-pub(super) struct Security<'a> {
-    pub(super) context: &'a Context,
-    pub(super) object: &'a FlinCluster,
-    pub(super) cluster: &'a ValidatedCluster,
-    pub(super) observed: &'a Observed,
-}
-
 /// The state of TLS after a pass.
 pub(super) struct TlsProgress {
     state: TlsState,
-    waiting: Option<Waiting>,
+    waiting: Option<NotReady>,
 }
 
-impl Security<'_> {
-    /// Takes the next step. Notes in `desired` if nodes must not be created, because they would
-    /// start without TLS.
-    pub(super) async fn reconcile(&self, desired: &mut DesiredState) -> Result<TlsProgress, Error> {
+impl Pass<'_> {
+    /// Takes the next step with the Secrets, also for a paused cluster: certificates expire. Notes in
+    /// `desired` if nodes must not be created, because they would start without TLS.
+    pub(super) async fn secure(&self, desired: &mut DesiredState) -> Result<TlsProgress> {
         let has_metrics = self.cluster.tls.mode != TlsMode::Off || desired.pod_config.http_auth;
         let progress = match self.sync_secrets(has_metrics).await {
             Err(Error::Secret(error @ secrets::Error::NotOurs(_))) => {
-                self.blocked(reason::OBJECT_NOT_OURS, error.to_string())
+                self.tls_blocked(reason::OBJECT_NOT_OURS, error.to_string())
             }
             Err(error) => {
-                self.blocked(reason::REFUSED_BY_KUBERNETES, error.refusal().ok_or(error)?)
+                self.tls_blocked(reason::REFUSED_BY_KUBERNETES, error.refusal().ok_or(error)?)
             }
             Ok(progress) => progress,
         };
-        if let Some(Waiting { reason, message }) = progress.waiting.clone()
+        if let Some(problem) = progress.waiting.clone()
             && !progress.state.has_certificate()
             && self.observed.statefulset.is_none()
         {
-            desired.passwords_problem.get_or_insert(PasswordsProblem { reason, message });
+            desired.passwords_problem.get_or_insert(problem);
         }
         desired.requires_tls = progress.state.mode == TlsMode::Required;
         if has_metrics {
@@ -70,20 +62,20 @@ impl Security<'_> {
         Ok(progress)
     }
 
-    async fn sync_secrets(&self, has_metrics: bool) -> Result<TlsProgress, Error> {
+    async fn sync_secrets(&self, has_metrics: bool) -> Result<TlsProgress> {
         let (name, metrics) = (&self.cluster.name, &self.context.metrics);
         let internal = own_metadata(self.cluster, names::internal_secret(name));
         let stored = self.observed.internal_secret.clone();
         let secret = ManagedSecret::observed(&self.context.client, internal, stored)?
-            .with_labels(self.cluster.labels.clone());
+            .with_labels(self.cluster.spec.labels.clone());
         let before = match secret.stored().map(InternalSecret::parse) {
             Some(Some(stored)) => stored,
-            None => InternalSecret { tls: self.recorded_state(), ..InternalSecret::default() },
+            None => InternalSecret { tls: self.recorded_tls(), ..InternalSecret::default() },
             Some(None) => {
                 let name = names::internal_secret(name);
                 let message =
                     format!("Secret {name} is damaged: restore it, or delete it to get a new CA");
-                return Ok(self.blocked(reason::SECRET_INCOMPLETE, message));
+                return Ok(self.tls_blocked(reason::SECRET_INCOMPLETE, message));
             }
         };
         let mut next = before.clone();
@@ -91,7 +83,7 @@ impl Security<'_> {
             next.operator_password = random_password()?;
         }
         next.passwords_version = self.observed.passwords.version().map(str::to_owned);
-        let waiting = self.advance(&mut next.tls).await?;
+        let waiting = self.advance_tls(&mut next.tls).await?;
         // Clients first: no step is recorded unless its CA is published.
         if next.tls.has_certificate() {
             let bundle = [(CA_FILE, next.tls.trust_bundle.clone())].into();
@@ -108,7 +100,7 @@ impl Security<'_> {
     }
 
     /// Writes what Prometheus needs, and returns the password. Deleting the Secret gives a new one.
-    async fn sync_metrics_secret(&self, tls: &TlsState) -> Result<String, Error> {
+    async fn sync_metrics_secret(&self, tls: &TlsState) -> Result<String> {
         let secret = self.read_managed(names::metrics(&self.cluster.name)).await?;
         let stored = secret.stored().and_then(|stored| text(stored, "password"));
         let password = stored.map_or_else(random_password, |stored| Ok(stored.to_owned()))?;
@@ -120,24 +112,24 @@ impl Security<'_> {
     }
 
     /// What the status knows, so that the loss of the Secret does not open a closed cluster.
-    fn recorded_state(&self) -> TlsState {
+    fn recorded_tls(&self) -> TlsState {
         let recorded = self.object.status.as_ref().and_then(|status| status.tls.as_ref());
         let (mode, is_available) =
             recorded.map(|tls| (tls.mode, tls.available)).unwrap_or_default();
         TlsState { mode, is_available, ..TlsState::default() }
     }
 
-    fn blocked(&self, reason: &'static str, message: String) -> TlsProgress {
-        TlsProgress { state: self.recorded_state(), waiting: Some(Waiting { reason, message }) }
+    fn tls_blocked(&self, reason: &'static str, message: String) -> TlsProgress {
+        TlsProgress { state: self.recorded_tls(), waiting: Some(NotReady { reason, message }) }
     }
 
     async fn read_managed(&self, name: String) -> Result<ManagedSecret, secrets::Error> {
         let secret =
             ManagedSecret::read(&self.context.client, own_metadata(self.cluster, name)).await?;
-        Ok(secret.with_labels(self.cluster.labels.clone()))
+        Ok(secret.with_labels(self.cluster.spec.labels.clone()))
     }
 
-    async fn advance(&self, state: &mut TlsState) -> Result<Option<Waiting>, Error> {
+    async fn advance_tls(&self, state: &mut TlsState) -> Result<Option<NotReady>> {
         let lagging = if state.is_loading { self.lagging_node(state).await } else { None };
         state.is_loading = lagging.is_some();
         let given = self.given_certificate().await?;
@@ -153,7 +145,7 @@ impl Security<'_> {
             now: Timestamp::now(),
         };
         let waiting = tls::advance(state, &input)?;
-        let loading = state.is_loading.then(|| Waiting {
+        let loading = state.is_loading.then(|| NotReady {
             reason: reason::NODES_LOADING,
             message: lagging.unwrap_or_else(|| "the nodes load new files".to_owned()),
         });
@@ -180,17 +172,16 @@ impl Security<'_> {
     }
 
     /// The certificate of `spec.tls.secretName`, or why it is not usable; `None` if none is needed.
-    async fn given_certificate(&self) -> Result<Option<Result<Pem, Waiting>>, Error> {
+    async fn given_certificate(&self) -> Result<Option<Result<Pem, NotReady>>> {
         let spec = &self.cluster.tls;
         let Some(name) = spec.secret_name.as_ref().filter(|_| spec.mode != TlsMode::Off) else {
             return Ok(None);
         };
-        let at = (&self.context.client, self.cluster.namespace.as_str());
-        let given = match observe::read::<Secret>(at, name.clone()).await? {
+        let given = match observe::read::<Secret>(self.source(), name.clone()).await? {
             Some(secret) => tls::given_certificate(&secret, self.cluster, Timestamp::now()),
             None => Err("it does not exist: create it".to_owned()),
         };
-        Ok(Some(given.map_err(|problem| Waiting {
+        Ok(Some(given.map_err(|problem| NotReady {
             reason: reason::CERTIFICATE_UNUSABLE,
             message: format!("Secret {name}, named by spec.tls.secretName, is not used: {problem}"),
         })))
@@ -212,10 +203,10 @@ impl Security<'_> {
     }
 
     /// Creates the Service for metrics. An existing one is left alone: it may be the user's own.
-    async fn create_metrics_service(&self) -> Result<(), Error> {
-        let at = (&self.context.client, self.cluster.namespace.as_str());
-        if observe::read::<Service>(at, names::metrics(&self.cluster.name)).await?.is_none() {
-            self.context.applier().apply(&metrics_service(self.cluster), None).await?;
+    async fn create_metrics_service(&self) -> Result<()> {
+        let name = names::metrics(&self.cluster.name);
+        if observe::read::<Service>(self.source(), name).await?.is_none() {
+            self.applier().apply(&metrics_service(self.cluster), None).await?;
         }
         Ok(())
     }
@@ -230,12 +221,10 @@ impl TlsProgress {
     /// Adds `tls` and the condition TLSReady to the status, unless the cluster never had TLS.
     pub(super) fn report(&self, status: &mut FlinClusterStatus, input: StatusInput<'_>) {
         let state = match &self.waiting {
-            Some(Waiting { reason, message }) => {
-                ConditionState::new(ConditionStatus::False, reason, message)
-            }
+            Some(waiting) => waiting.clone().into(),
             None if self.state.has_certificate() => {
                 let message = format!("all nodes have the mode {:?}", self.state.mode);
-                ConditionState::new(ConditionStatus::True, reason::SETTLED, message)
+                ConditionStatus::True.because(reason::SETTLED, message)
             }
             None => return,
         };

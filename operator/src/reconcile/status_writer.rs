@@ -3,13 +3,15 @@
 
 use flin_crds::{Bootstrap, FlinCluster, FlinClusterStatus};
 use k8s_openapi::api::core::v1::ObjectReference;
+use kube::core::object::HasStatus;
 use kube::runtime::events::{Event, EventType};
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 use tracing::warn;
 
-use super::{Context, Error};
+use super::{Context, Error, Result};
 use crate::error_chain::error_chain;
-use crate::requests::{Namespaced, post_params};
+use crate::metrics::Metrics;
+use crate::requests::{Namespaced, api_of, kind_of, post_params};
 use crate::status::{self, ClusterEvent};
 
 /// Records the bootstrap, and returns the updated cluster.
@@ -17,7 +19,7 @@ pub(super) async fn record_bootstrap(
     context: &Context,
     cluster: &FlinCluster,
     bootstrap: Bootstrap,
-) -> Result<FlinCluster, Error> {
+) -> Result<FlinCluster> {
     let mut status = cluster.status.clone().unwrap_or_default();
     status.bootstrap = Some(bootstrap);
     replace(context, cluster, status).await
@@ -28,7 +30,7 @@ pub(super) async fn update(
     context: &Context,
     cluster: &FlinCluster,
     status: FlinClusterStatus,
-) -> Result<(), Error> {
+) -> Result<()> {
     if cluster.status.as_ref() != Some(&status) {
         replace(context, cluster, status).await?;
     }
@@ -39,11 +41,9 @@ async fn replace(
     context: &Context,
     cluster: &FlinCluster,
     status: FlinClusterStatus,
-) -> Result<FlinCluster, Error> {
+) -> Result<FlinCluster> {
     let events = status::events(cluster.status.as_ref(), &status);
-    let updated = FlinCluster { status: Some(status), ..cluster.clone() };
-    let stored = replace_status(&context.client, updated).await?;
-    context.metrics.count_write("FlinCluster");
+    let stored = replace_status(&context.client, &context.metrics, cluster, status).await?;
     for event in events {
         publish(context, cluster, event).await;
     }
@@ -54,15 +54,20 @@ async fn replace(
 ///
 /// # Errors
 /// [`Error::Conflict`] if the object was changed since it was read.
-pub(crate) async fn replace_status<K: Namespaced>(
+pub(crate) async fn replace_status<K: Namespaced + HasStatus>(
     client: &Client,
-    mut object: K,
-) -> Result<K, Error> {
+    metrics: &Metrics,
+    object: &K,
+    status: K::Status,
+) -> Result<K> {
+    let mut object = object.clone();
+    *object.status_mut() = Some(status);
     object.meta_mut().managed_fields = None;
-    let namespace = object.namespace().unwrap_or_default();
-    let api = Api::<K>::namespaced(client.clone(), &namespace);
+    let api = api_of::<K>(client, object.meta());
     let written = api.replace_status(&object.name_any(), &post_params(), &object).await;
-    written.map_err(|error| write_error(error, Error::Status))
+    let stored = written.map_err(|error| write_error(error, Error::Status))?;
+    metrics.count_write(kind_of::<K>());
+    Ok(stored)
 }
 
 /// Converts the error of a compare-and-set.

@@ -36,33 +36,32 @@ fn scale_of(status: &FlinClusterStatus) -> ScaleStatus {
 
 /// An event about the change `scale`. Its action contains the numbers, because Kubernetes merges
 /// events with the same reason and action.
-fn scale_event(scale: &ScaleStatus, reason: &str, note: String) -> ClusterEvent {
+fn scale_event(scale: &ScaleStatus, reason: &str, note: &str) -> ClusterEvent {
     let (from, to) = (scale.from.unwrap_or_default(), scale.to.unwrap_or_default());
     ClusterEvent::normal(reason, note).about(format!("Scale{from}To{to}"))
 }
 
 fn scale_started(old: &ScaleStatus, new: &ScaleStatus) -> Option<ClusterEvent> {
     let (from, to) = (new.from?, new.to?);
-    let event = |reason: &str, note: String| Some(scale_event(new, reason, note));
+    let event = |reason: &str, note: &str| Some(scale_event(new, reason, note));
     if old.phase == ScalePhase::Idle {
         return match to - from {
             // A node that joined as its scale-up was taken back.
             0 if new.phase != ScalePhase::Rebalancing => None,
             0 => {
                 let note =
-                    "the number of replicas of each partition changes to spec.replicationFactor"
-                        .to_owned();
+                    "the number of replicas of each partition changes to spec.replicationFactor";
                 event("ReplicationFactorChangeStarted", note)
             }
-            1.. => event("ScaleUpStarted", format!("from {from} to {to} nodes")),
-            _ => event("ScaleDownStarted", format!("from {from} to {to} nodes")),
+            1.. => event("ScaleUpStarted", &format!("from {from} to {to} nodes")),
+            _ => event("ScaleDownStarted", &format!("from {from} to {to} nodes")),
         };
     }
     let before = old.to.filter(|before| *before != to)?;
     let note = format!("spec.replicas changed from {before} to {to}");
     let was_scaling_up = before > old.from?;
     let is_reversed = if was_scaling_up { to < before } else { to > before };
-    if is_reversed { event("ScaleReversed", note) } else { event("ScaleChanged", note) }
+    if is_reversed { event("ScaleReversed", &note) } else { event("ScaleChanged", &note) }
 }
 
 fn scale_progress(old: &ScaleStatus, new: &ScaleStatus) -> Vec<ClusterEvent> {
@@ -74,17 +73,17 @@ fn scale_progress(old: &ScaleStatus, new: &ScaleStatus) -> Vec<ClusterEvent> {
     match new.phase {
         ScalePhase::Rebalancing => {
             let note = with_amount("replicas and leaders are being balanced", new);
-            events.push(scale_event(new, "RebalanceStarted", note));
+            events.push(scale_event(new, "RebalanceStarted", &note));
         }
         ScalePhase::Draining => {
             let note =
                 with_amount("replicas move from the leaving nodes to the remaining ones", new);
-            events.push(scale_event(new, "DrainStarted", note));
+            events.push(scale_event(new, "DrainStarted", &note));
         }
         _ => {}
     }
     if old.phase == ScalePhase::Rebalancing && ended {
-        let note = "no replica or leadership is left to move".to_owned();
+        let note = "no replica or leadership is left to move";
         events.push(scale_event(old, "Balanced", note));
     }
     if let (true, Some(from), Some(to)) = (ended, old.from, old.to) {
@@ -93,7 +92,7 @@ fn scale_progress(old: &ScaleStatus, new: &ScaleStatus) -> Vec<ClusterEvent> {
             1.. => ("ScaleUpFinished", format!("there are {to} nodes")),
             _ => ("ScaleDownFinished", format!("there are {to} nodes")),
         };
-        events.push(scale_event(old, reason, note));
+        events.push(scale_event(old, reason, &note));
     }
     events
 }
@@ -114,9 +113,8 @@ fn drained(old: &ScaleStatus, new: &ScaleStatus, has_removed: bool) -> Option<Cl
     let is_done = has_removed || matches!(new.phase, ScalePhase::Removing | ScalePhase::Shrinking);
     // After the end of the change only the old status has its numbers.
     let scale = if new.to.is_some() { new } else { old };
-    (is_over && is_done).then(|| {
-        scale_event(scale, "Drained", "the leaving nodes have no replicas any more".to_owned())
-    })
+    let note = "the leaving nodes have no replicas any more";
+    (is_over && is_done).then(|| scale_event(scale, "Drained", note))
 }
 
 /// The events for nodes that joined, and for nodes that were removed.
@@ -171,18 +169,15 @@ fn rollout(old: &RolloutStatus, new: &RolloutStatus) -> Vec<ClusterEvent> {
         let note = format!("{name} was restarted and serves again");
         events.push(ClusterEvent::normal("NodeRestarted", note).on(name));
     }
-    let message = || truncated(new.message.as_deref().unwrap_or_default());
+    let message = new.message.as_deref().unwrap_or_default();
     match (old.phase, new.phase) {
         (_, same) if same == old.phase => {}
         (_, RolloutPhase::Blocked) => {
-            let blocked = ClusterEvent::warning(reason::ROLLOUT_BLOCKED, message());
-            events.push(match &new.current {
-                Some(name) => blocked.on(name),
-                None => blocked,
-            });
+            let blocked = ClusterEvent::warning(reason::ROLLOUT_BLOCKED, message);
+            events.push(ClusterEvent { node: new.current.clone(), ..blocked });
         }
         (RolloutPhase::Blocked, RolloutPhase::Rolling) => {
-            events.push(ClusterEvent::normal("RolloutResumed", message()));
+            events.push(ClusterEvent::normal("RolloutResumed", truncated(message)));
         }
         (_, RolloutPhase::Idle) => {
             let note = format!("all {} nodes are up to date", new.total);

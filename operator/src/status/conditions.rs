@@ -5,7 +5,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
 use super::StatusInput;
+use crate::not_ready::NotReady;
 use crate::observe::{Observed, Obstacle, Protection};
+use ConditionStatus::{False, True, Unknown};
 
 /// The longest message that is written.
 const MESSAGE_CHARS_MAX: usize = 4096;
@@ -41,7 +43,7 @@ pub(crate) struct ConditionState {
 }
 
 /// The status of a condition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum ConditionStatus {
     True,
     False,
@@ -49,38 +51,47 @@ pub(crate) enum ConditionStatus {
 }
 
 impl ConditionStatus {
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::True => "True",
-            Self::False => "False",
-            Self::Unknown => "Unknown",
-        }
+    /// The content of a condition with this status.
+    pub(crate) fn because(
+        self,
+        reason: &'static str,
+        message: impl Into<String>,
+    ) -> ConditionState {
+        ConditionState { status: self, reason, message: message.into() }
+    }
+}
+
+impl From<NotReady> for ConditionState {
+    fn from(NotReady { reason, message }: NotReady) -> Self {
+        False.because(reason, message)
     }
 }
 
 impl ConditionState {
-    pub(crate) fn new(
-        status: ConditionStatus,
-        reason: &'static str,
-        message: impl Into<String>,
-    ) -> Self {
-        Self { status, reason, message: message.into() }
+    /// The conditions of a resource that has no others: Ready with this content, and then Stalled if it applies.
+    pub(crate) fn as_ready(
+        &self,
+        prior: &[Condition],
+        generation: Option<i64>,
+        now: Timestamp,
+    ) -> Vec<Condition> {
+        with_stalled(vec![self.condition(condition::READY, prior, generation, now)])
     }
 
     /// Builds the condition. Its transition time is that of the earlier condition if the status is
     /// the same.
-    pub(crate) fn condition(
+    fn condition(
         &self,
         type_: &str,
         prior: &[Condition],
         generation: Option<i64>,
         now: Timestamp,
     ) -> Condition {
-        let status = self.status.as_str();
+        let status = self.status.to_string();
         let prior = prior.iter().find(|prior| prior.type_ == type_ && prior.status == status);
         Condition {
             type_: type_.to_owned(),
-            status: status.to_owned(),
+            status,
             reason: self.reason.to_owned(),
             message: self.message.chars().take(MESSAGE_CHARS_MAX).collect(),
             observed_generation: generation,
@@ -104,16 +115,14 @@ impl ConditionStates {
     /// missing that the spec asks for. Otherwise it repeats the first condition that says why not.
     fn ready(&self) -> ConditionState {
         let Self { available, progressing, degraded, .. } = self;
-        let (status, cause) = if available.status != ConditionStatus::True {
-            (ConditionStatus::False, available)
+        let (status, cause) = if available.status != True {
+            (False, available)
         } else if progressing.reason != reason::SETTLED {
-            (ConditionStatus::False, progressing)
-        } else if degraded.status != ConditionStatus::False
-            && degraded.reason != reason::NODE_IN_MAINTENANCE
-        {
-            (ConditionStatus::False, degraded)
+            (False, progressing)
+        } else if degraded.status != False && degraded.reason != reason::NODE_IN_MAINTENANCE {
+            (False, degraded)
         } else {
-            (ConditionStatus::True, progressing)
+            (True, progressing)
         };
         ConditionState { status, ..cause.clone() }
     }
@@ -128,7 +137,7 @@ impl StatusInput<'_> {
     ) -> Vec<Condition> {
         let blocked = observed.obstacle.as_ref().map(|obstacle| self.nodes_blocked(obstacle));
         let mut ready = conditions.ready();
-        if let Some(blocked) = blocked.as_ref().filter(|_| ready.status != ConditionStatus::True)
+        if let Some(blocked) = blocked.as_ref().filter(|_| ready.status != True)
             && !ready.message.contains(&blocked.message)
         {
             ready.message = format!("{}; {}", ready.message, blocked.message);
@@ -154,7 +163,7 @@ impl StatusInput<'_> {
         let is_pull = obstacle.summary.ends_with("ImagePullBackOff");
         let kept = prior.filter(|prior| is_pull && prior.message.starts_with(&obstacle.summary));
         let message = kept.map_or_else(|| obstacle.message(), |prior| prior.message.clone());
-        ConditionState::new(ConditionStatus::True, obstacle.reason, message)
+        True.because(obstacle.reason, message)
     }
 
     /// The conditions if nothing was changed, for this reason. An existing cluster only gets a new
@@ -164,12 +173,11 @@ impl StatusInput<'_> {
         reason: &'static str,
         message: &str,
     ) -> Vec<Condition> {
-        let state = ConditionState::new(ConditionStatus::False, reason, message);
+        let state = False.because(reason, message);
         let exists = self.prior.is_some_and(|prior| prior.bootstrap.is_some());
         let prior = |type_| self.prior.and_then(|prior| find(prior, type_)).cloned();
         let kept = |type_| prior(type_).filter(|_| exists);
-        let not_created =
-            ConditionState::new(ConditionStatus::False, reason, "nothing was created yet");
+        let not_created = False.because(reason, "nothing was created yet");
         let kept_or = |type_, state| kept(type_).unwrap_or_else(|| self.condition(type_, state));
         with_stalled(vec![
             kept_or(condition::AVAILABLE, &state),
@@ -188,29 +196,26 @@ impl StatusInput<'_> {
 }
 
 fn deletion_protected(protection: Protection) -> ConditionState {
-    let (status, reason, message) = match protection {
-        Protection::Enforced => (
-            ConditionStatus::True,
-            reason::SETTLED,
-            "the API server refuses the deletion".to_owned(),
-        ),
+    match protection {
+        Protection::Enforced => {
+            True.because(reason::SETTLED, "the API server refuses the deletion")
+        }
         Protection::Missing(policy) => {
             let message = format!(
                 "spec.deletionProtection is not enforced: the admission policy {policy} or its binding is \
                  missing. Apply crds/flin.yaml, or install the chart with crds.install"
             );
-            (ConditionStatus::False, reason::POLICY_MISSING, message)
+            False.because(reason::POLICY_MISSING, message)
         }
         Protection::Unknown => {
             let message = "the operator may not check that the admission policies exist: set rbac.clusterReads";
-            (ConditionStatus::Unknown, reason::POLICY_NOT_READABLE, message.to_owned())
+            Unknown.because(reason::POLICY_NOT_READABLE, message)
         }
-    };
-    ConditionState::new(status, reason, message)
+    }
 }
 
 /// Adds the condition Stalled if one of `conditions` has a reason that does not go away by itself.
-pub(crate) fn with_stalled(mut conditions: Vec<Condition>) -> Vec<Condition> {
+fn with_stalled(mut conditions: Vec<Condition>) -> Vec<Condition> {
     let is_stalling = |one: &&Condition| {
         [condition::PROGRESSING, condition::READY].contains(&one.type_.as_str())
             && one.status == "False"

@@ -36,7 +36,7 @@ fn degraded(
 ) -> Option<ConditionState> {
     let defects = report.members.iter().flat_map(|member| &member.defects);
     let message = describe(defects.filter(|defect| is_meant(defect)))?;
-    Some(ConditionState::new(ConditionStatus::True, reason, message))
+    Some(ConditionStatus::True.because(reason, message))
 }
 
 /// The messages of these defects in one; `None` if there is none.

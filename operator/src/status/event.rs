@@ -19,18 +19,14 @@ pub struct ClusterEvent {
 }
 
 impl ClusterEvent {
-    pub(super) fn normal(reason: &str, note: String) -> Self {
+    pub(super) fn normal(reason: &str, note: impl Into<String>) -> Self {
         let (reason, action) = (reason.to_owned(), "Reconcile".to_owned());
-        Self { is_warning: false, reason, note, action, node: None }
-    }
-
-    pub(super) fn warning(reason: &str, note: String) -> Self {
-        Self { is_warning: true, ..Self::normal(reason, note) }
+        Self { is_warning: false, reason, note: note.into(), action, node: None }
     }
 
     /// A warning with a message of any length.
-    pub(crate) fn problem(reason: &str, message: &str) -> Self {
-        Self::warning(reason, truncated(message))
+    pub(crate) fn warning(reason: &str, message: &str) -> Self {
+        Self { is_warning: true, ..Self::normal(reason, truncated(message)) }
     }
 
     pub(super) fn about(self, action: String) -> Self {

@@ -31,7 +31,6 @@ const REQUESTED: [&str; 7] = [
 ];
 
 /// The events for a change from `old` to `new`.
-#[must_use]
 pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<ClusterEvent> {
     let mut events: Vec<_> = bootstrap_event(old, new).into_iter().collect();
     if let Some(old) = old {
@@ -68,7 +67,7 @@ pub fn events(old: Option<&FlinClusterStatus>, new: &FlinClusterStatus) -> Vec<C
         events.extend(message.map(|message| ClusterEvent::normal(reason, message)));
     }
     if let Some(message) = new_rebalancing_reason(old, new, reason::MOVES_STALLED) {
-        events.push(ClusterEvent::warning(reason::MOVES_STALLED, message));
+        events.push(ClusterEvent::warning(reason::MOVES_STALLED, &message));
     }
     events.extend(super::restore::stalled_event(old, new));
     events.extend(super::standby::events(old, new));

@@ -9,8 +9,8 @@ use super::defects;
 use super::rebalancing::{self, with_transfer_problem};
 use crate::nodes::Report;
 use crate::observe::{Observed, Pod};
-use crate::plan::scale::join_names;
 use crate::plan::{DesiredState, Mode, Rejection};
+use crate::units::join_names;
 
 /// The health of a cluster.
 pub(super) struct Health<'a> {
@@ -43,11 +43,10 @@ impl<'a> Health<'a> {
             rollout.phase == RolloutPhase::Rolling && rollout.step == Some(RolloutStep::Restarting)
         });
         let is_healthy = |name: &str| {
-            let is_ready = observed.pods.iter().any(|pod| pod.name == name && pod.ready);
             let is_dead = report.is_some_and(|report| {
                 report.members.iter().any(|member| member.name == name && !member.alive)
             });
-            is_ready && !is_dead
+            observed.is_ready(name) && !is_dead
         };
         let missing = scale
             .expected_nodes
@@ -64,7 +63,7 @@ impl<'a> Health<'a> {
             state,
             report,
             history,
-            replicas: usize::try_from(scale.replicas).unwrap_or(usize::MAX),
+            replicas: scale.replicas as usize,
             ready: observed.ready(),
             missing: missing.collect(),
             restarting: restarting.filter(|name| {
@@ -132,36 +131,35 @@ impl<'a> Health<'a> {
     }
 
     fn available(&self) -> ConditionState {
-        let unavailable = |reason, message: String| ConditionState::new(False, reason, message);
         if self.all_data_is_lost() {
-            return unavailable(reason::DATA_LOST, self.data_lost());
+            return False.because(reason::DATA_LOST, self.data_lost());
         }
         if let Some(problem) = &self.state.passwords_problem
             && self.is_forming()
         {
-            return unavailable(problem.reason, problem.message.clone());
+            return False.because(problem.reason, &problem.message);
         }
         if self.is_forming() {
-            return unavailable(reason::FORMING, self.forming());
+            return False.because(reason::FORMING, self.forming());
         }
         let Some(report) = self.report else {
             return if self.ready == 0 {
-                unavailable(reason::NO_NODE_READY, "no node is ready".to_owned())
+                False.because(reason::NO_NODE_READY, "no node is ready")
             } else {
                 let message = "nodes are ready, but none of them answered the operator";
-                ConditionState::new(Unknown, reason::NODES_UNREACHABLE, message)
+                Unknown.because(reason::NODES_UNREACHABLE, message)
             };
         };
         let total = self.state.bootstrap.partitions;
         if report.leaderless > 0 {
-            return unavailable(reason::PARTITIONS_LEADERLESS, self.leaderless(report));
+            return False.because(reason::PARTITIONS_LEADERLESS, self.leaderless(report));
         }
         if self.ready == 0 {
             let message = "every partition has a leader, but no node is ready to serve clients";
-            return unavailable(reason::NO_NODE_READY, message.to_owned());
+            return False.because(reason::NO_NODE_READY, message);
         }
         let message = format!("all {total} partitions have a leader");
-        ConditionState::new(True, reason::ALL_PARTITIONS_LED, message)
+        True.because(reason::ALL_PARTITIONS_LED, message)
     }
 
     fn progressing(&self) -> ConditionState {
@@ -170,33 +168,33 @@ impl<'a> Health<'a> {
             for rejection in rejections {
                 message = format!("{message}. Besides, {rejection}");
             }
-            return ConditionState::new(True, reason, message);
+            return True.because(reason, message);
         }
         if let Some(first) = self.state.rejections.first() {
-            return ConditionState::new(False, first.reason(), rejections.join(". "));
+            return False.because(first.reason(), rejections.join(". "));
         }
         if let Some(problem) = &self.state.passwords_problem {
-            return ConditionState::new(False, problem.reason, problem.message.clone());
+            return False.because(problem.reason, &problem.message);
         }
         if self.all_data_is_lost() {
-            return ConditionState::new(False, reason::DATA_LOST, self.data_lost());
+            return False.because(reason::DATA_LOST, self.data_lost());
         }
         if self.is_forming() {
-            return ConditionState::new(True, reason::FORMING, self.forming());
+            return True.because(reason::FORMING, self.forming());
         }
         if self.is_starting() {
-            return ConditionState::new(True, reason::NODES_STARTING, self.named_missing());
+            return True.because(reason::NODES_STARTING, self.named_missing());
         }
         let rollout = &self.state.rollout.status;
         if rollout.phase == RolloutPhase::Blocked {
             let message = rollout.message.clone().unwrap_or_default();
             let message = with_transfer_problem(message, self.report);
-            return ConditionState::new(False, reason::ROLLOUT_BLOCKED, message);
+            return False.because(reason::ROLLOUT_BLOCKED, message);
         }
         if let Some(message) = self.state.scale.waiting_reason() {
-            return ConditionState::new(True, reason::SCALE_WAITING, message);
+            return True.because(reason::SCALE_WAITING, message);
         }
-        ConditionState::new(False, reason::SETTLED, "the cluster is as the spec says")
+        False.because(reason::SETTLED, "the cluster is as the spec says")
     }
 
     /// The change that is in progress, if there is one.
@@ -245,60 +243,54 @@ impl<'a> Health<'a> {
     }
 
     fn rebalancing(&self) -> ConditionState {
-        let Some(report) = self.report else {
-            let message = "no node answered the operator";
-            return ConditionState::new(Unknown, reason::NODES_UNREACHABLE, message);
-        };
+        let Some(report) = self.report else { return unreachable_nodes() };
         if self.is_forming() {
-            return ConditionState::new(False, reason::FORMING, "the cluster is being formed");
+            return False.because(reason::FORMING, "the cluster is being formed");
         }
         rebalancing::assess(report, self.state.scale.shared_zones.as_ref())
     }
 
     fn degraded(&self) -> ConditionState {
-        let degraded = |reason, message: String| ConditionState::new(True, reason, message);
         if self.all_data_is_lost() {
-            return degraded(reason::DATA_LOST, self.data_lost());
+            return True.because(reason::DATA_LOST, self.data_lost());
         }
         if let Some((name, message)) = self.disk_errors.first() {
             let message = format!("{name} cannot use its volume: {message}");
-            return degraded(reason::MEMBER_DATA_LOST, message);
+            return True.because(reason::MEMBER_DATA_LOST, message);
         }
         if !self.full.is_empty() {
             let message = format!(
                 "{} cannot start on a full volume. No data is lost: raise spec.storage.size, and keep the volumes",
                 join_names(&self.full)
             );
-            return degraded(reason::DISKS_FULL, message);
+            return True.because(reason::DISKS_FULL, message);
         }
         if let Some((name, message)) = self.too_old.first() {
-            return degraded(reason::VERSION_TOO_OLD, format!("{name} cannot start: {message}"));
+            let message = format!("{name} cannot start: {message}");
+            return True.because(reason::VERSION_TOO_OLD, message);
         }
         if let Some(problem) = &self.state.passwords_problem {
-            return degraded(problem.reason, problem.message.clone());
+            return True.because(problem.reason, &problem.message);
         }
         if self.is_forming() {
-            return ConditionState::new(False, reason::FORMING, "the cluster is being formed");
+            return False.because(reason::FORMING, "the cluster is being formed");
         }
         if self.is_starting() {
-            return ConditionState::new(False, reason::NODES_STARTING, self.named_missing());
+            return False.because(reason::NODES_STARTING, self.named_missing());
         }
         if !self.missing.is_empty() {
             let message = with_transfer_problem(self.named_missing(), self.report);
-            return degraded(reason::NODES_MISSING, message);
+            return True.because(reason::NODES_MISSING, message);
         }
-        let Some(report) = self.report else {
-            let message = "no node answered the operator";
-            return ConditionState::new(Unknown, reason::NODES_UNREACHABLE, message);
-        };
+        let Some(report) = self.report else { return unreachable_nodes() };
         let total = self.state.bootstrap.partitions;
         if report.leaderless > 0 {
-            return degraded(reason::PARTITIONS_LEADERLESS, self.leaderless(report));
+            return True.because(reason::PARTITIONS_LEADERLESS, self.leaderless(report));
         }
         if !report.meta_led {
             let message = "the meta group has no leader: clients are served, but no replica can move and \
                          no node can join";
-            return degraded(reason::META_LEADERLESS, message.to_owned());
+            return True.because(reason::META_LEADERLESS, message);
         }
         let nearly_full =
             report.members.iter().filter(|member| member.alive && member.disk_is_short);
@@ -309,16 +301,16 @@ impl<'a> Health<'a> {
                  are refused",
                 join_names(&nearly_full)
             );
-            return degraded(reason::DISKS_NEARLY_FULL, message);
+            return True.because(reason::DISKS_NEARLY_FULL, message);
         }
         if let Some(defect) = defects::of_data(report) {
             return defect;
         }
         if let Some(name) = &self.state.maintenance.node {
-            return degraded(reason::NODE_IN_MAINTENANCE, format!("{name} is in maintenance"));
+            return True.because(reason::NODE_IN_MAINTENANCE, format!("{name} is in maintenance"));
         }
         if let Some(name) = self.restarting {
-            return degraded(reason::NODE_RESTARTING, format!("{name} is being restarted"));
+            return True.because(reason::NODE_RESTARTING, format!("{name} is being restarted"));
         }
         if report.under_replicated > 0 {
             let message =
@@ -328,19 +320,17 @@ impl<'a> Health<'a> {
                 true => reason::REBALANCING,
                 false => reason::PARTITIONS_UNDER_REPLICATED,
             };
-            return degraded(reason, with_transfer_problem(message, self.report));
+            return True.because(reason, with_transfer_problem(message, self.report));
         }
-        defects::other(report).unwrap_or_else(|| {
-            ConditionState::new(False, reason::ALL_NODES_HEALTHY, self.healthy())
-        })
+        defects::other(report)
+            .unwrap_or_else(|| False.because(reason::ALL_NODES_HEALTHY, self.healthy()))
     }
 
     /// The message if no node is missing. Joining nodes are listed separately.
     fn healthy(&self) -> String {
         let scale = &self.state.scale;
         let healthy = scale.expected_nodes.len();
-        let joining_nodes: Vec<_> = scale.status.joining.iter().map(String::as_str).collect();
-        match joining_nodes.as_slice() {
+        match scale.status.joining.as_slice() {
             [] if healthy == self.replicas => {
                 format!("all {healthy} nodes are healthy and hold every replica")
             }
@@ -390,4 +380,8 @@ impl<'a> Health<'a> {
         let missing = join_names(&self.missing);
         format!("{missing} not ready: {} of {} nodes are", self.ready, self.replicas)
     }
+}
+
+fn unreachable_nodes() -> ConditionState {
+    Unknown.because(reason::NODES_UNREACHABLE, "no node answered the operator")
 }

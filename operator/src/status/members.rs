@@ -9,7 +9,7 @@ use flin_proto::admin::member::State;
 use super::defects;
 use crate::observe::{Observed, Pod};
 use crate::plan::DesiredState;
-use crate::units::replicas;
+use crate::units::{as_i32, replicas};
 use crate::validate::ValidatedCluster;
 
 /// An entry for each desired node, and for each member that is being removed.
@@ -44,13 +44,12 @@ pub(super) fn members(
         let member = reported.iter().copied().find(|member| member.name == name);
         let is_known = report.is_some() && !is_forming;
         let id = member.and_then(|member| i64::try_from(member.node_id).ok());
-        let number = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
         MemberStatus {
             node_id: id.or_else(|| recorded_id(&name).filter(|_| !is_known)),
             ready: pod.is_some_and(|pod| pod.ready),
             alive: member.is_some_and(|member| member.alive),
-            replicas: member.map_or(0, |member| number(member.replicas)),
-            leaders: member.map_or(0, |member| number(member.leaders)),
+            replicas: member.map_or(0, |member| as_i32(member.replicas)),
+            leaders: member.map_or(0, |member| as_i32(member.leaders)),
             external_address: state.advertisements.addresses.get(&name).cloned(),
             message: message(pod, member),
             name,

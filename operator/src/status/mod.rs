@@ -15,7 +15,7 @@ mod rebalancing;
 mod restore;
 mod standby;
 
-pub(crate) use conditions::{ConditionState, ConditionStatus, with_stalled};
+pub(crate) use conditions::{ConditionState, ConditionStatus};
 pub use event::ClusterEvent;
 pub use events::events;
 
@@ -26,6 +26,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::observe::Observed;
 use crate::plan::{Blocker, DesiredState, Rejection};
+use crate::units::as_i32;
 use crate::validate::ValidatedCluster;
 use health::Health;
 
@@ -45,7 +46,6 @@ pub struct StatusInput<'a> {
 }
 
 /// The status if a spec is rejected and there is no earlier one to go on with.
-#[must_use]
 pub fn rejected(input: StatusInput<'_>, rejection: &Rejection) -> FlinClusterStatus {
     let mut status = input.prior.cloned().unwrap_or_default();
     status.observed_generation = input.generation;
@@ -57,7 +57,6 @@ pub fn rejected(input: StatusInput<'_>, rejection: &Rejection) -> FlinClusterSta
 }
 
 /// The status of a cluster whose plan is blocked.
-#[must_use]
 pub fn blocked(
     input: StatusInput<'_>,
     cluster: &ValidatedCluster,
@@ -75,7 +74,6 @@ pub fn blocked(
 }
 
 /// The status after the desired state was applied.
-#[must_use]
 pub fn applied(
     input: StatusInput<'_>,
     cluster: &ValidatedCluster,
@@ -84,29 +82,25 @@ pub fn applied(
 ) -> FlinClusterStatus {
     let health = Health::assess(ServiceHistory::of(&input), state, observed);
     let replicas = state.scale.replicas;
-    let count = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);
     let (mut phase, mut conditions) = (health.phase(), health.conditions());
     let waking_since = operations::waking_since(input, state, &conditions);
     if waking_since.is_some() {
         phase = Phase::Hibernated;
         operations::amend_while_waking(&mut conditions);
     }
+    restore::amend(&mut conditions, state);
+    standby::amend(&mut conditions, state);
+    operations::amend(&mut conditions, state, observed);
+
     FlinClusterStatus {
         observed_generation: input.generation,
         phase: Some(standby::phase(restore::phase(phase, state), state)),
         ready: Some(format!("{}/{replicas}", observed.ready().min(replicas as usize))),
-        replicas: i32::try_from(replicas).unwrap_or(i32::MAX),
-        ready_replicas: count(observed.ready()),
+        replicas: as_i32(replicas),
+        ready_replicas: as_i32(observed.ready()),
         selector: Some(names::selector_string(&cluster.name)),
         version: version(input, observed),
-        conditions: input.conditions(
-            &operations::amend(
-                standby::amend(restore::amend(conditions, state), state),
-                state,
-                observed,
-            ),
-            observed,
-        ),
+        conditions: input.conditions(&conditions, observed),
         bootstrap: Some(state.bootstrap.clone()),
         members: members::members(input.prior, cluster, state, observed),
         partitions: partitions(input, state, observed),
@@ -166,7 +160,7 @@ impl ServiceHistory {
 /// A spec counts once it has passed the dry run. Going back after a later refusal could undo its cause, such as a full quota, and
 /// so never end.
 fn last_valid_spec(input: StatusInput<'_>, cluster: &ValidatedCluster) -> Option<String> {
-    match cluster.paused {
+    match cluster.spec.paused {
         true => input.prior?.last_valid_spec.clone(),
         false => Some(cluster.spec_json.clone()),
     }
@@ -174,9 +168,7 @@ fn last_valid_spec(input: StatusInput<'_>, cluster: &ValidatedCluster) -> Option
 
 fn version(input: StatusInput<'_>, observed: &Observed) -> Option<String> {
     let reported = observed.report.as_ref().map(|report| report.version.clone());
-    reported
-        .filter(|version| !version.is_empty())
-        .or_else(|| input.prior.and_then(|prior| prior.version.clone()))
+    reported.filter(|version| !version.is_empty()).or_else(|| input.prior?.version.clone())
 }
 
 /// The partitions as last reported. Without a report the earlier numbers stay.
@@ -185,12 +177,11 @@ fn partitions(
     state: &DesiredState,
     observed: &Observed,
 ) -> Option<PartitionsStatus> {
-    let number = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
     match &observed.report {
         Some(report) => Some(PartitionsStatus {
             total: state.bootstrap.partitions,
-            under_replicated: number(report.under_replicated),
-            leaderless: number(report.leaderless),
+            under_replicated: as_i32(report.under_replicated),
+            leaderless: as_i32(report.leaderless),
         }),
         None if state.bootstrap.phase == BootstrapPhase::Forming => None,
         None => input.prior.and_then(|prior| prior.partitions),

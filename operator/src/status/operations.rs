@@ -26,29 +26,26 @@ const WHILE_STARTING: [&str; 5] = [
 ];
 
 /// Amends the conditions that the health of the nodes gives.
-pub(super) fn amend(
-    mut conditions: ConditionStates,
-    state: &DesiredState,
-    observed: &Observed,
-) -> ConditionStates {
+pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState, observed: &Observed) {
     match state.mode {
         Mode::Hibernated => {
+            *conditions = hibernated(observed.pods.len());
             // The spec that is refused may be the one that ends the hibernation.
-            let refused = state.rejections.first().filter(|it| it.is_of_whole_spec());
-            let refused = refused.map(|it| ConditionState::new(False, it.reason(), it.message()));
-            conditions = hibernated(observed.pods.len());
-            conditions.progressing = refused.unwrap_or(conditions.progressing);
+            if let Some(refused) = state.rejections.first().filter(|it| it.is_of_whole_spec()) {
+                conditions.progressing = False.because(refused.reason(), refused.message());
+            }
         }
         Mode::Paused => {
             let message = "spec.paused is set: changes of the spec are not applied";
-            conditions.progressing = ConditionState::new(False, reason::PAUSED, message);
+            conditions.progressing = False.because(reason::PAUSED, message);
         }
-        Mode::Active if conditions.progressing.reason == reason::SETTLED => {
-            conditions.progressing = pending_change(state).unwrap_or(conditions.progressing);
+        Mode::Active => {
+            let is_settled = conditions.progressing.reason == reason::SETTLED;
+            if let Some(pending) = pending_change(state).filter(|_| is_settled) {
+                conditions.progressing = pending;
+            }
         }
-        Mode::Active => {}
     }
-    conditions
 }
 
 fn pending_change(state: &DesiredState) -> Option<ConditionState> {
@@ -59,13 +56,13 @@ fn pending_change(state: &DesiredState) -> Option<ConditionState> {
         (reason::ADDRESSES_PENDING, &state.advertisements.progress()),
     ]
     .into_iter()
-    .find_map(|(reason, message)| Some(ConditionState::new(True, reason, message.as_ref()?)))
+    .find_map(|(reason, message)| Some(True.because(reason, message.as_ref()?)))
 }
 
 fn hibernated(pods: usize) -> ConditionStates {
     let message = "spec.hibernated is set: the volumes keep the data";
-    let stopped = ConditionState::new(False, reason::HIBERNATED, message);
-    let stopping = ConditionState::new(True, reason::HIBERNATED, "waiting for the pods to stop");
+    let stopped = False.because(reason::HIBERNATED, message);
+    let stopping = True.because(reason::HIBERNATED, "waiting for the pods to stop");
     ConditionStates {
         available: stopped.clone(),
         progressing: if pods == 0 { stopped.clone() } else { stopping },
@@ -90,13 +87,12 @@ pub(super) fn waking_since(
 
 /// Amends the conditions that the health of the nodes gives, for a cluster that is waking.
 pub(super) fn amend_while_waking(conditions: &mut ConditionStates) {
-    let waking =
-        |status| ConditionState::new(status, reason::WAKING, "the nodes start after hibernation");
+    let message = "the nodes start after hibernation";
     if conditions.available.status != True {
-        conditions.available = waking(False);
+        conditions.available = False.because(reason::WAKING, message);
     }
     if conditions.progressing.reason == reason::SETTLED {
-        conditions.progressing = waking(True);
+        conditions.progressing = True.because(reason::WAKING, message);
     }
-    conditions.degraded = waking(False);
+    conditions.degraded = False.because(reason::WAKING, message);
 }

@@ -4,6 +4,7 @@ use flin_crds::{FlinClusterStatus, RaftGroupsStatus, reason};
 
 use super::event::{ClusterEvent, truncated};
 use crate::nodes::Report;
+use crate::units::as_i32;
 
 /// The Raft groups as last reported. The hint is carried over while there are groups to span; the
 /// pass decides when it changes.
@@ -15,7 +16,7 @@ pub(super) fn status(
     let Some(report) = report.filter(|report| report.formed) else { return prior.cloned() };
     let groups = &report.raft_groups;
     Some(RaftGroupsStatus {
-        count: i32::try_from(groups.count).unwrap_or(i32::MAX),
+        count: as_i32(groups.count),
         uneven: groups.uneven.clone(),
         hint: prior.and_then(|prior| prior.hint.clone()).filter(|_| groups.count > 1),
     })

@@ -5,52 +5,40 @@
 use flin_crds::reason;
 use flin_proto::admin::Rebalance;
 
-use super::conditions::{ConditionState, ConditionStatus};
+use super::conditions::ConditionState;
+use super::conditions::ConditionStatus::{False, True};
 use crate::nodes::Report;
 use crate::plan::SharedZones;
 use crate::units::replicas;
 
 /// The state of the condition.
 pub(super) fn assess(report: &Report, shared_zones: Option<&SharedZones>) -> ConditionState {
-    let (status, reason, mut message) = match (remaining_work(report), &report.raft_groups.uneven) {
-        (Some(message), _) => (ConditionStatus::True, moving_reason(report), message),
+    let mut state = match (remaining_work(report), &report.raft_groups.uneven) {
+        (Some(message), _) => True.because(moving_reason(report), message),
         // A follower needs a snapshot, although nothing moves.
         (None, _) if !report.rebalance.stalled.is_empty() => {
-            (ConditionStatus::True, reason::MOVES_STALLED, report.rebalance.stalled.clone())
+            True.because(reason::MOVES_STALLED, &report.rebalance.stalled)
         }
         (None, _) if !report.rebalance.balanced => {
             let message = "every replica is in its place; leaderships are left to move";
-            (ConditionStatus::True, reason::LEADERS_MOVING, message.to_owned())
+            True.because(reason::LEADERS_MOVING, message)
         }
-        (None, Some(uneven)) => {
-            (ConditionStatus::False, reason::TOO_FEW_RAFT_GROUPS, uneven.clone())
-        }
+        (None, Some(uneven)) => False.because(reason::TOO_FEW_RAFT_GROUPS, uneven),
         (None, None) => {
             let even =
                 report.uneven_zones.as_ref().map_or(reason::BALANCED, |_| reason::ZONES_UNEVEN);
             let reason = shared_zones.map_or(even, |_| reason::ZONES_SHARED);
-            let message = "no replica or leadership is left to move";
-            (ConditionStatus::False, reason, message.to_owned())
+            False.because(reason, "no replica or leadership is left to move")
         }
     };
-    if let Some(shared) = shared_zones {
-        message = format!("{message}; {shared}");
-    }
-    message.extend(report.uneven_zones.iter().map(|uneven| format!("; {uneven}")));
-    ConditionState::new(status, reason, message)
+    state.message.extend(shared_zones.map(|shared| format!("; {shared}")));
+    state.message.extend(report.uneven_zones.iter().map(|uneven| format!("; {uneven}")));
+    state
 }
 
 /// The moves, splits and merges that are left, for a message; `None` if there are none.
 pub(super) fn remaining_work(report: &Report) -> Option<String> {
-    let now = &report.rebalance;
-    let parts = [remaining_moves(report), report.remaining_handovers()];
-    let mut message = parts.into_iter().flatten().reduce(|a, b| format!("{a}; {b}"))?;
-    if now.settings().paused {
-        message += "; moves are paused by spec.rebalance.paused";
-    } else if !now.blocked.is_empty() {
-        message = format!("{message}; {}", now.blocked);
-    }
-    Some(with_transfer_problem(message, Some(report)))
+    report.describe_work(remaining_moves(report))
 }
 
 /// Adds what is stalled or slow to a message about something that waits for transfers.
@@ -94,6 +82,7 @@ fn is_halted(report: &Report) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::status::ConditionStatus;
 
     fn state_of(change: impl FnOnce(&mut Rebalance)) -> (ConditionStatus, &'static str, String) {
         let mut now = Rebalance { balanced: true, ..Rebalance::default() };

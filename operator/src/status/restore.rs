@@ -2,8 +2,8 @@
 
 use flin_crds::{FlinClusterStatus, Phase, TransferPhase, TransferStatus, reason};
 
+use super::conditions::ConditionStates;
 use super::conditions::ConditionStatus::{False, True};
-use super::conditions::{ConditionState, ConditionStates};
 use super::event::ClusterEvent;
 use crate::plan::DesiredState;
 
@@ -14,16 +14,15 @@ pub(super) fn phase(of_nodes: Phase, state: &DesiredState) -> Phase {
 }
 
 /// A cluster is not available before its restore is complete. Problems of the nodes come first.
-pub(super) fn amend(mut conditions: ConditionStates, state: &DesiredState) -> ConditionStates {
+pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState) {
     if let Some(restore) = blocking(state).filter(|_| conditions.available.status == True) {
         let (progresses, reason) = match restore.phase {
             TransferPhase::Failed => (False, reason::RESTORE_FAILED),
             _ => (True, reason::RESTORING),
         };
-        conditions.available = ConditionState::new(False, reason, &restore.message);
-        conditions.progressing = ConditionState::new(progresses, reason, &restore.message);
+        conditions.available = False.because(reason, &restore.message);
+        conditions.progressing = progresses.because(reason, &restore.message);
     }
-    conditions
 }
 
 /// The warning for a new problem. A failure has the warning of its condition.
@@ -34,7 +33,7 @@ pub(super) fn stalled_event(
     let restore = new.restore.as_ref().filter(|restore| restore.phase != TransferPhase::Failed)?;
     let known = old.and_then(|old| old.restore.as_ref()?.problem.as_ref());
     let is_new = restore.problem.as_ref().is_some_and(|problem| Some(problem) != known);
-    is_new.then(|| ClusterEvent::problem(reason::RESTORE_STALLED, &restore.message))
+    is_new.then(|| ClusterEvent::warning(reason::RESTORE_STALLED, &restore.message))
 }
 
 fn blocking(state: &DesiredState) -> Option<&TransferStatus> {

@@ -3,8 +3,8 @@
 use flin_crds::StandbyPhase::{Following, Loading, Pending, Promoted, Promoting};
 use flin_crds::{Demotion, FlinClusterStatus, Phase, reason};
 
+use super::conditions::ConditionStates;
 use super::conditions::ConditionStatus::{False, True};
-use super::conditions::{ConditionState, ConditionStates};
 use super::event::ClusterEvent;
 use crate::plan::DesiredState;
 
@@ -19,9 +19,9 @@ pub(super) fn phase(of_nodes: Phase, state: &DesiredState) -> Phase {
 }
 
 /// A standby is available, and so ready, if a promotion would work.
-pub(super) fn amend(mut conditions: ConditionStates, state: &DesiredState) -> ConditionStates {
+pub(super) fn amend(conditions: &mut ConditionStates, state: &DesiredState) {
     if conditions.available.status != True {
-        return conditions;
+        return;
     }
 
     if let Some(demotion) = state.demotion {
@@ -29,18 +29,17 @@ pub(super) fn amend(mut conditions: ConditionStates, state: &DesiredState) -> Co
             Demotion::Partial => "some partitions may refuse clients because of spec.demoted",
             Demotion::Complete => "the cluster is demoted, and refuses clients",
         };
-        conditions.available = ConditionState::new(False, reason::DEMOTED, message);
+        conditions.available = False.because(reason::DEMOTED, message);
     }
-    let Some(standby) = &state.standby else { return conditions };
-    let with = |status, reason| ConditionState::new(status, reason, &standby.message);
+    let Some(standby) = &state.standby else { return };
+    let message = &standby.message;
     match standby.phase {
-        Pending => conditions.progressing = with(True, reason::STANDBY_LOADING),
-        Loading => conditions.available = with(False, reason::STANDBY_LOADING),
-        Following => conditions.available.message.clone_from(&standby.message),
-        Promoting => conditions.progressing = with(True, reason::PROMOTING),
+        Pending => conditions.progressing = True.because(reason::STANDBY_LOADING, message),
+        Loading => conditions.available = False.because(reason::STANDBY_LOADING, message),
+        Following => conditions.available.message.clone_from(message),
+        Promoting => conditions.progressing = True.because(reason::PROMOTING, message),
         Promoted => {}
     }
-    conditions
 }
 
 pub(super) fn events(
@@ -50,12 +49,12 @@ pub(super) fn events(
     let (Some(new), mut events) = (&new.standby, Vec::new()) else { return Vec::new() };
     let old = old.and_then(|old| old.standby.clone()).unwrap_or_default();
     if let Some(problem) = new.problem.as_ref().filter(|_| new.problem != old.problem) {
-        events.push(ClusterEvent::problem(reason::STANDBY_STALLED, problem));
+        events.push(ClusterEvent::warning(reason::STANDBY_STALLED, problem));
     }
     let cause = new.reloaded_because.as_ref();
     if let Some(cause) = cause.filter(|_| new.reloaded_because != old.reloaded_because) {
         let message = format!("the standby has begun again with a full backup, after: {cause}");
-        events.push(ClusterEvent::problem(reason::STANDBY_RELOADED, &message));
+        events.push(ClusterEvent::warning(reason::STANDBY_RELOADED, &message));
     }
     if new.phase == Promoted && old.phase != Promoted {
         events.push(ClusterEvent::normal(reason::PROMOTED, new.message.clone()));

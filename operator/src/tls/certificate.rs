@@ -17,19 +17,19 @@ const BACKDATING: Duration = Duration::from_secs(3_600);
 
 /// The names that the nodes, the operator and its Jobs verify, which every certificate must have.
 fn required_names(cluster: &ValidatedCluster) -> [String; 4] {
-    let ValidatedCluster { name, namespace, cluster_domain, .. } = cluster;
+    let ValidatedCluster { name, namespace, .. } = cluster;
     let nodes = names::service_host(&names::headless_service(name), namespace);
-    let qualified = format!("{nodes}.{}", cluster_domain.trim_end_matches('.'));
+    let qualified = cluster.nodes_host();
     [names::service_host(name, namespace), nodes, format!("*.{qualified}"), qualified]
 }
 
 /// The names of the operator's certificate. A wildcard covers the pods.
-#[must_use]
 pub fn host_names(cluster: &ValidatedCluster) -> Vec<String> {
-    let ValidatedCluster { name, namespace, cluster_domain, .. } = cluster;
-    let (nodes, domain) = (names::headless_service(name), cluster_domain.trim_end_matches('.'));
+    let ValidatedCluster { name, namespace, defaults, .. } = cluster;
+    let (nodes, domain) =
+        (names::headless_service(name), defaults.cluster_domain.trim_end_matches('.'));
     let hosts = [name.clone(), format!("*.{nodes}"), nodes, names::metrics(name)];
-    let leader = cluster.service.leader.then(|| names::leader_service(name));
+    let leader = cluster.spec.service.leader.then(|| names::leader_service(name));
     let qualified = hosts.into_iter().chain(leader.clone()).flat_map(|host| {
         let service = names::service_host(&host, namespace);
         [format!("{service}.{domain}"), service, format!("{host}.{namespace}")]

@@ -2,9 +2,11 @@
 
 use flin_crds::{FlinCluster, names};
 use flin_tls::CA_FILE;
-use k8s_openapi::api::core::v1::{EnvVar, PodSpec, ProjectedVolumeSource, Volume, VolumeMount};
+use k8s_openapi::api::core::v1::PodSpec;
 use kube::ResourceExt;
 
+use crate::object_parts::{mount, projected_volume, variable};
+use crate::requests::namespace_of;
 use crate::secrets::projection;
 
 const VOLUME: &str = "credentials";
@@ -15,37 +17,21 @@ const DIRECTORY: &str = "/etc/flin/credentials";
 pub fn connect_pod(pod: &mut PodSpec, cluster: &FlinCluster) {
     let name = cluster.name_any();
     // The Service for clients has no endpoints during a restore.
-    let host = names::service_host(
-        &names::headless_service(&name),
-        &cluster.namespace().unwrap_or_default(),
-    );
+    let host = names::service_host(&names::headless_service(&name), namespace_of(cluster));
     let password = names::SECRET_OPERATOR_PASSWORD;
     let mut sources = vec![projection(&names::internal_secret(&name), &[password], false)];
     let mut variables = vec![
         variable("FLIN_ADDRESS", format!("{host}:{}", names::PORT_GRPC)),
-        variable("FLIN_USER", names::OPERATOR.to_owned()),
+        variable("FLIN_USER", names::OPERATOR),
         variable("FLIN_CLIENT_PASSWORD_FILE", format!("{DIRECTORY}/{password}")),
     ];
     if cluster.status.iter().flat_map(|status| &status.tls).any(|tls| tls.available) {
         sources.push(projection(&names::ca_secret(&name), &[CA_FILE], false));
         variables.push(variable("FLIN_CA_FILE", format!("{DIRECTORY}/{CA_FILE}")));
     }
-    pod.volumes.get_or_insert_default().push(Volume {
-        name: VOLUME.to_owned(),
-        projected: Some(ProjectedVolumeSource { sources: Some(sources), ..Default::default() }),
-        ..Volume::default()
-    });
+    pod.volumes.get_or_insert_default().push(projected_volume(VOLUME, sources, None));
     for container in &mut pod.containers {
         container.env.get_or_insert_default().extend(variables.iter().cloned());
-        container.volume_mounts.get_or_insert_default().push(VolumeMount {
-            name: VOLUME.to_owned(),
-            mount_path: DIRECTORY.to_owned(),
-            read_only: Some(true),
-            ..VolumeMount::default()
-        });
+        container.volume_mounts.get_or_insert_default().push(mount(VOLUME, DIRECTORY, true));
     }
-}
-
-fn variable(name: &str, value: String) -> EnvVar {
-    EnvVar { name: name.to_owned(), value: Some(value), ..EnvVar::default() }
 }

@@ -15,5 +15,5 @@ mod state;
 
 pub use certificate::{given_certificate, host_names};
 pub use client_pod::connect_pod;
-pub use plan::{Input, Waiting, advance, lagging_node};
+pub use plan::{Input, advance, lagging_node};
 pub use state::{InternalSecret, TlsState};

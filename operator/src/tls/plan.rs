@@ -9,6 +9,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use super::certificate::{lifetime_left, valid_from};
 use super::state::{StoredAuthority, TlsState};
 use crate::nodes::LoadedTls;
+use crate::not_ready::NotReady;
 
 const DAY_SECONDS: u64 = 86_400;
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * DAY_SECONDS);
@@ -38,21 +39,12 @@ pub struct Input<'a> {
     pub now: Timestamp,
 }
 
-/// Why TLS is not as the spec says yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Waiting {
-    /// The reason of the condition.
-    pub reason: &'static str,
-    /// Its message.
-    pub message: String,
-}
-
 /// Takes the steps that are possible now. Returns what the next one waits for, if that is not the
 /// nodes.
 ///
 /// # Errors
 /// If a certificate cannot be issued.
-pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<Waiting>, Error> {
+pub fn advance(state: &mut TlsState, input: &Input<'_>) -> Result<Option<NotReady>, Error> {
     let files = state.files();
     let for_clients = match input.desired_ca(state)? {
         Some(ca) => input.advance_certificate(state, ca)?,
@@ -96,7 +88,7 @@ impl Input<'_> {
         &self,
         state: &mut TlsState,
         ca: String,
-    ) -> Result<Option<Waiting>, Error> {
+    ) -> Result<Option<NotReady>, Error> {
         if state.issuer != ca {
             return self.replace_ca(state, ca);
         }
@@ -111,7 +103,7 @@ impl Input<'_> {
         Ok(None)
     }
 
-    fn replace_ca(&self, state: &mut TlsState, ca: String) -> Result<Option<Waiting>, Error> {
+    fn replace_ca(&self, state: &mut TlsState, ca: String) -> Result<Option<NotReady>, Error> {
         if !state.trust_bundle.contains(&ca) {
             state.trust_bundle.push_str(&ca);
             state.trusted_since = self.now;
@@ -134,7 +126,7 @@ impl Input<'_> {
             "a new CA is published, and is used from {}: clients must have read ca.crt again by then",
             use_at.strftime("%Y-%m-%d %H:%M UTC")
         );
-        Ok(Some(Waiting { reason: reason::NEW_CA_PUBLISHED, message }))
+        Ok(Some(NotReady { reason: reason::NEW_CA_PUBLISHED, message }))
     }
 
     fn replace_certificate(&self, state: &mut TlsState) -> Result<(), Error> {
@@ -151,7 +143,7 @@ impl Input<'_> {
         Ok(())
     }
 
-    fn advance_mode(&self, state: &mut TlsState) -> Option<Waiting> {
+    fn advance_mode(&self, state: &mut TlsState) -> Option<NotReady> {
         let desired = self.spec.mode;
         state.mode = match state.mode {
             current if current == desired || !state.has_certificate() => current,
@@ -162,10 +154,7 @@ impl Input<'_> {
             TlsMode::Optional if desired == TlsMode::Required && !self.is_upgrade_final => {
                 let message = "TLS stays optional while the cluster can go back to a version without it: \
                                set spec.upgrade.finalizeVersion";
-                return Some(Waiting {
-                    reason: reason::UPGRADE_NOT_FINAL,
-                    message: message.to_owned(),
-                });
+                return Some(NotReady::new(reason::UPGRADE_NOT_FINAL, message));
             }
             TlsMode::Optional => desired,
         };
@@ -174,7 +163,6 @@ impl Input<'_> {
 }
 
 /// Why the next step must wait for a node that has `loaded` this; `None` if it need not.
-#[must_use]
 pub fn lagging_node(state: &TlsState, loaded: Option<&LoadedTls>) -> Option<&'static str> {
     let is_off = state.mode == TlsMode::Off;
     let Some(loaded) = loaded else {

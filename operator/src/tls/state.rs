@@ -67,7 +67,6 @@ pub struct StoredAuthority {
 
 impl InternalSecret {
     /// Parses the Secret; `None` if the operator has not written it like this.
-    #[must_use]
     pub fn parse(secret: &Secret) -> Option<Self> {
         serde_json::from_str(text(secret, STATE_KEY)?).ok()
     }
@@ -92,13 +91,11 @@ impl InternalSecret {
 
 impl TlsState {
     /// Whether TLS was ever switched on.
-    #[must_use]
     pub fn has_certificate(&self) -> bool {
         !self.certificate.is_empty()
     }
 
     /// Certificate, key and trust bundle of the nodes.
-    #[must_use]
     pub fn pem(&self) -> Pem {
         let (certificate, key) = (self.certificate.clone(), self.key.clone());
         Pem { certificate, key, ca: self.trust_bundle.clone() }

@@ -22,8 +22,6 @@ pub async fn run(operator: &OperatorContext, options: ControllerOptions) {
         failures: Failures::default(),
     });
     let failures = context.failures.clone();
-    options
-        .run_passes(Controller::for_stream(users, all), reconcile, context, failures)
-        .count()
-        .await;
+    let controller = Controller::for_stream(users, all);
+    options.run_passes(controller, reconcile, context, failures).count().await;
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_crds::{Access, FlinUser, condition, reason};
+use flin_crds::{Access, FlinUser, reason};
 use flin_proto::admin::{DeleteUserRequest, PutUserRequest};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -15,14 +15,18 @@ use tracing::debug;
 use super::passwords::Passwords;
 use super::remote::Users;
 use super::{manager, secret};
-use crate::collection::{NotReady, SyncError, has_finalizer, set_finalizer};
+use crate::collection::{SyncError, has_finalizer, set_finalizer};
 use crate::error_chain::error_chain;
 use crate::metrics::Metrics;
-use crate::nodes::NodeError;
-use crate::observe::{ClusterAccess, ClusterEndpoint, find_cluster};
-use crate::reconcile::{Error, Failures, guarded_client, replace_status, run_with_deadline};
+use crate::nodes::{ClusterEndpoint, NodeError};
+use crate::not_ready::NotReady;
+use crate::observe::{ClusterAccess, find_cluster};
+use crate::reconcile::{
+    Error, Failures, Result, guarded_client, replace_status, run_with_deadline,
+};
+use crate::requests::namespace_of;
 use crate::secrets::random_password;
-use crate::status::{ConditionState, ConditionStatus, with_stalled};
+use crate::status::{ConditionState, ConditionStatus};
 
 /// The time until the next pass, which passes a new CA on and ends a rotation.
 const REQUEUE_READY: Duration = Duration::from_secs(30);
@@ -45,44 +49,113 @@ pub struct Context {
 ///
 /// # Errors
 /// [`Error`]; the error policy schedules the next attempt.
-pub async fn reconcile(user: Arc<FlinUser>, context: Arc<Context>) -> Result<Action, Error> {
-    run_with_deadline(&*user, &context.metrics, &context.failures, pass(&user, &context)).await
+pub async fn reconcile(user: Arc<FlinUser>, context: Arc<Context>) -> Result<Action> {
+    run_with_deadline(&*user, &context.metrics, &context.failures, context.pass(&user)).await
 }
 
-async fn pass(user: &FlinUser, context: &Context) -> Result<Action, Error> {
-    if user.metadata.deletion_timestamp.is_some() {
-        return finalize(user, context).await;
+impl Context {
+    async fn pass(&self, user: &FlinUser) -> Result<Action> {
+        if user.metadata.deletion_timestamp.is_some() {
+            return self.finalize(user).await;
+        }
+        let user = set_finalizer(&self.client, user, true).await?;
+        let result = self.sync(&user).await;
+        self.write_status(&user, result).await
     }
-    let user = set_finalizer(&context.client, user, true).await?;
-    let result = sync(&user, context).await;
-    write_status(&user, result, context).await
-}
 
-async fn sync(user: &FlinUser, context: &Context) -> Result<Passwords, SyncError> {
-    let endpoint = find_endpoint(user, context).await?;
-    let result = apply(user, &endpoint, context).await;
-    // The cluster may still have the user of an earlier FlinUser of this name, with that one's password.
-    if let Err(SyncError::NotReady(problem)) = &result
-        && problem.reason != reason::CLUSTER_NOT_AVAILABLE
-        && !was_applied(user)
-    {
-        revoke(user, &endpoint, context).await?;
+    async fn sync(&self, user: &FlinUser) -> Result<Passwords, SyncError> {
+        let endpoint = self.find_endpoint(user).await?;
+        let result = self.apply(user, &endpoint).await;
+        // The cluster may still have the user of an earlier FlinUser of this name, with that one's password.
+        if let Err(SyncError::NotReady(problem)) = &result
+            && problem.reason != reason::CLUSTER_NOT_AVAILABLE
+            && !was_applied(user)
+        {
+            self.revoke(user, &endpoint).await?;
+        }
+        result
     }
-    result
-}
 
-async fn apply(
-    user: &FlinUser,
-    endpoint: &ClusterEndpoint,
-    context: &Context,
-) -> Result<Passwords, SyncError> {
-    let secret = secret::read(&guarded_client(&context.client, user), user).await?;
-    let stored = secret.stored().and_then(|it| secret::passwords(user, it, Timestamp::now()));
-    let (passwords, problem) = next_passwords(user, stored, &context.client).await?;
-    let put = context.users.put(endpoint, put_request(user, &passwords)).await;
-    put.map_err(|error| failed_call(user, &error))?;
-    secret.write(secret::data(user, &passwords, &endpoint.credentials), &context.metrics).await?;
-    problem.map_or(Ok(passwords), |problem| Err(problem.into()))
+    async fn apply(&self, user: &FlinUser, at: &ClusterEndpoint) -> Result<Passwords, SyncError> {
+        let secret = secret::read(&guarded_client(&self.client, user), user).await?;
+        let stored = secret.stored().and_then(|it| secret::passwords(user, it, Timestamp::now()));
+        let (passwords, problem) = next_passwords(user, stored, &self.client).await?;
+        let put = self.users.put(at, put_request(user, &passwords)).await;
+        put.map_err(|error| failed_call(user, &error))?;
+        secret.write(secret::data(user, &passwords, &at.credentials), &self.metrics).await?;
+        problem.map_or(Ok(passwords), |problem| Err(problem.into()))
+    }
+
+    /// Deletes the user from its cluster, and only then lets the resource go.
+    async fn finalize(&self, user: &FlinUser) -> Result<Action> {
+        if !has_finalizer(&user.metadata) {
+            return Ok(Action::await_change());
+        }
+        match self.delete(user).await {
+            // The user is gone or not ours, or the cluster is gone. If its data returns, the user is an orphan.
+            Ok(())
+            | Err(SyncError::NotReady(NotReady {
+                reason: reason::CLUSTER_NOT_FOUND | reason::REFUSED_BY_NODES,
+                ..
+            })) => set_finalizer(&self.client, user, false).await.map(|_| Action::await_change()),
+            Err(error) => self.write_status(user, Err(error)).await,
+        }
+    }
+
+    async fn delete(&self, user: &FlinUser) -> Result<(), SyncError> {
+        let endpoint = self.find_endpoint(user).await?;
+        Ok(self.revoke(user, &endpoint).await?)
+    }
+
+    /// Deletes the user of this name from the cluster, if a FlinUser has created it.
+    async fn revoke(&self, user: &FlinUser, endpoint: &ClusterEndpoint) -> Result<(), NotReady> {
+        let (name, failed) = (user.name_any(), |error| failed_call(user, &error));
+        let listed = self.users.list(endpoint).await.map_err(failed)?;
+        let managed_by = match listed.into_iter().find(|listed| listed.name == name) {
+            Some(listed) if manager::is_operator(&listed) => listed.managed_by,
+            // The node that has answered may not know the user yet.
+            None if was_applied(user) => manager::of(user),
+            _ => return Ok(()),
+        };
+        self.users.delete(endpoint, DeleteUserRequest { name, managed_by }).await.map_err(failed)
+    }
+
+    async fn find_endpoint(&self, user: &FlinUser) -> Result<ClusterEndpoint, SyncError> {
+        let cluster = &user.spec.cluster;
+        match find_cluster(&self.client, namespace_of(user), cluster).await? {
+            ClusterAccess::Available(endpoint) => Ok(endpoint),
+            ClusterAccess::Unavailable { .. } => Err(not_available(cluster).into()),
+            ClusterAccess::NotFound => Err(NotReady::cluster_not_found(cluster).into()),
+        }
+    }
+
+    /// Writes the status if it has changed.
+    async fn write_status(
+        &self,
+        user: &FlinUser,
+        result: Result<Passwords, SyncError>,
+    ) -> Result<Action> {
+        let mut status = user.status.clone().unwrap_or_default();
+        let delay = if result.is_ok() { REQUEUE_READY } else { REQUEUE_NOT_READY };
+        let state = match result {
+            Ok(passwords) => {
+                status.secret_name = Some(secret::name(user));
+                status.password_generation = Some(passwords.generation);
+                status.previous_password_expires_at =
+                    passwords.previous_expires_at(&user.spec.password).map(Time);
+                readiness(user, &passwords)
+            }
+            Err(SyncError::NotReady(not_ready)) => not_ready.into(),
+            Err(SyncError::Failed(error)) => return Err(error),
+        };
+        status.observed_generation = user.metadata.generation;
+        status.conditions =
+            state.as_ready(&status.conditions, status.observed_generation, Timestamp::now());
+        if user.status.as_ref() != Some(&status) {
+            replace_status(&self.client, &self.metrics, user, status).await?;
+        }
+        Ok(Action::requeue(delay))
+    }
 }
 
 /// The passwords that are to be valid, and why the given one cannot be read. The stored one then stays, so that a
@@ -99,7 +172,7 @@ async fn next_passwords(
         passwords.advance(spec, new, now);
         return Ok((passwords, None));
     };
-    let given = secret::given_password(client, &user.namespace().unwrap_or_default(), source).await;
+    let given = secret::given_password(client, namespace_of(user), source).await;
     let (given, problem) = match (given, &stored) {
         (Ok(given), _) => (given, None),
         (Err(SyncError::NotReady(problem)), Some(stored)) if was_applied(user) => {
@@ -115,53 +188,6 @@ async fn next_passwords(
 /// Whether this resource has ever put its user into the cluster, as far as its status knows.
 fn was_applied(user: &FlinUser) -> bool {
     user.status.as_ref().is_some_and(|status| status.secret_name.is_some())
-}
-
-/// Deletes the user from its cluster, and only then lets the resource go.
-async fn finalize(user: &FlinUser, context: &Context) -> Result<Action, Error> {
-    if !has_finalizer(&user.metadata) {
-        return Ok(Action::await_change());
-    }
-    match delete(user, context).await {
-        // The user is gone or not ours, or the cluster is gone. If its data returns, the user is an orphan.
-        Ok(())
-        | Err(SyncError::NotReady(NotReady {
-            reason: reason::CLUSTER_NOT_FOUND | reason::REFUSED_BY_NODES,
-            ..
-        })) => set_finalizer(&context.client, user, false).await.map(|_| Action::await_change()),
-        Err(error) => write_status(user, Err(error), context).await,
-    }
-}
-
-async fn delete(user: &FlinUser, context: &Context) -> Result<(), SyncError> {
-    let endpoint = find_endpoint(user, context).await?;
-    Ok(revoke(user, &endpoint, context).await?)
-}
-
-/// Deletes the user of this name from the cluster, if a FlinUser has created it.
-async fn revoke(
-    user: &FlinUser,
-    endpoint: &ClusterEndpoint,
-    context: &Context,
-) -> Result<(), NotReady> {
-    let (name, failed) = (user.name_any(), |error| failed_call(user, &error));
-    let listed = context.users.list(endpoint).await.map_err(failed)?;
-    let managed_by = match listed.into_iter().find(|listed| listed.name == name) {
-        Some(listed) if manager::is_operator(&listed) => listed.managed_by,
-        // The node that has answered may not know the user yet.
-        None if was_applied(user) => manager::of(user),
-        _ => return Ok(()),
-    };
-    context.users.delete(endpoint, DeleteUserRequest { name, managed_by }).await.map_err(failed)
-}
-
-async fn find_endpoint(user: &FlinUser, context: &Context) -> Result<ClusterEndpoint, SyncError> {
-    let (namespace, cluster) = (user.namespace().unwrap_or_default(), &user.spec.cluster);
-    match find_cluster(&context.client, &namespace, cluster).await? {
-        ClusterAccess::Available(endpoint) => Ok(endpoint),
-        ClusterAccess::Unavailable { .. } => Err(not_available(cluster).into()),
-        ClusterAccess::NotFound => Err(NotReady::cluster_not_found(cluster).into()),
-    }
 }
 
 fn put_request(user: &FlinUser, passwords: &Passwords) -> PutUserRequest {
@@ -202,43 +228,11 @@ fn not_available(cluster: &str) -> NotReady {
     NotReady { reason: reason::CLUSTER_NOT_AVAILABLE, message }
 }
 
-/// Writes the status if it has changed.
-async fn write_status(
-    user: &FlinUser,
-    result: Result<Passwords, SyncError>,
-    context: &Context,
-) -> Result<Action, Error> {
-    let mut status = user.status.clone().unwrap_or_default();
-    let delay = if result.is_ok() { REQUEUE_READY } else { REQUEUE_NOT_READY };
-    let state = match result {
-        Ok(passwords) => {
-            status.secret_name = Some(secret::name(user));
-            status.password_generation = Some(passwords.generation);
-            status.previous_password_expires_at =
-                passwords.previous_expires_at(&user.spec.password).map(Time);
-            readiness(user, &passwords)
-        }
-        Err(SyncError::NotReady(NotReady { reason, message })) => {
-            ConditionState::new(ConditionStatus::False, reason, message)
-        }
-        Err(SyncError::Failed(error)) => return Err(error),
-    };
-    let (generation, now) = (user.metadata.generation, Timestamp::now());
-    status.conditions =
-        with_stalled(vec![state.condition(condition::READY, &status.conditions, generation, now)]);
-    status.observed_generation = generation;
-    if user.status.as_ref() != Some(&status) {
-        replace_status(&context.client, FlinUser { status: Some(status), ..user.clone() }).await?;
-        context.metrics.count_write("FlinUser");
-    }
-    Ok(Action::requeue(delay))
-}
-
 fn readiness(user: &FlinUser, passwords: &Passwords) -> ConditionState {
     if passwords.generation < user.spec.password.generation {
         let message = "the rotation waits until the previous password has expired: wait, or lower \
                        spec.password.graceSeconds";
-        return ConditionState::new(ConditionStatus::False, reason::ROTATION_WAITING, message);
+        return ConditionStatus::False.because(reason::ROTATION_WAITING, message);
     }
-    ConditionState::new(ConditionStatus::True, reason::SETTLED, "it is as its spec says")
+    ConditionStatus::True.because(reason::SETTLED, "it is as its spec says")
 }

@@ -4,44 +4,42 @@ use flin_proto::admin::users_client::UsersClient;
 use flin_proto::admin::{DeleteUserRequest, ListUsersRequest, PutUserRequest, User};
 use tonic::Code;
 
-use crate::nodes::{NodeError, RemoteNodes};
-use crate::observe::ClusterEndpoint;
+use crate::nodes::{ClusterEndpoint, RemoteNodes, Result};
 
 /// The calls to clusters for users. They are idempotent. Tests replace them.
 #[tonic::async_trait]
 pub trait Users: Send + Sync {
     /// Lists the users.
-    async fn list(&self, at: &ClusterEndpoint) -> Result<Vec<User>, NodeError>;
+    async fn list(&self, at: &ClusterEndpoint) -> Result<Vec<User>>;
 
     /// Creates or replaces a user.
-    async fn put(&self, at: &ClusterEndpoint, user: PutUserRequest) -> Result<(), NodeError>;
+    async fn put(&self, at: &ClusterEndpoint, user: PutUserRequest) -> Result<()>;
 
     /// Deletes a user, which closes its connections.
-    async fn delete(&self, at: &ClusterEndpoint, user: DeleteUserRequest) -> Result<(), NodeError>;
+    async fn delete(&self, at: &ClusterEndpoint, user: DeleteUserRequest) -> Result<()>;
 }
 
 #[tonic::async_trait]
 impl Users for RemoteNodes {
-    async fn list(&self, at: &ClusterEndpoint) -> Result<Vec<User>, NodeError> {
+    async fn list(&self, at: &ClusterEndpoint) -> Result<Vec<User>> {
         let connection = at.connect().await?;
         let mut users = UsersClient::new(connection.channel());
-        match users.list_users(connection.request(ListUsersRequest {})).await {
+        match users.list_users(ListUsersRequest {}).await {
             // Nodes of 0.1.0 have no users.
             Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
             response => connection.check("list users", response).map(|listed| listed.users),
         }
     }
 
-    async fn put(&self, at: &ClusterEndpoint, user: PutUserRequest) -> Result<(), NodeError> {
+    async fn put(&self, at: &ClusterEndpoint, user: PutUserRequest) -> Result<()> {
         let connection = at.connect().await?;
         let mut users = UsersClient::new(connection.channel());
-        connection.check("put user", users.put_user(connection.request(user)).await).map(drop)
+        connection.check("put user", users.put_user(user).await).map(drop)
     }
 
-    async fn delete(&self, at: &ClusterEndpoint, user: DeleteUserRequest) -> Result<(), NodeError> {
+    async fn delete(&self, at: &ClusterEndpoint, user: DeleteUserRequest) -> Result<()> {
         let connection = at.connect().await?;
         let mut users = UsersClient::new(connection.channel());
-        let response = users.delete_user(connection.request(user)).await;
-        connection.check("delete user", response).map(drop)
+        connection.check("delete user", users.delete_user(user).await).map(drop)
     }
 }

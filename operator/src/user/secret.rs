@@ -4,16 +4,18 @@
 use flin_crds::{FlinUser, PasswordSecretKey, names, reason};
 use flin_tls::CA_FILE;
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::jiff::Timestamp;
 use kube::core::ObjectMeta;
 use kube::{Client, Resource, ResourceExt};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::passwords::Passwords;
-use crate::collection::{NotReady, SyncError};
+use crate::collection::SyncError;
 use crate::nodes::Credentials;
+use crate::not_ready::NotReady;
+use crate::object_parts::string_map;
 use crate::observe;
+use crate::requests::is_owned_by;
 use crate::secrets::{self, Data, ManagedSecret, text};
 
 const PASSWORD_KEY: &str = "password";
@@ -67,14 +69,12 @@ pub(super) async fn given_password(
 }
 
 fn metadata(user: &FlinUser) -> ObjectMeta {
-    let labels = [
-        (names::LABEL_MANAGED_BY.to_owned(), names::OPERATOR.to_owned()),
-        (names::LABEL_USER.to_owned(), user.name_any()),
-    ];
+    let labels =
+        [(names::LABEL_MANAGED_BY, names::OPERATOR), (names::LABEL_USER, &user.name_any())];
     ObjectMeta {
         name: Some(name(user)),
         namespace: user.namespace(),
-        labels: Some(labels.into()),
+        labels: Some(string_map(labels)),
         owner_references: Some(user.controller_owner_ref(&()).into_iter().collect()),
         ..ObjectMeta::default()
     }
@@ -84,8 +84,7 @@ fn metadata(user: &FlinUser) -> ObjectMeta {
 /// another source.
 pub(super) fn passwords(user: &FlinUser, secret: &Secret, now: Timestamp) -> Option<Passwords> {
     // The Secret of a deleted FlinUser of this name stays until the garbage collector finds it.
-    let is_owner = |owner: &OwnerReference| Some(&owner.uid) == user.metadata.uid.as_ref();
-    if !secret.owner_references().is_empty() && !secret.owner_references().iter().any(is_owner) {
+    if !secret.owner_references().is_empty() && !is_owned_by(secret, user) {
         return None;
     }
     let (password, spec) = (text(secret, PASSWORD_KEY)?, &user.spec.password);

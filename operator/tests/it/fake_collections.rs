@@ -4,8 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use flin_operator::collection::{Collection, Collections, Context, reconcile};
 use flin_operator::metrics::Metrics;
-use flin_operator::nodes::NodeError;
-use flin_operator::observe::ClusterEndpoint;
+use flin_operator::nodes::{ClusterEndpoint, NodeError};
 use flin_operator::reconcile::Failures;
 use kube::runtime::controller::Action;
 use kube::runtime::{reflector, watcher};

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use flin_operator::nodes::{AdminCommand, Credentials, LoadedTls, NodeError, Nodes, Report};
+use flin_operator::nodes::{
+    AdminCommand, ClusterEndpoint, Credentials, LoadedTls, NodeError, Nodes, Report,
+};
 use flin_proto::admin::member::State;
 
 /// Nodes that return a given report.
@@ -43,12 +45,8 @@ impl Nodes for FakeNodes {
         if is_unknown { Err(std::io::Error::other("no such name")) } else { Ok(()) }
     }
 
-    async fn confirm_formed(
-        &self,
-        address: &str,
-        _: &Credentials,
-        cluster_id: &str,
-    ) -> Result<(), NodeError> {
+    async fn confirm_formed(&self, at: &ClusterEndpoint) -> Result<(), NodeError> {
+        let ClusterEndpoint { address, cluster_id, .. } = at;
         if *self.refuse_confirmation.lock().expect("not poisoned") {
             let reason = "refused".to_owned();
             let refused = NodeError::Prepare { address: address.to_owned(), reason };
@@ -61,13 +59,8 @@ impl Nodes for FakeNodes {
         Ok(())
     }
 
-    async fn execute(
-        &self,
-        address: &str,
-        _: &Credentials,
-        cluster_id: &str,
-        command: &AdminCommand,
-    ) -> Result<(), NodeError> {
+    async fn execute(&self, at: &ClusterEndpoint, command: &AdminCommand) -> Result<(), NodeError> {
+        let ClusterEndpoint { address, cluster_id, .. } = at;
         if let Some(message) = self.refuse_orders.lock().expect("not poisoned").clone() {
             let status = Box::new(tonic::Status::failed_precondition(message));
             let refused = NodeError::Call { call: "execute", address: address.to_owned(), status };
@@ -75,7 +68,7 @@ impl Nodes for FakeNodes {
         }
         let mut report = self.report.lock().expect("not poisoned");
         let report = report.as_mut().expect("only nodes that answer are told");
-        assert_eq!(report.cluster_id, cluster_id);
+        assert_eq!(report.cluster_id, *cluster_id);
         self.commands.lock().expect("not poisoned").push(command.clone());
         take_effect(report, command);
         Ok(())

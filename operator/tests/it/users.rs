@@ -4,8 +4,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use flin_operator::nodes::NodeError;
-use flin_operator::observe::ClusterEndpoint;
+use flin_operator::nodes::{ClusterEndpoint, NodeError};
 use flin_operator::user::{Context, Users, delete_orphans, keep_deleting_orphans, reconcile};
 use flin_proto::admin::{DeleteUserRequest, PutUserRequest, User};
 use kube::runtime::{reflector, watcher};

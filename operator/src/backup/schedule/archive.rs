@@ -13,7 +13,8 @@ use crate::backup::deployment::{current_pod, diagnose};
 use crate::backup::output;
 use crate::backup::pod::unique_name;
 use crate::observe::read;
-use crate::reconcile::Error;
+use crate::reconcile::Result;
+use crate::requests::namespace_of;
 
 /// The archive is behind if it has missed three rounds and this time.
 const GRACE_SECONDS: i64 = 120;
@@ -24,12 +25,7 @@ pub(super) enum ArchiveGoal<'a> {
     /// Stay as it is. With its old settings it protects new writes until there is a full backup
     /// with the new ones, which it would otherwise make a second time.
     Keep,
-    Run(ArchiveSettings<'a>),
-}
-
-pub(super) struct ArchiveSettings<'a> {
-    pub(super) archive: LogArchive,
-    pub(super) pod: PodSettings<'a>,
+    Run(LogArchive, PodSettings<'a>),
 }
 
 pub(super) enum ArchiveHealth {
@@ -51,28 +47,27 @@ pub(super) async fn reconcile(
     goal: ArchiveGoal<'_>,
     until: &mut Option<Time>,
     now: Timestamp,
-) -> Result<ArchiveHealth, Error> {
-    let (client, namespace) = (applier.client, schedule.namespace().unwrap_or_default());
+) -> Result<ArchiveHealth> {
+    let (client, namespace) = (applier.client, namespace_of(schedule));
     let name = unique_name(schedule, "-archive");
-    let observed = read::<Deployment>((client, &namespace), name.clone()).await?;
-    let settings = match (goal, &observed) {
-        (ArchiveGoal::Run(settings), _) => settings,
+    let observed = read::<Deployment>((client, namespace), name.clone()).await?;
+    let (archive, settings) = match (goal, &observed) {
+        (ArchiveGoal::Run(archive, settings), _) => (archive, settings),
         (ArchiveGoal::Stop, Some(deployment)) => {
             applier.delete_observed::<Deployment>(&deployment.metadata).await?;
             return Ok(ArchiveHealth::Fine);
         }
         (ArchiveGoal::Stop | ArchiveGoal::Keep, _) => return Ok(ArchiveHealth::Fine),
     };
-    let arguments =
-        vec!["archive".to_owned(), format!("--every={}s", settings.archive.interval_seconds)];
-    let desired = settings.pod.deployment(schedule, &name, arguments)?;
+    let arguments = vec!["archive".to_owned(), format!("--every={}s", archive.interval_seconds)];
+    let desired = settings.deployment(schedule, &name, arguments)?;
     if let Err(error) = applier.apply(&desired, observed.as_ref()).await {
         return Ok(ArchiveHealth::Behind(error.refusal().ok_or(error)?));
     }
 
     // What a pod with other settings has archived cannot be restored with these.
-    let pods = output::pods(client, &namespace, &name).await?;
-    let pod = current_pod(&pods, settings.pod.fingerprint);
+    let pods = output::pods((client, namespace), &name).await?;
+    let pod = current_pod(&pods, settings.fingerprint);
     if let Some(report) = output::last_report::<Report>(client, pod).await {
         // The status stores whole seconds.
         *until = Timestamp::from_second(report.archived_until.0.as_second()).ok().map(Time);
@@ -81,7 +76,7 @@ pub(super) async fn reconcile(
         return Ok(ArchiveHealth::Behind(problem));
     }
 
-    let oldest = now.as_second() - 3 * i64::from(settings.archive.interval_seconds) - GRACE_SECONDS;
+    let oldest = now.as_second() - 3 * i64::from(archive.interval_seconds) - GRACE_SECONDS;
     let is_recent = |time: &Time| time.0.as_second() >= oldest;
     let created = pod.and_then(ResourceExt::creation_timestamp);
     Ok(if until.as_ref().is_some_and(is_recent) {

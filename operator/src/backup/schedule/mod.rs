@@ -14,28 +14,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_crds::{
-    FlinBackup, FlinBackupSchedule, FlinBackupScheduleStatus, FlinBackupSpec, TransferPhase,
-    condition, names, reason,
+    FlinBackup, FlinBackupSchedule, FlinBackupScheduleStatus, FlinBackupSpec, TransferPhase, names,
+    reason,
 };
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::runtime::controller::Action;
-use kube::{Api, Client, ResourceExt};
+use kube::{Client, ResourceExt};
 
 use super::context::Context;
 use super::deployment::deployment;
 use super::fingerprint::{ANNOTATION_FINGERPRINT, fingerprint};
-use super::pod::{PodBuilder, Task, is_owned_by, labels, owned_by};
+use super::pod::{PodBuilder, Task, owned_by};
 use super::{guards, history};
 use crate::apply::{self, Applier};
-use crate::collection::NotReady;
+use crate::not_ready::NotReady;
+use crate::object_parts::string_map;
 use crate::observe;
 use crate::pod_template::PodPatch;
-use crate::reconcile::{Error, guarded_client};
+use crate::reconcile::{Result, guarded_client};
+use crate::requests::{api_of, is_owned_by, namespace_of};
+use crate::status::ConditionState;
 use crate::status::ConditionStatus::{False, True};
-use crate::status::{ConditionState, with_stalled};
-use archive::{ArchiveGoal, ArchiveHealth, ArchiveSettings};
+use archive::{ArchiveGoal, ArchiveHealth};
 use plan::{Occasion, Plan, PlanInput, plan};
 
 const REQUEUE_SECONDS_MIN: i64 = 3;
@@ -62,7 +64,7 @@ impl PodSettings<'_> {
         schedule: &FlinBackupSchedule,
         name: &str,
         arguments: Vec<String>,
-    ) -> Result<Deployment, apply::Error> {
+    ) -> apply::Result<Deployment> {
         let (store, patch) = (&schedule.spec.store, self.patch);
         let task = Task { name, store, arguments, patch, scratch: None };
         deployment(schedule, self.pods, task, self.fingerprint)
@@ -77,7 +79,7 @@ pub async fn reconcile(
     schedule: Arc<FlinBackupSchedule>,
     context: Arc<Context>,
     now: Timestamp,
-) -> Result<Action, Error> {
+) -> Result<Action> {
     let client = &guarded_client(&context.operator.client, &*schedule);
     let applier = Applier { client, ..context.applier() };
     let (backups, copies) = backups(applier.client, &schedule).await?;
@@ -110,7 +112,7 @@ pub async fn reconcile(
     });
     let goal = match (archive, &source, pod) {
         (None, ..) | (_, Err(_), _) => ArchiveGoal::Stop,
-        (Some(archive), _, Some(pod)) => ArchiveGoal::Run(ArchiveSettings { archive, pod }),
+        (Some(archive), _, Some(pod)) => ArchiveGoal::Run(archive, pod),
         _ => ArchiveGoal::Keep,
     };
     let health =
@@ -122,9 +124,8 @@ pub async fn reconcile(
     let last = status.last_backup.as_ref().map(|backup| backup.name.as_str()).filter(|_| watches);
     if watch::reconcile(applier, &schedule, last.zip(pod)).await? {
         (status.last_backup_missing, status.fingerprint) = (true, None);
-        let message =
-            "the last backup is no longer in the store, so another one is made".to_owned();
-        not_ready = Some(NotReady { reason: reason::BACKUP_FAILED, message });
+        let message = "the last backup is no longer in the store, so another one is made";
+        not_ready = Some(NotReady::new(reason::BACKUP_FAILED, message));
     }
 
     let delay = requeue_delay(&schedule, &status, now);
@@ -141,9 +142,8 @@ pub async fn reconcile(
 async fn backups(
     client: &Client,
     schedule: &FlinBackupSchedule,
-) -> Result<(Vec<FlinBackup>, Vec<FlinBackup>), Error> {
-    let api =
-        Api::<FlinBackup>::namespaced(client.clone(), &schedule.namespace().unwrap_or_default());
+) -> Result<(Vec<FlinBackup>, Vec<FlinBackup>)> {
+    let api = api_of::<FlinBackup>(client, &schedule.metadata);
     let selector = format!("{}={}", names::LABEL_BACKUP_SCHEDULE, schedule.name_any());
     let listed = api.list(&ListParams::default().labels(&selector)).await;
     let mut backups = listed
@@ -161,9 +161,9 @@ async fn backups(
 async fn find_source(
     context: &Context,
     schedule: &FlinBackupSchedule,
-) -> Result<Result<Source, String>, Error> {
-    let (namespace, cluster) = (schedule.namespace().unwrap_or_default(), &schedule.spec.cluster);
-    let pods = match context.find_cluster(&namespace, cluster).await? {
+) -> Result<Result<Source, String>> {
+    let (namespace, cluster) = (namespace_of(schedule), &schedule.spec.cluster);
+    let pods = match context.find_cluster(namespace, cluster).await? {
         Ok(pods) => pods,
         Err(problem) => return Ok(Err(problem)),
     };
@@ -203,26 +203,26 @@ fn new_backup(
     if let Some(class) = schedule.labels().get(names::LABEL_OPERATOR_CLASS) {
         backup.labels_mut().insert(names::LABEL_OPERATOR_CLASS.to_owned(), class.clone());
     }
-    backup.annotations_mut().extend(labels([(ANNOTATION_FINGERPRINT, fingerprint)]));
+    backup.annotations_mut().extend(string_map([(ANNOTATION_FINGERPRINT, fingerprint)]));
     let has_count = of_schedule.retention.is_some_and(|retention| retention.count.is_some());
     if occasion == Occasion::Extra && has_count {
-        backup.annotations_mut().extend(labels([(history::ANNOTATION_EXTRA, "true")]));
+        backup.annotations_mut().extend(string_map([(history::ANNOTATION_EXTRA, "true")]));
     }
     backup
 }
 
 /// The condition Ready, and whether it deserves a warning.
 fn readiness(not_ready: Option<NotReady>, archive: ArchiveHealth) -> (ConditionState, bool) {
-    let behind = |message: String| ConditionState::new(False, reason::ARCHIVE_BEHIND, message);
+    let behind = |message: String| False.because(reason::ARCHIVE_BEHIND, message);
     match (not_ready, archive) {
         (Some(NotReady { reason, message }), _) => {
             let is_warning = [reason::BACKUP_FAILED, reason::INVALID_SPEC].contains(&reason);
-            (ConditionState::new(False, reason, message), is_warning)
+            (False.because(reason, message), is_warning)
         }
         (None, ArchiveHealth::Behind(problem)) => (behind(problem), true),
         (None, ArchiveHealth::Starting) => (behind("the archive is starting".to_owned()), false),
         (None, ArchiveHealth::Fine) => {
-            (ConditionState::new(True, reason::SETTLED, "the last backup succeeded"), false)
+            (True.because(reason::SETTLED, "the last backup succeeded"), false)
         }
     }
 }
@@ -234,15 +234,13 @@ async fn report(
     mut status: FlinBackupScheduleStatus,
     (ready, is_warning): (ConditionState, bool),
     now: Timestamp,
-) -> Result<(), Error> {
-    let ready =
-        ready.condition(condition::READY, &status.conditions, status.observed_generation, now);
+) -> Result<()> {
+    let conditions = ready.as_ready(&status.conditions, status.observed_generation, now);
+    let ready = conditions[0].clone();
     let is_new = status.conditions.iter().all(|prior| prior.message != ready.message);
-    status.conditions = with_stalled(vec![ready.clone()]);
+    status.conditions = conditions;
     if schedule.status.as_ref() != Some(&status) {
-        context
-            .write_status(FlinBackupSchedule { status: Some(status), ..schedule.clone() })
-            .await?;
+        context.write_status(schedule, status).await?;
     }
     if is_warning && is_new {
         context.warn(schedule, &ready.reason, &ready.message).await;

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 
 use super::cron;
 use crate::backup::fingerprint::ANNOTATION_FINGERPRINT;
-use crate::collection::NotReady;
+use crate::not_ready::NotReady;
 
 /// The most finished FlinBackups of a schedule. The store keeps what the retention says.
 const HISTORY_MAX: usize = 3;
@@ -71,12 +71,8 @@ pub(super) fn plan<'a>(input: &PlanInput<'a>) -> Plan<'a> {
     let start = input.occasion(&status, is_due).filter(|_| obstacle.is_none() && is_idle);
     let not_ready =
         obstacle.or_else(|| backup_problem(backups, status.fingerprint.is_some(), is_due));
-    Plan {
-        start,
-        obsolete: input.obsolete(),
-        status,
-        not_ready: not_ready.map(|(reason, message)| NotReady { reason, message }),
-    }
+    let not_ready = not_ready.map(|(reason, message)| NotReady { reason, message });
+    Plan { start, obsolete: input.obsolete(), status, not_ready }
 }
 
 impl<'a> PlanInput<'a> {

@@ -3,7 +3,6 @@
 
 use flin_crds::FlinBackupSchedule;
 use k8s_openapi::api::apps::v1::Deployment;
-use kube::ResourceExt;
 use serde::Deserialize;
 use tracing::warn;
 
@@ -12,7 +11,8 @@ use crate::apply::Applier;
 use crate::backup::output;
 use crate::backup::pod::unique_name;
 use crate::observe::read;
-use crate::reconcile::Error;
+use crate::reconcile::Result;
+use crate::requests::namespace_of;
 use crate::version::Version;
 
 /// The first version with `flin backup watch`.
@@ -29,10 +29,10 @@ pub(super) async fn reconcile(
     applier: Applier<'_>,
     schedule: &FlinBackupSchedule,
     goal: Option<(&str, PodSettings<'_>)>,
-) -> Result<bool, Error> {
-    let (client, namespace) = (applier.client, schedule.namespace().unwrap_or_default());
+) -> Result<bool> {
+    let (client, namespace) = (applier.client, namespace_of(schedule));
     let name = unique_name(schedule, "-watch");
-    let observed = read::<Deployment>((client, &namespace), name.clone()).await?;
+    let observed = read::<Deployment>((client, namespace), name.clone()).await?;
     let Some((backup, settings)) = goal.filter(|(_, settings)| can_watch(settings)) else {
         if let Some(deployment) = observed {
             applier.delete_observed::<Deployment>(&deployment.metadata).await?;
@@ -47,7 +47,7 @@ pub(super) async fn reconcile(
         warn!(%name, %refusal, "cannot watch the store");
     }
 
-    let pods = output::pods(client, &namespace, &name).await?;
+    let pods = output::pods((client, namespace), &name).await?;
     let report = output::last_report::<Report>(client, pods.first()).await;
     Ok(report.is_some_and(|report| report.watched == backup && !report.exists))
 }

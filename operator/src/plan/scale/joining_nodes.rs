@@ -3,9 +3,10 @@
 
 use flin_proto::admin::member::State;
 
-use super::{Input, join_names, pod_names};
+use super::{Input, pod_names};
 use crate::nodes::Report;
 use crate::observe::Pod;
+use crate::units::join_names;
 
 /// The names of the nodes that start for the first time, by ordinal.
 pub(super) struct JoiningNodes {
@@ -60,11 +61,10 @@ impl JoiningNodes {
             (false, false) => (&self.all, "be ready"),
             (false, true) => return "waiting for every member to be alive".to_owned(),
         };
-        let names: Vec<_> = names.iter().map(String::as_str).collect();
         let stuck = pods.iter().find_map(|pod| {
             let reason = pod.problem().filter(|_| self.all.contains(&pod.name))?;
             Some(format!("; {} waits: {reason}", pod.name))
         });
-        format!("waiting for {} to {state}{}", join_names(&names), stuck.unwrap_or_default())
+        format!("waiting for {} to {state}{}", join_names(names), stuck.unwrap_or_default())
     }
 }

@@ -2,10 +2,11 @@
 
 use flin_proto::admin::member::State;
 
-use super::{Planner, is_under_way, join_names};
+use super::{Planner, is_under_way};
 use crate::nodes::Report;
 use crate::plan::capacity::{self, Distribution};
 use crate::plan::rejection::Rejection;
+use crate::units::join_names;
 
 /// Why a change cannot start.
 pub(super) enum UnmetPrecondition {
@@ -18,15 +19,11 @@ pub(super) enum UnmetPrecondition {
 impl Planner<'_> {
     /// Checks what every change needs. More nodes need nothing else: they may have to make up for a lost one.
     pub(super) fn check_can_begin(&self) -> Result<(), UnmetPrecondition> {
-        let change = self.requested_change();
         if let Some(rollout) = self.input.rollout.filter(|_| !is_under_way(self.input.prior)) {
-            return Err(UnmetPrecondition::Wait(format!(
-                "{change}: waiting for the rollout: {rollout}"
-            )));
+            return Err(self.waiting_for(&format!("the rollout: {rollout}")));
         }
         if !self.report.meta_led {
-            let message = format!("{change}: waiting for the meta group to have a leader");
-            return Err(UnmetPrecondition::Wait(message));
+            return Err(self.waiting_for("the meta group to have a leader"));
         }
         Ok(())
     }
@@ -34,7 +31,6 @@ impl Planner<'_> {
     /// Checks that as well, and that no remaining node is missing.
     fn check_is_healthy(&self) -> Result<(), UnmetPrecondition> {
         self.check_can_begin()?;
-        let change = self.requested_change();
         let is_ready = |name: &str| self.input.pods.iter().any(|pod| pod.name == name && pod.ready);
         let missing: Vec<&str> = self
             .remaining_members()
@@ -42,9 +38,8 @@ impl Planner<'_> {
             .map(|member| member.name.as_str())
             .collect();
         if !missing.is_empty() {
-            let message =
-                format!("{change}: waiting for {}, which must be ready", join_names(&missing));
-            return Err(UnmetPrecondition::Wait(message));
+            let missing = join_names(&missing);
+            return Err(self.waiting_for(&format!("{missing}, which must be ready")));
         }
         Ok(())
     }
@@ -53,10 +48,9 @@ impl Planner<'_> {
         self.check_is_healthy()?;
         let Report { leaderless, under_replicated, partitions, .. } = *self.report;
         if leaderless > 0 || under_replicated > 0 {
-            return Err(UnmetPrecondition::Wait(format!(
-                "{}: waiting for every partition to have a leader and all replicas ({leaderless} of \
-                 {partitions} without a leader, {under_replicated} without all replicas)",
-                self.requested_change()
+            return Err(self.waiting_for(&format!(
+                "every partition to have a leader and all replicas ({leaderless} of \
+                 {partitions} without a leader, {under_replicated} without all replicas)"
             )));
         }
         self.check_capacity()
@@ -68,7 +62,7 @@ impl Planner<'_> {
             (self.report.replication_factor, self.input.replication_factor);
         let nodes =
             self.remaining_members().filter(|member| member.state() == State::Serving).count();
-        if usize::try_from(replication_factor).unwrap_or(usize::MAX) > nodes {
+        if replication_factor as usize > nodes {
             return Err(UnmetPrecondition::Wait(format!(
                 "spec.replicationFactor is {replication_factor} and each partition has {current} replicas: waiting for \
                  {replication_factor} nodes to put them on, there are {nodes}"
@@ -82,26 +76,20 @@ impl Planner<'_> {
         let (replicas, replication_factor) =
             (self.input.spec_replicas, self.input.replication_factor);
         let distribution = Distribution { replication_factor, ..Distribution::of(self.report) };
-        capacity::check(self.report, &remaining, distribution).map_err(|shortage| {
-            UnmetPrecondition::Reject(Rejection::Capacity {
-                replicas,
-                replication_factor,
-                shortage,
-            })
-        })
+        let rejection = |shortage| Rejection::Capacity { replicas, replication_factor, shortage };
+        let checked = capacity::check(self.report, &remaining, distribution);
+        checked.map_err(|shortage| UnmetPrecondition::Reject(rejection(shortage)))
     }
 
-    /// The difference between spec and cluster, for messages.
-    fn requested_change(&self) -> String {
+    /// A wait whose message begins with the difference between spec and cluster.
+    fn waiting_for(&self, what: &str) -> UnmetPrecondition {
         let (spec_replicas, current) = (self.input.spec_replicas, self.current());
-        if spec_replicas == current {
-            let replication_factor = self.input.replication_factor;
-            let current = self.report.replication_factor;
-            format!(
-                "spec.replicationFactor is {replication_factor} and each partition has {current} replicas"
-            )
+        let change = if spec_replicas == current {
+            let (wanted, current) = (self.input.replication_factor, self.report.replication_factor);
+            format!("spec.replicationFactor is {wanted} and each partition has {current} replicas")
         } else {
             format!("spec.replicas is {spec_replicas} and there are {current} nodes")
-        }
+        };
+        UnmetPrecondition::Wait(format!("{change}: waiting for {what}"))
     }
 }

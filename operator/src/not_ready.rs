@@ -1,0 +1,17 @@
+//! What keeps a resource from being as its spec says.
+
+/// Why a resource is not ready: reason and message of its condition.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}: {message}")]
+pub struct NotReady {
+    /// The reason, in CamelCase.
+    pub reason: &'static str,
+    /// The message, which says what to do.
+    pub message: String,
+}
+
+impl NotReady {
+    pub(crate) fn new(reason: &'static str, message: impl Into<String>) -> Self {
+        Self { reason, message: message.into() }
+    }
+}
