@@ -86,7 +86,7 @@ pub type Result<T, E = LogError> = std::result::Result<T, E>;
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum LogError {
     /// The entry at `index` was compacted, and `first` is the first one still there; the reader needs a snapshot.
-    #[error("index {index} of group {group} is compacted, the log begins after {first}")]
+    #[error("index {index} of group {group} is compacted, the log begins at {first}")]
     Compacted { group: GroupId, index: LogIndex, first: LogIndex },
     /// The entry at `index` is beyond the `last` one.
     #[error("index {index} of group {group} is beyond the end of the log, {last}")]

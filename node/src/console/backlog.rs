@@ -50,8 +50,10 @@ async fn of_group(
     let topics = call.console.reader.keyspace()?.topics();
     let backlog: u64 = match topics.groups(&topic, Some(group.into())).await {
         Err(OperationError::Refused(Refusal::NoGroup)) => {
-            let found =
-                topics.describe(&topic).await?.ok_or(ApiError::invalid(Refusal::NoTopic))?;
+            let found = topics
+                .describe(&topic)
+                .await?
+                .ok_or_else(|| ApiError::invalid(Refusal::NoTopic))?;
             found.shards.iter().map(|(_, shard)| shard.entries).sum()
         }
         groups => groups?.iter().flat_map(|group| &group.lags).sum(),

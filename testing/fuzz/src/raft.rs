@@ -150,7 +150,7 @@ impl RaftMessage {
 }
 
 /// The data of a configuration change entry: raft-rs's `ConfChangeV2` with the envelope of
-/// `crates/replica/src/change.rs`.
+/// `crates/replica/src/conf_change.rs`.
 pub fn configuration_change(transition: u64, changes: &[(u64, u64)], envelope: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     number(&mut out, 1, transition);

@@ -16,24 +16,40 @@ pub(super) const QUEUES_MAX: usize = 64;
 const MARKS: [(&str, Kind); 2] = [("meta", Kind::Hash), ("id", Kind::String)];
 
 /// The keys with jobs, each with its place among the ready, leased, delayed and dead ones.
-const STATES: [(&str, Counter, usize); 7] = [
-    ("wait", LIST, 0),
-    ("paused", LIST, 0),
-    ("prioritized", SORTED_SET, 0),
-    ("active", LIST, 1),
-    ("delayed", SORTED_SET, 2),
-    ("waiting-children", SORTED_SET, 2),
-    ("failed", SORTED_SET, 3),
+const STATES: [(&str, Holder, usize); 7] = [
+    ("wait", Holder::List, 0),
+    ("paused", Holder::List, 0),
+    ("prioritized", Holder::SortedSet, 0),
+    ("active", Holder::List, 1),
+    ("delayed", Holder::SortedSet, 2),
+    ("waiting-children", Holder::SortedSet, 2),
+    ("failed", Holder::SortedSet, 3),
 ];
 
-/// How the jobs in a key are counted: the command whose rights that needs, and the read.
-type Counter = (&'static str, fn(Bytes) -> Read);
+/// The type of a key with jobs.
+#[derive(Clone, Copy)]
+enum Holder {
+    List,
+    SortedSet,
+}
 
-const LIST: Counter = ("llen", |key| Read::List { key, read: ListRead::Length });
-const SORTED_SET: Counter = ("zcard", |key| Read::SortedSet {
-    key,
-    read: SortedSetRead::Count { range: SortedRange::ALL },
-});
+impl Holder {
+    fn command(self) -> &'static str {
+        match self {
+            Holder::List => "llen",
+            Holder::SortedSet => "zcard",
+        }
+    }
+
+    fn count(self, key: Bytes) -> Read {
+        match self {
+            Holder::List => Read::List { key, read: ListRead::Length },
+            Holder::SortedSet => {
+                Read::SortedSet { key, read: SortedSetRead::Count { range: SortedRange::ALL } }
+            }
+        }
+    }
+}
 
 /// The prefix of the queue, such as `bull:mails`, if the stream has the name of a queue's events.
 pub(super) fn prefix_of(stream: &Bytes) -> Option<Bytes> {
@@ -47,21 +63,22 @@ fn key_of(prefix: &[u8], part: &str) -> Bytes {
 /// The ready, leased, delayed and dead jobs; `None` if the prefix is not that of a queue.
 pub(super) async fn count(reader: &Reader, prefix: &[u8]) -> ReadResult<Option<[u64; 4]>> {
     for (part, kind) in MARKS {
-        if reader.read(Read::Type { key: key_of(prefix, part) }).await? != Reply::Type(Some(kind)) {
+        let key = key_of(prefix, part);
+        if reader.read(Read::Type { key: key.clone() }).await? != Reply::Type(Some(kind)) {
             return Ok(None);
         }
     }
 
     let mut counts = [0; 4];
-    for (part, (_, count), place) in STATES {
-        counts[place] += number(&reader.read(count(key_of(prefix, part))).await?)?;
+    for (part, holder, place) in STATES {
+        let key = key_of(prefix, part);
+        counts[place] += number(&reader.read(holder.count(key.clone())).await?)?;
     }
     Ok(Some(counts))
 }
 
 /// Whether `login` may count every key that [`count`] does.
 pub(super) fn may_count(login: &Login, prefix: &[u8]) -> bool {
-    let allows =
-        |command: &'static str, part| login.allows(&[command.into(), key_of(prefix, part)]);
-    STATES.into_iter().all(|(part, (command, _), _)| allows(command, part))
+    let request = |part, holder: Holder| [holder.command().into(), key_of(prefix, part)];
+    STATES.into_iter().all(|(part, holder, _)| login.allows(&request(part, holder)))
 }

@@ -97,9 +97,7 @@ pub(crate) fn load(
     thread::scope(|scope| {
         let start_worker = |_| {
             let (sender, batches) = sync_channel(1);
-            let worker =
-                Worker { client: Client::lazy(target), monitor, on_omitted, omitted: None };
-            let worker = scope.spawn(move || worker.run(batches));
+            let worker = scope.spawn(move || Worker::new(target, monitor, on_omitted).run(batches));
             (Batcher { sender, pieces: Vec::new(), requests: 0, bytes: 0 }, worker)
         };
         let (batchers, workers): (_, Vec<_>) = (0..CONNECTIONS).map(start_worker).unzip();

@@ -7,18 +7,27 @@ use flin_resp::Value;
 
 use super::piece::Piece;
 use crate::client::{Client, concerns_key, retry, transient_error};
+use crate::endpoint::Endpoint;
 use crate::error::Result;
 use crate::monitor::Monitor;
 
 pub(super) struct Worker<'a> {
-    pub(super) client: Client,
-    pub(super) monitor: &'a Monitor,
-    pub(super) on_omitted: &'a (dyn Fn(&Key) + Sync),
+    client: Client,
+    monitor: &'a Monitor,
+    on_omitted: &'a (dyn Fn(&Key) + Sync),
     /// The key whose further pieces are dropped.
-    pub(super) omitted: Option<Key>,
+    omitted: Option<Key>,
 }
 
-impl Worker<'_> {
+impl<'a> Worker<'a> {
+    pub(super) fn new(
+        target: &Endpoint,
+        monitor: &'a Monitor,
+        on_omitted: &'a (dyn Fn(&Key) + Sync),
+    ) -> Self {
+        Self { client: Client::lazy(target), monitor, on_omitted, omitted: None }
+    }
+
     pub(super) fn run(mut self, batches: Receiver<Vec<Piece>>) -> Result {
         for mut pieces in batches {
             pieces.retain(|piece| self.omitted.as_ref() != Some(&piece.key));

@@ -131,7 +131,7 @@ fn strings_first(keys: &mut [Description]) {
     keys.sort_by_key(|key| key.kind != "string");
 }
 
-/// The elements of a key, if it can be read whole; none if it does not exist.
+/// The elements of a key, if it can be read whole; empty if it does not exist.
 type Whole = Option<Vec<Element>>;
 
 struct KeyReader<'a> {
