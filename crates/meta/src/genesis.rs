@@ -52,6 +52,7 @@ pub struct GenesisMember {
 
 /// Which rule a genesis breaks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum BadGenesis {
     /// The number of partitions.
     #[error("partitions must be from 1 to {PARTITIONS_MAX}, not {0}")]
@@ -61,12 +62,7 @@ pub enum BadGenesis {
     ReplicationFactor(u8),
     /// Fewer members than replicas.
     #[error("replicationFactor {replication_factor} needs as many members, there are {members}")]
-    TooFewMembers {
-        /// What was asked for.
-        replication_factor: u8,
-        /// What there is.
-        members: usize,
-    },
+    TooFewMembers { replication_factor: u8, members: usize },
     /// Too many members.
     #[error("at most {MEMBERS_MAX} members, not {0}")]
     TooManyMembers(usize),
@@ -78,23 +74,13 @@ pub enum BadGenesis {
     NameTwice(String),
     /// The id zero, or the last one, after which none could follow.
     #[error("`{name}` cannot have node id {node_id}")]
-    NodeId {
-        /// Whose id.
-        name: String,
-        /// The id.
-        node_id: NodeId,
-    },
+    NodeId { name: String, node_id: NodeId },
     /// Two members of one id.
     #[error("two members have node id {0}")]
     NodeIdTwice(NodeId),
     /// An address is not `host:port`.
     #[error("`{address}` of `{name}` is not an address, `host:port`")]
-    Address {
-        /// Whose address.
-        name: String,
-        /// The address.
-        address: String,
-    },
+    Address { name: String, address: String },
     /// Two members of one address.
     #[error("two members have the address `{0}`")]
     AddressTwice(String),
@@ -190,9 +176,8 @@ impl GenesisMember {
 
 /// Whether `address` is `host:port`, with a host that is not empty and a port that is not zero.
 pub(super) fn is_address(address: &str) -> bool {
-    address.rsplit_once(':').is_some_and(|(host, port)| {
-        !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0)
-    })
+    let Some((host, port)) = address.rsplit_once(':') else { return false };
+    !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0)
 }
 
 /// Checks the names, ids and addresses of members, which must be unique.

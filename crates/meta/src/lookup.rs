@@ -1,12 +1,12 @@
 //! Lookups in the cluster's state: groups, replicas and members.
 
 use std::collections::BTreeSet;
-use std::{iter, ops};
+use std::iter;
 
 use flin_mutant::{Bug, is_active};
 
 use crate::groups::{FIRST_LATER_GROUP, Group, NO_GROUP, Origin};
-use crate::{ClusterState, Handover, MemberState, Placement, Position};
+use crate::{ClusterState, Handover, Job, MemberState, Placement, Position};
 use flin_storage::ids::{FeatureLevel, GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
 use flin_storage::membership::Configuration;
 
@@ -166,10 +166,7 @@ impl ClusterState {
             Some(Origin::Created { replicas, partitions }) => (replicas.clone(), partitions),
             Some(Origin::Genesis) | None => match self.begun_anew.get(&group) {
                 Some(alone) => ([*alone].into(), self.partitions_of(group)),
-                None => (
-                    self.genesis_replicas(group).map(ReplicaId).collect(),
-                    self.partitions_of(group),
-                ),
+                None => (self.genesis_replicas(group), self.partitions_of(group)),
             },
         };
         let there: BTreeSet<_> = self.replicas_of(group).iter().map(|p| p.replica).collect();
@@ -180,11 +177,11 @@ impl ClusterState {
     }
 
     /// The ids of the replicas of `group` in the genesis, which gives equally many to each group, in order.
-    fn genesis_replicas(&self, group: GroupId) -> ops::Range<u64> {
+    fn genesis_replicas(&self, group: GroupId) -> BTreeSet<ReplicaId> {
         let minted = self.first_later_replica.0.saturating_sub(1);
         let each = minted / (u64::from(self.partitions) + 1);
         let first = 1 + u64::from(group.0) * each;
-        first..first + each
+        (first..first + each).map(ReplicaId).collect()
     }
 
     /// The member that joined with `nonce`.
@@ -198,6 +195,11 @@ impl ClusterState {
         self.members.get(&node).is_some_and(|member| member.state == MemberState::Serving)
     }
 
+    /// The serving members, in order.
+    pub(super) fn serving(&self) -> impl Iterator<Item = NodeId> {
+        self.members.keys().copied().filter(|node| self.serves(*node))
+    }
+
     /// The node of a replica in the placement or the running job of its group.
     pub fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
         self.named(group).find(|placement| placement.replica == replica).map(|p| p.node)
@@ -205,7 +207,7 @@ impl ClusterState {
 
     /// Whether the placement or the running job of the group contains the replica.
     pub fn names_replica(&self, group: GroupId, replica: ReplicaId) -> bool {
-        self.named(group).any(|placement| placement.replica == replica)
+        self.node_of(group, replica).is_some()
     }
 
     /// How many replicas of partitions a node holds, gets or loses. A replica of the meta group, or of a group without
@@ -236,6 +238,12 @@ impl ClusterState {
         let gone = |placement: &&Placement| self.is_gone(placement.node);
         let replicas = self.replicas_of(group);
         replicas.iter().filter(gone).count() * 2 < replicas.len()
+    }
+
+    /// The jobs that count against the limits. Those of groups without a majority may never end, and must not prevent the repair of
+    /// others.
+    pub(super) fn running_jobs(&self) -> impl Iterator<Item = &Job> {
+        self.jobs.iter().filter(|(group, _)| self.can_decide(**group)).map(|(_, job)| job)
     }
 
     /// Whether `node` is lost, replaced or removed.

@@ -71,8 +71,7 @@ fn judge_group(
         seen.iter().filter(|one| !one.state.configuration.nodes.is_empty()).collect();
     let newest = seen.iter().max_by_key(|one| (one.state.applied_term, one.state.applied));
     let Some(newest) = newest else {
-        let is_lost = |node: NodeId| lost.contains(&node);
-        let all_lost = state.replicas_of(group).iter().all(|placed| is_lost(placed.node));
+        let all_lost = state.nodes_of(group).is_subset(lost);
         return if all_lost { Verdict::Empty } else { Verdict::Keeps };
     };
     let left: BTreeSet<ReplicaId> = seen.iter().map(|one| one.replica).collect();

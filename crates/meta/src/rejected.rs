@@ -7,6 +7,7 @@ use flin_storage::ids::{ClusterId, FeatureLevel, GroupId, NodeId, PartitionId, R
 
 /// Why a change did nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum Rejected {
     /// There is no cluster yet.
     #[error("the cluster is not begun")]
@@ -22,12 +23,7 @@ pub enum Rejected {
     BadGenesis(#[from] BadGenesis),
     /// Another cluster was meant.
     #[error("this is cluster {actual}, not {expected}")]
-    OtherCluster {
-        /// Which was meant.
-        expected: ClusterId,
-        /// Which this is.
-        actual: ClusterId,
-    },
+    OtherCluster { expected: ClusterId, actual: ClusterId },
     /// There is no such member.
     #[error("node {0} is no member")]
     UnknownMember(NodeId),
@@ -36,12 +32,7 @@ pub enum Rejected {
     BadAddress(String),
     /// A member that serves is reached there already.
     #[error("`{address}` is the address of node {node} already: each node needs its own")]
-    AddressTaken {
-        /// The address.
-        address: String,
-        /// Whose it is.
-        node: NodeId,
-    },
+    AddressTaken { address: String, node: NodeId },
     /// A name is empty, too long, or would not show well in a line of text.
     #[error("`{0}` is no name: from 1 to 253 characters, without spaces or control characters")]
     BadName(String),
@@ -82,12 +73,7 @@ pub enum Rejected {
     NotServing(NodeId),
     /// The plan was made from another state.
     #[error("planned for revision {based_on}, the cluster is at {actual}: plan anew")]
-    Stale {
-        /// What it was planned for.
-        based_on: u64,
-        /// What is in force.
-        actual: u64,
-    },
+    Stale { based_on: u64, actual: u64 },
     /// Nothing new is to be moved.
     #[error("moves are paused")]
     Paused,
@@ -110,43 +96,21 @@ pub enum Rejected {
     EmptyMove(GroupId),
     /// The node to get a replica has one.
     #[error("node {node} holds a replica of group {group} already")]
-    HeldAlready {
-        /// The group.
-        group: GroupId,
-        /// The node.
-        node: NodeId,
-    },
+    HeldAlready { group: GroupId, node: NodeId },
     /// The replica is none of the group's.
     #[error("group {group} has no replica {replica}")]
-    UnknownReplica {
-        /// The group.
-        group: GroupId,
-        /// The replica.
-        replica: ReplicaId,
-    },
+    UnknownReplica { group: GroupId, replica: ReplicaId },
     /// The move would lead away from the replication factor.
     #[error(
         "group {group} would have {replicas} replicas, replicationFactor is {replication_factor}"
     )]
-    ReplicaCount {
-        /// The group.
-        group: GroupId,
-        /// How many it would have.
-        replicas: usize,
-        /// How many it is to have.
-        replication_factor: u8,
-    },
+    ReplicaCount { group: GroupId, replicas: usize, replication_factor: u8 },
     /// A group that is to begin anew has a replica on a node that is not gone.
     #[error(
         "node {node} holds a replica of group {group}: it must not begin anew. If that replica has discarded its data \
          for a snapshot, stop the node and name it as lost too"
     )]
-    StillHeld {
-        /// The group.
-        group: GroupId,
-        /// Who holds it.
-        node: NodeId,
-    },
+    StillHeld { group: GroupId, node: NodeId },
     /// Not a number of replicas that a group can have.
     #[error("replicationFactor must be 1, 3 or 5, not {0}")]
     BadReplicationFactor(u8),
@@ -158,20 +122,10 @@ pub enum Rejected {
         "the cluster uses feature level {needed}, and the node knows {known}: start it with Flin {} or later",
         needed.version().unwrap_or("of a newer version")
     )]
-    TooOld {
-        /// The newest level that the node knows.
-        known: FeatureLevel,
-        /// That of the cluster.
-        needed: FeatureLevel,
-    },
+    TooOld { known: FeatureLevel, needed: FeatureLevel },
     /// A member has not marked its data directory with the new feature level.
     #[error("node {node} is not prepared for feature level {level}: try again")]
-    NotPrepared {
-        /// The member.
-        node: NodeId,
-        /// The level.
-        level: FeatureLevel,
-    },
+    NotPrepared { node: NodeId, level: FeatureLevel },
     /// The user is not what the change was made for.
     #[error("the user was changed at the same time: try again")]
     UserChanged,
@@ -182,12 +136,7 @@ pub enum Rejected {
     #[error(
         "this needs feature level {needed}, the cluster uses {actual}: finalize the upgrade first"
     )]
-    LevelTooLow {
-        /// The level of the change.
-        needed: FeatureLevel,
-        /// That of the cluster.
-        actual: FeatureLevel,
-    },
+    LevelTooLow { needed: FeatureLevel, actual: FeatureLevel },
     /// The group takes part in a hand-over, or was named twice.
     #[error("group {0} is being split or merged: wait until that has ended")]
     GroupHandsOver(GroupId),
@@ -196,23 +145,13 @@ pub enum Rejected {
     EmptyHandover(GroupId),
     /// The source of a hand-over lacks one of its partitions.
     #[error("group {group} does not own partition {partition}")]
-    NotOwner {
-        /// The source.
-        group: GroupId,
-        /// The partition.
-        partition: PartitionId,
-    },
+    NotOwner { group: GroupId, partition: PartitionId },
     /// A split would give all partitions to the new group.
     #[error("a split of group {0} must leave it a partition")]
     SplitTakesAll(GroupId),
     /// A hand-over copies no rows, so it needs both groups on the same nodes.
     #[error("groups {group} and {target} are on different nodes: move their replicas first")]
-    DifferentNodes {
-        /// The source.
-        group: GroupId,
-        /// The target.
-        target: GroupId,
-    },
+    DifferentNodes { group: GroupId, target: GroupId },
     /// Ids of groups are never reused, and none is left.
     #[error("the ids for new groups are used up: restore a backup into a new cluster")]
     NoGroupIds,
@@ -221,10 +160,5 @@ pub enum Rejected {
         "raftGroups must be from 1 to the {partitions} partitions, not {count}: choose such a number, or unset \
          it so that it follows the nodes"
     )]
-    BadRaftGroups {
-        /// What was asked for.
-        count: u16,
-        /// How many partitions the cluster has.
-        partitions: u16,
-    },
+    BadRaftGroups { count: u16, partitions: u16 },
 }

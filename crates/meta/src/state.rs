@@ -267,9 +267,8 @@ impl ClusterState {
     /// Those of the reader, and a state that this build cannot read.
     pub fn load(reader: &dyn Reader) -> flin_storage::engine::Result<Option<ClusterState>> {
         let Some(bytes) = reader.get(&ClusterState::key())? else { return Ok(None) };
-        let state = ClusterState::from_json(&bytes)
-            .map_err(|error| EngineError::new("read the cluster's state", error))?;
-        Ok(Some(state))
+        let unreadable = |error| EngineError::new("read the cluster's state", error);
+        ClusterState::from_json(&bytes).map(Some).map_err(unreadable)
     }
 
     /// The replicas of a group, to change them; `None` for a group that does not exist.

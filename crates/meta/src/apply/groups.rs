@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use crate::apply::Result;
 use crate::balance::first_layout;
 use crate::{ClusterState, Placement, Rejected};
 use flin_storage::ids::{GroupId, NodeId, PartitionId, ReplicaId};
 
 /// Checks that `count` more groups can be created.
-pub(super) fn check_ids(cluster: &ClusterState, count: usize) -> Result<(), Rejected> {
+pub(super) fn check_ids(cluster: &ClusterState, count: usize) -> Result<()> {
     if count > cluster.group_ids_left() { Err(Rejected::NoGroupIds) } else { Ok(()) }
 }
 
@@ -19,14 +20,16 @@ pub(super) fn create(
 ) -> GroupId {
     let group = cluster.next_group_id;
     cluster.next_group_id = GroupId(group.0 + 1);
-    let place = |node: &NodeId| {
-        let replica = cluster.next_replica_id;
-        cluster.next_replica_id = ReplicaId(replica.0 + 1);
-        Placement { replica, node: *node }
-    };
-    let replicas = nodes.iter().map(place).collect();
+    let replicas = nodes.iter().map(|node| place_replica(cluster, *node)).collect();
     cluster.placement.create(group, replicas, partitions);
     group
+}
+
+/// A replica on `node` with the next id.
+pub(super) fn place_replica(cluster: &mut ClusterState, node: NodeId) -> Placement {
+    let replica = cluster.next_replica_id;
+    cluster.next_replica_id = ReplicaId(replica.0 + 1);
+    Placement { replica, node }
 }
 
 /// Dissolves a group if it owns no partition.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::apply::moves::{check_idle, check_revision};
-use crate::apply::{Effect, groups};
+use crate::apply::{Effect, Result, groups};
 use crate::groups::Origin;
 use crate::{ClusterState, Handover, PlannedHandover, Rejected};
 use flin_storage::ids::HandoverId;
@@ -12,7 +12,7 @@ pub(super) fn start(
     cluster: &mut ClusterState,
     based_on: u64,
     handovers: &[PlannedHandover],
-) -> Result<Effect, Rejected> {
+) -> Result {
     check_revision(cluster, based_on)?;
     if handovers.is_empty() {
         return Ok(Effect::Nothing);
@@ -37,7 +37,7 @@ pub(super) fn start(
     Ok(Effect::Changed)
 }
 
-fn check_handover(cluster: &ClusterState, wanted: &PlannedHandover) -> Result<(), Rejected> {
+fn check_handover(cluster: &ClusterState, wanted: &PlannedHandover) -> Result<()> {
     let group = wanted.source;
     let owned = cluster.partitions_of(group);
     if wanted.partitions.is_empty() {

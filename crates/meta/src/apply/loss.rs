@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::apply::{Effect, groups, handovers, set};
-use crate::{ClusterState, MemberState, Placement, Rejected};
-use flin_storage::ids::{FeatureLevel, GroupId, NodeId, ReplicaId};
+use crate::apply::{Effect, Result, groups, handovers, members, set};
+use crate::{ClusterState, MemberState, Rejected};
+use flin_storage::ids::{FeatureLevel, GroupId, NodeId};
 
 /// Groups with a surviving replica do not change here: their leaders report the voters, and the balancer adds missing
 /// replicas.
@@ -12,16 +12,11 @@ pub(super) fn accept(
     cluster: &mut ClusterState,
     gone: &BTreeSet<NodeId>,
     empty: &BTreeMap<GroupId, NodeId>,
-) -> Result<Effect, Rejected> {
-    if let Some(stranger) = gone.iter().find(|node| !cluster.members.contains_key(node)) {
-        return Err(Rejected::UnknownMember(*stranger));
-    }
+) -> Result {
+    members::check_known(cluster, gone)?;
     // A repeated change names groups that the first one has dissolved.
-    let empty: Vec<_> = empty
-        .iter()
-        .map(|(group, node)| (*group, *node))
-        .filter(|(group, _)| !cluster.is_dissolved(*group))
-        .collect();
+    let mut empty = empty.clone();
+    empty.retain(|group, _| !cluster.is_dissolved(*group));
     for (group, node) in &empty {
         check_empty(cluster, *group, gone)?;
         if gone.contains(node) || !cluster.serves(*node) {
@@ -64,23 +59,18 @@ fn begin_under_new_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) 
 }
 
 fn begin_under_same_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) {
-    let replica = cluster.next_replica_id;
-    cluster.next_replica_id = ReplicaId(replica.0 + 1);
+    let placed = groups::place_replica(cluster, node);
     cluster.jobs.remove(&group);
-    cluster.begun_anew.insert(group, replica);
+    cluster.begun_anew.insert(group, placed.replica);
     // The new log begins with small positions again.
     cluster.known.remove(&group);
     if let Some(replicas) = cluster.replicas_mut(group) {
-        *replicas = vec![Placement { replica, node }];
+        *replicas = vec![placed];
     }
 }
 
 /// Checks that a group exists and has no surviving replica.
-fn check_empty(
-    cluster: &ClusterState,
-    group: GroupId,
-    gone: &BTreeSet<NodeId>,
-) -> Result<(), Rejected> {
+fn check_empty(cluster: &ClusterState, group: GroupId, gone: &BTreeSet<NodeId>) -> Result<()> {
     let replicas = cluster.replicas_of(group);
     // This change is committed by the meta group, so that has survived.
     if replicas.is_empty() || group == GroupId::META {
@@ -93,8 +83,9 @@ fn check_empty(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Change;
     use crate::apply::tests::{begun, refused, run};
+    use crate::{Change, Placement};
+    use flin_storage::ids::ReplicaId;
     use flin_storage::membership::Configuration;
 
     fn accept(gone: &[u64], empty: &[(u16, u64)]) -> Change {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flin_mutant::{Bug, is_active};
 
-use crate::apply::{Effect, set};
+use crate::apply::{Effect, Result, set};
 use crate::genesis::is_address;
 use crate::{ClusterState, MEMBERS_MAX, Member, MemberState, Rejected};
 use flin_storage::ids::NodeId;
@@ -20,7 +20,7 @@ pub(super) struct Description<'a> {
 }
 
 impl Description<'_> {
-    fn check(&self) -> Result<(), Rejected> {
+    fn check(&self) -> Result<()> {
         for address in [self.peer_address, self.client_address] {
             if !is_address(address) {
                 return Err(Rejected::BadAddress(address.to_owned()));
@@ -31,6 +31,17 @@ impl Description<'_> {
         }
         Ok(())
     }
+
+    fn member(&self, name: &str, nonce: &str, state: MemberState) -> Member {
+        Member {
+            name: name.to_owned(),
+            peer_address: self.peer_address.to_owned(),
+            client_address: self.client_address.to_owned(),
+            zone: self.zone.to_owned(),
+            nonce: nonce.to_owned(),
+            state,
+        }
+    }
 }
 
 /// Two members can have the same address for a while, for example when they exchange theirs. The handshake
@@ -38,16 +49,11 @@ impl Description<'_> {
 pub(super) fn describe(
     cluster: &mut ClusterState,
     node: NodeId,
-    described: &Description<'_>,
-) -> Result<Effect, Rejected> {
+    described: &Description,
+) -> Result {
     let member = cluster.members.get_mut(&node).ok_or(Rejected::UnknownMember(node))?;
     described.check()?;
-    let now = Member {
-        peer_address: described.peer_address.to_owned(),
-        client_address: described.client_address.to_owned(),
-        zone: described.zone.to_owned(),
-        ..member.clone()
-    };
+    let now = described.member(&member.name, &member.nonce, member.state);
     Ok(set(member, now))
 }
 
@@ -55,8 +61,8 @@ pub(super) fn join(
     cluster: &mut ClusterState,
     nonce: &str,
     name: &str,
-    described: &Description<'_>,
-) -> Result<Effect, Rejected> {
+    described: &Description,
+) -> Result {
     if !cluster.formed {
         return Err(Rejected::NotFormed);
     }
@@ -81,25 +87,13 @@ pub(super) fn join(
     }
     let node = predecessor.unwrap_or(cluster.next_node_id);
     cluster.next_node_id = cluster.next_node_id.max(NodeId(node.0 + 1));
-    let member = Member {
-        name: name.to_owned(),
-        peer_address: described.peer_address.to_owned(),
-        client_address: described.client_address.to_owned(),
-        zone: described.zone.to_owned(),
-        nonce: nonce.to_owned(),
-        state: MemberState::Serving,
-    };
-    cluster.members.insert(node, member);
+    cluster.members.insert(node, described.member(name, nonce, MemberState::Serving));
     Ok(Effect::Changed)
 }
 
 /// An address that belongs to another serving member is a configuration error: the new node would get replicas
 /// and never be reached.
-fn addresses_are_free(
-    cluster: &ClusterState,
-    name: &str,
-    described: &Description<'_>,
-) -> Result<(), Rejected> {
+fn addresses_are_free(cluster: &ClusterState, name: &str, described: &Description) -> Result<()> {
     let serve = |member: &Member| member.state == MemberState::Serving && member.name != name;
     for (node, member) in cluster.members.iter().filter(|(_, member)| serve(member)) {
         for address in [described.peer_address, described.client_address] {
@@ -113,13 +107,8 @@ fn addresses_are_free(
 
 /// Lost and replaced members keep their state, because their replicas are moved anyway. A drain can always be
 /// reversed; another member can only be drained if enough others serve.
-pub(super) fn set_draining(
-    cluster: &mut ClusterState,
-    nodes: &BTreeSet<NodeId>,
-) -> Result<Effect, Rejected> {
-    if let Some(stranger) = nodes.iter().find(|node| !cluster.members.contains_key(node)) {
-        return Err(Rejected::UnknownMember(*stranger));
-    }
+pub(super) fn set_draining(cluster: &mut ClusterState, nodes: &BTreeSet<NodeId>) -> Result {
+    check_known(cluster, nodes)?;
     let present = |state| matches!(state, MemberState::Serving | MemberState::Draining);
     let serving =
         cluster.members.iter().filter(|(node, m)| present(m.state) && !nodes.contains(node));
@@ -144,10 +133,8 @@ pub(super) fn update_draining(
     cluster: &mut ClusterState,
     drain: &BTreeSet<NodeId>,
     undo: &BTreeSet<NodeId>,
-) -> Result<Effect, Rejected> {
-    if let Some(stranger) = undo.iter().find(|node| !cluster.members.contains_key(node)) {
-        return Err(Rejected::UnknownMember(*stranger));
-    }
+) -> Result {
+    check_known(cluster, undo)?;
     let draining = cluster.members.iter().filter(|(_, m)| m.state == MemberState::Draining);
     let kept = draining.map(|(node, _)| node).filter(|node| !undo.contains(node));
     let nodes = kept.chain(drain).copied().collect();
@@ -155,11 +142,7 @@ pub(super) fn update_draining(
 }
 
 /// Draining and replaced members keep their state.
-pub(super) fn set_lost(
-    cluster: &mut ClusterState,
-    node: NodeId,
-    lost: bool,
-) -> Result<Effect, Rejected> {
+pub(super) fn set_lost(cluster: &mut ClusterState, node: NodeId, lost: bool) -> Result {
     let member = cluster.members.get_mut(&node).ok_or(Rejected::UnknownMember(node))?;
     Ok(match (member.state, lost) {
         (MemberState::Serving, true) => set(&mut member.state, MemberState::Lost),
@@ -168,7 +151,7 @@ pub(super) fn set_lost(
     })
 }
 
-pub(super) fn remove(cluster: &mut ClusterState, node: NodeId) -> Result<Effect, Rejected> {
+pub(super) fn remove(cluster: &mut ClusterState, node: NodeId) -> Result {
     let Some(member) = cluster.members.get(&node) else { return Ok(Effect::Nothing) };
     let replicas = cluster.holds(node);
     if replicas > 0 {
@@ -181,6 +164,12 @@ pub(super) fn remove(cluster: &mut ClusterState, node: NodeId) -> Result<Effect,
     Ok(Effect::Changed)
 }
 
+/// Checks that all `nodes` are members.
+pub(super) fn check_known(cluster: &ClusterState, nodes: &BTreeSet<NodeId>) -> Result<()> {
+    let stranger = nodes.iter().find(|node| !cluster.members.contains_key(node));
+    stranger.map_or(Ok(()), |node| Err(Rejected::UnknownMember(*node)))
+}
+
 /// Whether `text` can be a name or a zone: not too long, without spaces and control characters.
 fn is_name(text: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len())
@@ -190,9 +179,7 @@ fn is_name(text: &str) -> bool {
 /// Whether `text` is 8-4-4-4-12 hexadecimal digits.
 fn is_uuid(text: &str) -> bool {
     let digits = |part: &str| part.chars().all(|c| c.is_ascii_hexdigit());
-    let parts: Vec<_> = text.split('-').collect();
-    let lengths = parts.iter().map(|part| part.len());
-    lengths.eq([8, 4, 4, 4, 12]) && parts.iter().all(|part| digits(part))
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && text.split('-').all(digits)
 }
 
 #[cfg(test)]

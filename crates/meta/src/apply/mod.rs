@@ -8,7 +8,6 @@ mod moves;
 mod settings;
 mod users;
 
-use bytes::Bytes;
 use flin_mutant::{Bug, is_active};
 
 use crate::apply::members::Description;
@@ -27,40 +26,31 @@ pub fn apply_cluster(
     cluster: &mut Option<ClusterState>,
     entries: &[Committed<Change>],
     out: &mut WriteBatch,
-) -> Vec<Result<(), Rejected>> {
+) -> Vec<Result<()>> {
     let revision = cluster.as_ref().map(|cluster| cluster.revision);
-    let results = entries
-        .iter()
-        .map(|entry| {
-            state.applied = entry.index;
-            state.applied_term = entry.term;
-            match &entry.content {
-                Content::Nothing => Ok(()),
-                Content::Command(change) => apply_change(cluster, change),
-                Content::Configuration(configuration) => {
-                    state.configuration.clone_from(configuration);
-                    Ok(())
-                }
-            }
-        })
-        .collect();
+    let apply = |entry: &Committed<Change>| {
+        (state.applied, state.applied_term) = (entry.index, entry.term);
+        match &entry.content {
+            Content::Nothing => {}
+            Content::Command(change) => apply_change(cluster, change)?,
+            Content::Configuration(configuration) => state.configuration.clone_from(configuration),
+        }
+        Ok(())
+    };
+    let results = entries.iter().map(apply).collect();
     state.save(GroupId::META, out);
     if let Some(cluster) = cluster.as_ref().filter(|now| Some(now.revision) != revision) {
         let mut json = cluster.to_json();
         if is_active(Bug::StoreFieldEarly) {
             json.splice(1..1, *br#""early":true,"#);
         }
-        let value = Bytes::from(json);
-        out.edits.push(Edit::Put { key: ClusterState::key(), value });
+        out.edits.push(Edit::Put { key: ClusterState::key(), value: json.into() });
     }
     results
 }
 
 /// Applies one change completely, or rejects it.
-pub(super) fn apply_change(
-    cluster: &mut Option<ClusterState>,
-    change: &Change,
-) -> Result<(), Rejected> {
+pub(super) fn apply_change(cluster: &mut Option<ClusterState>, change: &Change) -> Result<()> {
     if let Change::Form { genesis } = change {
         return form(cluster, genesis);
     }
@@ -70,6 +60,9 @@ pub(super) fn apply_change(
     }
     Ok(())
 }
+
+/// How a change, or one of its checks, has ended.
+type Result<T = Effect> = std::result::Result<T, Rejected>;
 
 /// The effect of a change that is not rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +83,7 @@ fn set<T: PartialEq>(place: &mut T, value: T) -> Effect {
 }
 
 /// Validates the change before it modifies anything.
-fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result<Effect, Rejected> {
+fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
     // Changes of level 2 are exempt: one of them raises the level, and replicas of 0.2.0 apply them at any level.
     let (needed, actual) = (change.feature_level(), cluster.feature_level);
     if needed >= FeatureLevel::THIRD && actual < needed {
@@ -104,7 +97,7 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result<Effect, Rejec
         }
         Change::Join { nonce, name, peer_address, client_address, zone, feature_level } => {
             let described = Description { peer_address, client_address, zone };
-            settings::check_feature_level(cluster, *feature_level)?;
+            settings::check_feature_level(cluster, feature_level.unwrap_or(FeatureLevel::FIRST))?;
             members::join(cluster, nonce, name, &described)
         }
         Change::SetDraining { nodes } => members::set_draining(cluster, nodes),
@@ -144,7 +137,7 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result<Effect, Rejec
     }
 }
 
-fn form(cluster: &mut Option<ClusterState>, genesis: &Genesis) -> Result<(), Rejected> {
+fn form(cluster: &mut Option<ClusterState>, genesis: &Genesis) -> Result<()> {
     let begun = genesis.begin()?;
     match cluster {
         Some(there) if began_as(there, &begun) => Ok(()),
@@ -156,7 +149,7 @@ fn form(cluster: &mut Option<ClusterState>, genesis: &Genesis) -> Result<(), Rej
     }
 }
 
-fn confirm_formed(cluster: &mut ClusterState, meant: ClusterId) -> Result<Effect, Rejected> {
+fn confirm_formed(cluster: &mut ClusterState, meant: ClusterId) -> Result {
     if cluster.cluster_id != meant {
         return Err(Rejected::OtherCluster { expected: meant, actual: cluster.cluster_id });
     }
@@ -188,7 +181,7 @@ pub(super) mod tests {
     }
 
     /// Applies `change`, and says whether it had an effect; then the revision grew by one.
-    pub fn run(cluster: &mut ClusterState, change: Change) -> Result<bool, Rejected> {
+    pub fn run(cluster: &mut ClusterState, change: Change) -> Result<bool> {
         let before = cluster.clone();
         let mut after = Some(before.clone());
         let answer = apply_change(&mut after, &change);
@@ -206,7 +199,7 @@ pub(super) mod tests {
         run(cluster, change).expect_err("refused").to_string()
     }
 
-    fn enter(cluster: &mut Option<ClusterState>, change: Change) -> Result<(), Rejected> {
+    fn enter(cluster: &mut Option<ClusterState>, change: Change) -> Result<()> {
         let mut state = GroupState::initial(Configuration::default());
         let entry =
             Committed { index: LogIndex(6), term: Term(6), content: Content::Command(change) };

@@ -4,15 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flin_mutant::{Bug, is_active};
 
-use crate::apply::{Effect, set};
+use crate::apply::{Effect, Result, set};
 use crate::{ClusterState, Job, Move, Placement, Position, Rejected};
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 
-pub(super) fn start(
-    cluster: &mut ClusterState,
-    based_on: u64,
-    moves: &[Move],
-) -> Result<Effect, Rejected> {
+pub(super) fn start(cluster: &mut ClusterState, based_on: u64, moves: &[Move]) -> Result {
     check_revision(cluster, based_on)?;
     if moves.is_empty() {
         return Ok(Effect::Nothing);
@@ -27,9 +23,8 @@ pub(super) fn start(
         }
         check_move(cluster, wanted)?;
     }
-    // Jobs of groups without a majority may never end. They must not prevent the repair of others.
-    let running = cluster.jobs.keys().filter(|group| cluster.can_decide(**group)).count();
-    let (together, max) = (running + moves.len(), cluster.rebalance.max_moves);
+    let (together, max) =
+        (cluster.running_jobs().count() + moves.len(), cluster.rebalance.max_moves);
     if u32::try_from(together).is_ok_and(|together| together > max) {
         return Err(Rejected::TooManyMoves { moves: together, max });
     }
@@ -39,12 +34,9 @@ pub(super) fn start(
     Ok(Effect::Changed)
 }
 
-fn check_move(cluster: &ClusterState, wanted: &Move) -> Result<(), Rejected> {
+fn check_move(cluster: &ClusterState, wanted: &Move) -> Result<()> {
     let &Move { group, add, remove } = wanted;
-    let replicas = cluster.replicas_of(group);
-    if replicas.is_empty() {
-        return Err(Rejected::UnknownGroup(group));
-    }
+    let replicas = check_group(cluster, group)?;
     check_idle(cluster, group)?;
     if let Some(node) = add {
         check_serves(cluster, node)?;
@@ -130,7 +122,7 @@ pub(super) fn adopt_voters(
     group: GroupId,
     voters: &[Placement],
     as_of: Position,
-) -> Result<Effect, Rejected> {
+) -> Result {
     // The end of a running job reports the voters, and a report from before the end of the last one is out of date.
     if cluster.jobs.contains_key(&group) || cluster.is_overtaken(group, as_of) {
         return Ok(Effect::Nothing);
@@ -145,10 +137,9 @@ pub(super) fn adopt_voters(
         return Err(Rejected::UnknownReplica { group, replica: unborn.replica });
     }
     let Some(replicas) = cluster.replicas_mut(group) else { return Ok(Effect::Nothing) };
-    let stays: Vec<Placement> =
-        replicas.iter().filter(|placed| voters.contains(placed)).copied().collect();
-    let new = voters.iter().filter(|voter| !stays.contains(voter)).copied();
-    let adopted: Vec<Placement> = stays.iter().copied().chain(new).collect();
+    let stays = replicas.iter().filter(|placed| voters.contains(placed));
+    let new = voters.iter().filter(|voter| !replicas.contains(voter));
+    let adopted = stays.chain(new).copied().collect();
     let effect = set(replicas, adopted);
     if effect == Effect::Changed {
         set_known(cluster, group, as_of);
@@ -166,12 +157,9 @@ pub(super) fn prefer_leaders(
     cluster: &mut ClusterState,
     based_on: u64,
     leaders: &BTreeMap<GroupId, ReplicaId>,
-) -> Result<Effect, Rejected> {
+) -> Result {
     check_revision(cluster, based_on)?;
     for (group, replica) in leaders {
-        if cluster.replicas_of(*group).is_empty() {
-            return Err(Rejected::UnknownGroup(*group));
-        }
         check_serves(cluster, check_replica(cluster, *group, *replica)?)?;
     }
     let mut effect = Effect::Nothing;
@@ -186,20 +174,20 @@ pub(super) fn prefer_leaders(
     Ok(effect)
 }
 
-pub(super) fn check_revision(cluster: &ClusterState, based_on: u64) -> Result<(), Rejected> {
+pub(super) fn check_revision(cluster: &ClusterState, based_on: u64) -> Result<()> {
     let actual = cluster.revision;
     if based_on == actual { Ok(()) } else { Err(Rejected::Stale { based_on, actual }) }
 }
 
 /// Checks that a group is neither moved nor part of a hand-over.
-pub(super) fn check_idle(cluster: &ClusterState, group: GroupId) -> Result<(), Rejected> {
+pub(super) fn check_idle(cluster: &ClusterState, group: GroupId) -> Result<()> {
     if cluster.jobs.contains_key(&group) {
         return Err(Rejected::GroupMoves(group));
     }
     cluster.handover_of(group).map_or(Ok(()), |_| Err(Rejected::GroupHandsOver(group)))
 }
 
-fn check_serves(cluster: &ClusterState, node: NodeId) -> Result<(), Rejected> {
+fn check_serves(cluster: &ClusterState, node: NodeId) -> Result<()> {
     match cluster.members.contains_key(&node) {
         false => Err(Rejected::UnknownMember(node)),
         true if !cluster.serves(node) => Err(Rejected::NotServing(node)),
@@ -207,14 +195,15 @@ fn check_serves(cluster: &ClusterState, node: NodeId) -> Result<(), Rejected> {
     }
 }
 
+/// The replicas of a group that has to exist.
+fn check_group(cluster: &ClusterState, group: GroupId) -> Result<&[Placement]> {
+    let replicas = cluster.replicas_of(group);
+    if replicas.is_empty() { Err(Rejected::UnknownGroup(group)) } else { Ok(replicas) }
+}
+
 /// The node of a replica in its group's placement.
-fn check_replica(
-    cluster: &ClusterState,
-    group: GroupId,
-    replica: ReplicaId,
-) -> Result<NodeId, Rejected> {
-    let mut replicas = cluster.replicas_of(group).iter();
-    let placed = replicas.find(|placement| placement.replica == replica);
+fn check_replica(cluster: &ClusterState, group: GroupId, replica: ReplicaId) -> Result<NodeId> {
+    let placed = check_group(cluster, group)?.iter().find(|placement| placement.replica == replica);
     placed.map(|p| p.node).ok_or(Rejected::UnknownReplica { group, replica })
 }
 

@@ -2,32 +2,26 @@
 
 use std::collections::BTreeSet;
 
-use crate::apply::{Effect, groups, set};
+use crate::apply::{Effect, Result, groups, set};
 use crate::genesis::REPLICATION_FACTORS;
 use crate::{ClusterState, MOVES_MAX, MemberState, RebalanceSettings, Rejected};
 use flin_storage::ids::{FeatureLevel, NodeId};
 
-pub(super) fn set_replication_factor(
-    cluster: &mut ClusterState,
-    replication_factor: u8,
-) -> Result<Effect, Rejected> {
+pub(super) fn set_replication_factor(cluster: &mut ClusterState, replication_factor: u8) -> Result {
     if !REPLICATION_FACTORS.contains(&replication_factor) {
         return Err(Rejected::BadReplicationFactor(replication_factor));
     }
     if cluster.replication_factor == replication_factor {
         return Ok(Effect::Nothing);
     }
-    let serving = cluster.members.keys().filter(|node| cluster.serves(**node)).count();
+    let serving = cluster.serving().count();
     if serving < usize::from(replication_factor) {
         return Err(Rejected::TooFewServing { serving, replication_factor });
     }
     Ok(set(&mut cluster.replication_factor, replication_factor))
 }
 
-pub(super) fn set_rebalance(
-    cluster: &mut ClusterState,
-    settings: RebalanceSettings,
-) -> Result<Effect, Rejected> {
+pub(super) fn set_rebalance(cluster: &mut ClusterState, settings: RebalanceSettings) -> Result {
     if !(1..=MOVES_MAX).contains(&settings.max_moves) {
         return Err(Rejected::BadMaxMoves(settings.max_moves));
     }
@@ -35,11 +29,8 @@ pub(super) fn set_rebalance(
 }
 
 /// Checks that a node which knows `known` can read what the cluster uses.
-pub(super) fn check_feature_level(
-    cluster: &ClusterState,
-    known: Option<FeatureLevel>,
-) -> Result<(), Rejected> {
-    let (known, needed) = (known.unwrap_or(FeatureLevel::FIRST), cluster.feature_level);
+pub(super) fn check_feature_level(cluster: &ClusterState, known: FeatureLevel) -> Result<()> {
+    let needed = cluster.feature_level;
     if known < needed { Err(Rejected::TooOld { known, needed }) } else { Ok(()) }
 }
 
@@ -47,7 +38,7 @@ pub(super) fn set_feature_level(
     cluster: &mut ClusterState,
     level: FeatureLevel,
     prepared: &BTreeSet<NodeId>,
-) -> Result<Effect, Rejected> {
+) -> Result {
     let mut members = cluster.members.iter().filter(|(_, m)| m.state != MemberState::Replaced);
     if let Some((node, _)) = members.find(|(node, _)| !prepared.contains(node)) {
         return Err(Rejected::NotPrepared { node: *node, level });
@@ -62,10 +53,7 @@ pub(super) fn set_feature_level(
     Ok(set(&mut cluster.feature_level, raised))
 }
 
-pub(super) fn set_raft_groups(
-    cluster: &mut ClusterState,
-    count: Option<u16>,
-) -> Result<Effect, Rejected> {
+pub(super) fn set_raft_groups(cluster: &mut ClusterState, count: Option<u16>) -> Result {
     let partitions = cluster.partitions;
     if let Some(count) = count.filter(|count| !(1..=partitions).contains(count)) {
         return Err(Rejected::BadRaftGroups { count, partitions });

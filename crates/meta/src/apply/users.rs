@@ -1,6 +1,6 @@
 //! Changes of users.
 
-use super::Effect;
+use super::{Effect, Result};
 use crate::{ClusterState, Rejected, StoredUser, USERS_BYTES_MAX};
 
 /// Replaces the user `name` if it is still `expected`.
@@ -9,7 +9,7 @@ pub(super) fn set(
     name: &str,
     expected: Option<&StoredUser>,
     user: Option<&StoredUser>,
-) -> Result<Effect, Rejected> {
+) -> Result {
     if !cluster.formed {
         return Err(Rejected::NotFormed);
     }

@@ -16,10 +16,8 @@ pub(super) fn outline(state: &ClusterState) -> Outline {
     let groups = Expected::all(state);
     let candidates = Candidates::serving(state);
     if candidates.zones.is_empty() {
-        return Outline::whole(
-            &groups,
-            groups.iter().map(|one| (one.group, BTreeSet::new())).collect(),
-        );
+        let goals = groups.iter().map(|one| (one.group, BTreeSet::new())).collect();
+        return Outline::whole(&groups, goals);
     }
     let sized: Vec<_> =
         groups.iter().map(|one| (candidates.replicas_of(state, one.group), one.size())).collect();
@@ -31,11 +29,8 @@ pub(super) fn outline(state: &ClusterState) -> Outline {
 }
 
 fn splitting(groups: &[Expected], pieces: &[Vec<Piece>], candidates: &Candidates) -> Outline {
-    let parts: BTreeMap<_, _> = groups
-        .iter()
-        .zip(pieces)
-        .map(|(one, pieces)| (one.group, parts(one, pieces, candidates)))
-        .collect();
+    let divide = |(one, pieces): (&Expected, &Vec<_>)| (one.group, parts(one, pieces, candidates));
+    let parts: BTreeMap<_, _> = groups.iter().zip(pieces).map(divide).collect();
     let mut splits: Vec<_> =
         groups.iter().filter_map(|one| split(one, &parts[&one.group])).collect();
     splits.sort_by_key(|split| Reverse(split.partitions.len()));
@@ -59,11 +54,8 @@ fn parts(group: &Expected, pieces: &[Piece], candidates: &Candidates) -> Vec<Par
 /// The split that gives the largest part which moves a group of its own.
 fn split(group: &Expected, parts: &[Part]) -> Option<PlannedHandover> {
     let moving = parts.iter().find(|part| part.nodes != group.nodes).filter(|_| parts.len() > 1)?;
-    Some(PlannedHandover {
-        source: group.group,
-        target: None,
-        partitions: moving.partitions.clone(),
-    })
+    let partitions = moving.partitions.clone();
+    Some(PlannedHandover { source: group.group, target: None, partitions })
 }
 
 /// Gives each set of nodes its number of groups.

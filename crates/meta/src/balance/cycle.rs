@@ -98,8 +98,7 @@ fn cycle_among(reached_by: &[Option<Edge>]) -> Option<Vec<Exchange>> {
             let Some(edge) = reached_by[node] else { break };
             node = edge.from;
         }
-        let closes = seen_from[node] == start && reached_by[node].is_some();
-        if closes {
+        if seen_from[node] == start && reached_by[node].is_some() {
             return Some(walk(reached_by, node));
         }
     }
@@ -159,9 +158,9 @@ fn exchange(layout: &mut Layout<'_>, cycle: &[Exchange]) -> bool {
 
 /// Splits a cycle in two at exchanges of the same partition.
 fn parts(cycle: &[Exchange]) -> Vec<Vec<Exchange>> {
-    let pairs = (0..cycle.len()).flat_map(|a| (a + 1..cycle.len()).map(move |b| (a, b)));
+    let mut pairs = (0..cycle.len()).flat_map(|a| (a + 1..cycle.len()).map(move |b| (a, b)));
     let twice = |(a, b): &(usize, usize)| cycle[*a].partition == cycle[*b].partition;
-    let Some((a, b)) = pairs.into_iter().find(twice) else { return Vec::new() };
+    let Some((a, b)) = pairs.find(twice) else { return Vec::new() };
     let (first, second) = (cycle[a], cycle[b]);
     let mut inner = cycle[a + 1..b].to_vec();
     inner.push(Exchange { to: first.to, ..second });

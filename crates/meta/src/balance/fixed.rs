@@ -13,10 +13,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::goals::Candidates;
+use super::goals::{Candidates, Goals};
 use super::outline::{Expected, Outline, pairs};
 use crate::{ClusterState, PlannedHandover};
-use flin_storage::ids::{GroupId, NodeId};
 
 /// The sizes of the groups in the end.
 #[derive(Clone, Copy, Debug)]
@@ -34,10 +33,9 @@ pub(super) fn outline(state: &ClusterState, count: u16) -> Outline {
     let sizes =
         Sizes { groups: count, partitions, each: partitions / count, larger: partitions % count };
     let mut groups = Expected::all(state);
-    let candidates = Candidates::serving(state);
     let fits = |one: &Expected| (sizes.each..=sizes.each + 1).contains(&one.size());
     if groups.len() == count && groups.iter().all(fits) {
-        return Outline::whole(&groups, place(state, &candidates, &groups, sizes));
+        return Outline::whole(&groups, place(state, &groups, sizes));
     }
 
     // Until its move has ended. A later stage could want the group elsewhere, and would undo the move each time that it begins.
@@ -53,7 +51,7 @@ pub(super) fn outline(state: &ClusterState, count: u16) -> Outline {
         regroup(state, &groups, sizes)
     } else {
         let ids: Vec<_> = groups.iter().map(|one| one.group).collect();
-        let mut goals = candidates.choose(state, &ids);
+        let mut goals = Candidates::serving(state).choose(state, &ids);
         goals.retain(|group, _| misplaced.contains(group));
         (goals, Vec::new())
     };
@@ -63,12 +61,8 @@ pub(super) fn outline(state: &ClusterState, count: u16) -> Outline {
 
 /// Stage 5. A node with its share of groups can have many of the larger ones, which matters if groups are small. Then
 /// the two sizes are spread separately, which leaves nodes at most one group of each size apart.
-fn place(
-    state: &ClusterState,
-    candidates: &Candidates,
-    groups: &[Expected],
-    sizes: Sizes,
-) -> BTreeMap<GroupId, BTreeSet<NodeId>> {
+fn place(state: &ClusterState, groups: &[Expected], sizes: Sizes) -> Goals {
+    let candidates = Candidates::serving(state);
     let per_node = sizes.groups * candidates.replicas / candidates.nodes.len().max(1);
     let apart_if_mixed = per_node.min(sizes.larger).min(sizes.groups - sizes.larger);
     let separately = apart_if_mixed > 2 * sizes.each + 1;
@@ -80,7 +74,7 @@ fn place(
 }
 
 /// The new nodes of the groups that move, and the hand-overs.
-type Steps = (BTreeMap<GroupId, BTreeSet<NodeId>>, Vec<PlannedHandover>);
+type Steps = (Goals, Vec<PlannedHandover>);
 
 /// Stages 2 to 4. The largest of `groups` is the first.
 fn regroup(state: &ClusterState, groups: &[Expected], sizes: Sizes) -> Steps {

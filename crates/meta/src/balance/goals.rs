@@ -8,6 +8,9 @@ use crate::ClusterState;
 use flin_shares::{Shares, zone_numbers};
 use flin_storage::ids::{FeatureLevel, GroupId, NodeId};
 
+/// The nodes that each group should end on.
+pub(super) type Goals = BTreeMap<GroupId, BTreeSet<NodeId>>;
+
 /// The nodes that can get replicas, numbered from 0. Their order decides between equally good ones.
 pub(super) struct Candidates {
     pub(super) nodes: Vec<NodeId>,
@@ -33,7 +36,7 @@ impl Candidates {
     }
 
     pub(super) fn serving(state: &ClusterState) -> Candidates {
-        Candidates::new(state, state.members.keys().copied().filter(|n| state.serves(*n)).collect())
+        Candidates::new(state, state.serving().collect())
     }
 
     /// The shares of so many partitions, or groups of equal size. There is at least one node.
@@ -49,11 +52,7 @@ impl Candidates {
     }
 
     /// The nodes that each group should end on, so that each node holds its share of the groups.
-    pub(super) fn choose(
-        &self,
-        state: &ClusterState,
-        groups: &[GroupId],
-    ) -> BTreeMap<GroupId, BTreeSet<NodeId>> {
+    pub(super) fn choose(&self, state: &ClusterState, groups: &[GroupId]) -> Goals {
         if self.nodes.is_empty() {
             return groups.iter().map(|group| (*group, BTreeSet::new())).collect();
         }

@@ -27,18 +27,6 @@ pub(super) enum ReplicaPhase {
     Leaving,
 }
 
-impl ReplicaPhase {
-    /// It is cheapest to finish a move, then to undo it, then to begin another one.
-    pub(super) fn cost(phase: Option<ReplicaPhase>) -> i64 {
-        match phase {
-            Some(ReplicaPhase::Settled) => 0,
-            Some(ReplicaPhase::Arriving) => 1,
-            Some(ReplicaPhase::Leaving) => 2,
-            None => 4,
-        }
-    }
-}
-
 /// The replicas of a partition on nodes that can hold replicas. Nodes are numbered from 0.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartitionReplicas {
@@ -47,9 +35,14 @@ pub(super) struct PartitionReplicas {
 }
 
 impl PartitionReplicas {
+    /// It is cheapest to finish a move, then to undo it, then to begin another one.
     pub(super) fn cost(&self, node: usize) -> i64 {
-        let mut phases = self.phases.iter();
-        ReplicaPhase::cost(phases.find(|(there, _)| *there == node).map(|(_, phase)| *phase))
+        match self.phases.iter().find(|(there, _)| *there == node) {
+            Some((_, ReplicaPhase::Settled)) => 0,
+            Some((_, ReplicaPhase::Arriving)) => 1,
+            Some((_, ReplicaPhase::Leaving)) => 2,
+            None => 4,
+        }
     }
 
     /// The nodes of its replicas once the running move is done.
@@ -89,11 +82,8 @@ impl<'a> Layout<'a> {
             held: vec![BTreeSet::new(); nodes],
             shared: vec![0; nodes * nodes],
         };
-        for (partition, partition_replicas) in partitions.iter().enumerate() {
-            partition_replicas
-                .after_move()
-                .into_iter()
-                .for_each(|node| layout.add(partition, node));
+        for (partition, replicas) in partitions.iter().enumerate() {
+            replicas.after_move().into_iter().for_each(|node| layout.add(partition, node));
         }
         layout
     }

@@ -9,7 +9,7 @@ use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 /// its replicas and the sizes of groups allow that. Groups that are busy or have no majority keep their leaders. The meta group changes only if its
 /// preferred leader does not serve.
 pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
-    let nodes: Vec<_> = state.members.keys().copied().filter(|n| state.serves(*n)).collect();
+    let nodes: Vec<_> = state.serving().collect();
     let number = |node: NodeId| nodes.binary_search(&node).ok();
     let mut elsewhere = vec![0_usize; nodes.len()];
     let mut groups = Vec::new();

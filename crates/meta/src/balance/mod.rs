@@ -95,7 +95,7 @@ pub fn plan_moves(state: &ClusterState, sight: &BalancerInput) -> Plan {
         (next_moves(state, &work), handovers::next(state, &sight.down, &outline, &work))
     };
 
-    let running = state.jobs.keys().any(|group| state.can_decide(*group));
+    let running = state.running_jobs().next().is_some();
     let regrouping = state.handovers.values().any(|open| state.can_decide(open.source));
     let busy = running || regrouping || !moves.is_empty() || !handovers.is_empty();
     let leaders = if busy { BTreeMap::new() } else { leaders::changes(state) };
@@ -134,9 +134,8 @@ fn all_work(state: &ClusterState, sight: &BalancerInput, outline: &Outline) -> V
     // The partitions of one group are taken to be equally large.
     let bytes = |part: &Part| {
         let owners = part.partitions.iter().map(|partition| state.group_of(*partition));
-        owners
-            .map(|group| bytes_of(group) / state.weight(group) as u64)
-            .fold(0, u64::saturating_add)
+        let shares = owners.map(|group| bytes_of(group) / state.weight(group) as u64);
+        shares.fold(0, u64::saturating_add)
     };
     let meta_goal = goals::meta_goal(state, &outline.loads(state));
     let mut work = vec![GroupWork::of(state, GroupId::META, &meta_goal, bytes_of(GroupId::META))];
@@ -163,7 +162,7 @@ fn blocked(state: &ClusterState, work: &[GroupWork]) -> Vec<String> {
     if state.rebalance.paused {
         reasons.push(format!("moves are paused, {waiting} replicas wait"));
     }
-    let serving = state.members.keys().filter(|node| state.serves(**node)).count();
+    let serving = state.serving().count();
     if serving < usize::from(state.replication_factor) {
         reasons.push(format!(
             "replicationFactor {} needs as many nodes that serve, there are {serving}",

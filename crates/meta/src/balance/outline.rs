@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::goals::Goals;
 use crate::{ClusterState, PlannedHandover};
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
 
@@ -63,11 +64,6 @@ impl Expected {
         self.partitions.len()
     }
 
-    /// All of its partitions as one part that should end on `nodes`.
-    pub(super) fn whole_on(&self, nodes: BTreeSet<NodeId>) -> (GroupId, Vec<Part>) {
-        (self.group, vec![Part { partitions: self.partitions.clone(), nodes }])
-    }
-
     /// The hand-over of its last `count` partitions.
     pub(super) fn hand_over(&self, count: usize, target: Option<GroupId>) -> PlannedHandover {
         let partitions = self.partitions.iter().rev().take(count).copied().collect();
@@ -77,24 +73,18 @@ impl Expected {
 
 impl Outline {
     /// Keeps every group as it is, and moves it to its nodes in `goals`.
-    pub(super) fn whole(
-        groups: &[Expected],
-        mut goals: BTreeMap<GroupId, BTreeSet<NodeId>>,
-    ) -> Outline {
+    pub(super) fn whole(groups: &[Expected], mut goals: Goals) -> Outline {
         let part = |one: &Expected| {
-            one.whole_on(goals.remove(&one.group).unwrap_or_else(|| one.nodes.clone()))
+            let nodes = goals.remove(&one.group).unwrap_or_else(|| one.nodes.clone());
+            (one.group, vec![Part { partitions: one.partitions.clone(), nodes }])
         };
-        Outline {
-            parts: groups.iter().map(part).collect(),
-            groups: groups.len(),
-            ..Outline::default()
-        }
+        let parts = groups.iter().map(part).collect();
+        Outline { parts, groups: groups.len(), ..Outline::default() }
     }
 
     /// How many partitions each serving node holds in the end.
     pub(super) fn loads(&self, state: &ClusterState) -> BTreeMap<NodeId, usize> {
-        let serving = state.members.keys().filter(|node| state.serves(**node));
-        let mut loads: BTreeMap<_, _> = serving.map(|node| (*node, 0)).collect();
+        let mut loads: BTreeMap<_, _> = state.serving().map(|node| (node, 0)).collect();
         for part in self.parts.values().flatten() {
             for node in &part.nodes {
                 loads.entry(*node).and_modify(|load| *load += part.partitions.len());

@@ -47,12 +47,9 @@ pub(super) fn spread(
     }
     let mut layout = Layout::new(zones, &partitions);
 
-    let tolerable = layout.sets.iter().all(|set| set.len() == replicas)
-        && layout
-            .loads()
-            .iter()
-            .enumerate()
-            .all(|(node, load)| shares.tolerated(node).contains(load));
+    let is_tolerated = |node| shares.tolerated(node).contains(&layout.held(node).len());
+    let tolerable =
+        layout.sets.iter().all(|set| set.len() == replicas) && (0..zones.len()).all(is_tolerated);
     let crowded = layout.crowded();
     if tolerable && crowded <= shares.least_crowded(zones) as i64 {
         return None;
@@ -84,10 +81,8 @@ impl Rounding<'_> {
         let mut by_set = BTreeMap::new();
         for sample in group {
             let set = sorted(&self.layout.sets[sample]);
-            by_set
-                .entry(set.clone())
-                .or_insert(Piece { set, size: 0, followers: 0, sample })
-                .size += 1;
+            let empty = Piece { set: set.clone(), size: 0, followers: 0, sample };
+            by_set.entry(set).or_insert(empty).size += 1;
         }
         let mut pieces: Vec<Piece> = by_set.into_values().collect();
         pieces.sort_by_key(|piece| Reverse(piece.size));

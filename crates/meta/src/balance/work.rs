@@ -1,5 +1,6 @@
 //! The missing moves of each group, and which of them to begin now.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ADDITIONS_PER_NODE_MAX;
@@ -151,34 +152,23 @@ impl GroupWork {
 
         let group = self.group;
         match self.replicas.cmp(&usize::from(state.replication_factor)) {
-            std::cmp::Ordering::Greater => Some(Move { group, add: None, remove: Some(remove?) }),
-            std::cmp::Ordering::Less => Some(Move { group, add: Some(add?), remove: None }),
-            std::cmp::Ordering::Equal => {
-                Some(Move { group, add: Some(add?), remove: Some(remove?) })
-            }
+            Ordering::Greater => Some(Move { group, add: None, remove: Some(remove?) }),
+            Ordering::Less => Some(Move { group, add: Some(add?), remove: None }),
+            Ordering::Equal => Some(Move { group, add: Some(add?), remove: Some(remove?) }),
         }
     }
 }
 
 /// The moves to begin now: the most urgent first, as many at a time as the settings and each node allow.
-///
-/// Jobs of groups without a majority do not count: they may never end, and must not prevent the repair of
-/// others.
 pub(super) fn next_moves(state: &ClusterState, work: &[GroupWork]) -> Vec<Move> {
-    let running: Vec<_> = state
-        .jobs
-        .iter()
-        .filter(|(group, _)| state.can_decide(**group))
-        .map(|(_, job)| job)
-        .collect();
     let mut incoming = BTreeMap::new();
-    for added in running.iter().filter_map(|job| job.add) {
+    for added in state.running_jobs().filter_map(|job| job.add) {
         *incoming.entry(added.node).or_insert(0) += 1;
     }
     let mut work: Vec<_> = work.iter().filter(|work| state.is_idle(work.group)).collect();
     work.sort_by_key(|work| (work.urgency, work.group));
     let limit = usize::try_from(state.rebalance.max_moves).unwrap_or(usize::MAX);
-    let room = limit.saturating_sub(running.len());
+    let room = limit.saturating_sub(state.running_jobs().count());
     let mut moves = Vec::new();
     for work in work {
         if moves.len() == room {
