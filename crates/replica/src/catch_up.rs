@@ -57,12 +57,7 @@ impl Drop for InFlight {
 
 impl CatchUpMessages {
     pub fn new(window: CatchUpWindow) -> Self {
-        CatchUpMessages {
-            window,
-            in_flight: Vec::new(),
-            credit_bytes: u64::MAX,
-            idle_ticks: u32::MAX,
-        }
+        CatchUpMessages { window, in_flight: vec![], credit_bytes: u64::MAX, idle_ticks: u32::MAX }
     }
 
     /// Allows so many bytes until the next call, but at least one small message.

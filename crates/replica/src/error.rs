@@ -8,31 +8,17 @@ use flin_storage::membership::ImpossibleChange;
 
 /// The replica cannot start, or cannot go on. The node has to stop.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum Error {
     /// Options that contradict each other.
     #[error("impossible options for group {group}: {what}")]
-    Options {
-        /// The group.
-        group: GroupId,
-        /// What is wrong.
-        what: String,
-    },
+    Options { group: GroupId, what: String },
     /// A configuration that breaks the rules of raft.
     #[error("impossible configuration of group {group}: {what}")]
-    Configuration {
-        /// The group.
-        group: GroupId,
-        /// What is wrong.
-        what: String,
-    },
+    Configuration { group: GroupId, what: String },
     /// The log has no such replica, or a tombstone of it. A removed replica never comes back.
     #[error("the log does not host replica {replica} of group {group}")]
-    NotHosted {
-        /// The group.
-        group: GroupId,
-        /// The replica.
-        replica: ReplicaId,
-    },
+    NotHosted { group: GroupId, replica: ReplicaId },
     /// Entries between the applied state and the log are missing.
     #[error("group {group}: the log begins at {first}, but the state ends at {applied}")]
     StateBehindLog {
@@ -46,23 +32,10 @@ pub enum Error {
     /// The log ends before the last index that is known as committed. It has lost entries, so the replica may
     /// not vote. After an interrupted installation of a snapshot, [`crate::repair_log`] has to be called first.
     #[error("group {group}: the log ends at {last}, but {known} was committed")]
-    LogBehindState {
-        /// The group.
-        group: GroupId,
-        /// The greatest index known committed.
-        known: LogIndex,
-        /// The last index of the log.
-        last: LogIndex,
-    },
+    LogBehindState { group: GroupId, known: LogIndex, last: LogIndex },
     /// The log could not be read. What raft has decided since is discarded.
     #[error("read the log of group {group}")]
-    Log {
-        /// The group.
-        group: GroupId,
-        /// The cause.
-        #[source]
-        source: Arc<LogError>,
-    },
+    Log { group: GroupId, source: Arc<LogError> },
 }
 
 /// Bytes that are not a valid message of this version.
@@ -89,24 +62,15 @@ pub enum Malformed {
 
 /// Why a message was dropped. Raft tolerates lost messages; the reason is for logs and metrics.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum StepError {
     /// The message is for another group.
     #[error("message for group {found}, this is group {own}")]
-    WrongGroup {
-        /// The group that the message names.
-        found: GroupId,
-        /// This replica's group.
-        own: GroupId,
-    },
+    WrongGroup { found: GroupId, own: GroupId },
     /// The message is for another replica: the one on this node was replaced, or the sender has an old
     /// configuration.
     #[error("message for replica {found}, this is replica {own}")]
-    WrongReplica {
-        /// The replica that the message names.
-        found: ReplicaId,
-        /// This replica.
-        own: ReplicaId,
-    },
+    WrongReplica { found: ReplicaId, own: ReplicaId },
     /// The sender is not in the configuration: it was removed, or this is a response to no request.
     #[error("message from replica {0}, which is not in the configuration")]
     NotMember(ReplicaId),

@@ -100,12 +100,8 @@ pub(crate) fn encode(group: GroupId, message: &eraftpb::Message) -> Message {
     bytes.put_u8(VERSION);
     bytes.put_u8(message.msg_type as u8);
     message.encode(&mut bytes).expect("a growing buffer has room");
-    Message {
-        group,
-        from: ReplicaId(message.from),
-        to: ReplicaId(message.to),
-        bytes: bytes.freeze(),
-    }
+    let (from, to) = (ReplicaId(message.from), ReplicaId(message.to));
+    Message { group, from, to, bytes: bytes.freeze() }
 }
 
 /// Decodes a raft message, and checks only that it agrees with the fields around it.
@@ -144,12 +140,10 @@ pub(crate) fn read_head(
     snapshot: Option<&eraftpb::Snapshot>,
     term: u64,
 ) -> Result<SnapshotHead, Malformed> {
-    let Some(snapshot) = snapshot else {
-        return Err(Malformed::Impossible("a snapshot message without a snapshot"));
-    };
-    let Some(metadata) = &snapshot.metadata else {
-        return Err(Malformed::Impossible("a snapshot without a head"));
-    };
+    let snapshot =
+        snapshot.ok_or(Malformed::Impossible("a snapshot message without a snapshot"))?;
+    let metadata =
+        snapshot.metadata.as_ref().ok_or(Malformed::Impossible("a snapshot without a head"))?;
     if metadata.index == 0 || metadata.term == 0 || metadata.term > term {
         return Err(Malformed::Impossible("a snapshot of no state"));
     }

@@ -8,7 +8,7 @@ mod rounds;
 mod snapshot_requests;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use flin_storage::ids::{LogIndex, ReplicaId};
@@ -19,6 +19,7 @@ use raft::{ProgressState, RawNode, SnapshotStatus};
 
 use self::leader_stickiness::LeaderStickiness;
 use self::read_contexts::ReadContexts;
+use crate::catch_up::CatchUpMessages;
 use crate::conf_change_tracker::ConfChangeTracker;
 use crate::convert;
 use crate::error::{Error, ProposeError, ReadIndexError, StepError};
@@ -88,8 +89,15 @@ impl Replica {
         let state = restore::hard_state(&options, &*log, &configuration, applied)?;
         let conf_changes = restore::conf_changes(&options, &*log, applied, persisted.commit)?;
         let leader_stickiness = LeaderStickiness::after_start(state.term, options.election_ticks);
-        let state = convert::hard_state_to_raft(&state);
-        let storage = GroupLog::new(&options, log, state, applied, configuration);
+        let storage = GroupLog {
+            group,
+            log,
+            hard_state: convert::hard_state_to_raft(&state),
+            applied,
+            configuration,
+            catch_up: CatchUpMessages::new(options.catch_up_window.clone()).into(),
+            failure: OnceLock::new(),
+        };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raft = RawNode::new(&config, storage, &logger).map_err(impossible)?;
         let mut replica = Replica {
@@ -210,7 +218,7 @@ impl Replica {
         };
         self.raft.raft.step(proposal).map_err(|_| ProposeError::Busy)?;
         self.reset_election_timeout();
-        Ok(LogIndex(self.raft.raft.raft_log.last_index()))
+        Ok(self.last_index())
     }
 
     /// Whether followers are told of each commit at once, and not only with the next append or heartbeat.
@@ -293,9 +301,7 @@ impl Replica {
             self.reset_election_timeout();
         }
     }
-}
 
-impl Replica {
     /// What the sender of `message` has acknowledged so far, if it responds to an append of this leader.
     fn matched_by_responder(&self, message: &eraftpb::Message) -> Option<u64> {
         let raft = &self.raft.raft;
@@ -339,16 +345,12 @@ impl Replica {
     }
 
     fn stopped(&self) -> bool {
-        self.raft.store().failure().is_some()
+        self.raft.store().failure.get().is_some()
     }
 
     fn check_log(&self) -> Result<(), Error> {
-        match self.raft.store().failure() {
-            Some(source) => {
-                Err(Error::Log { group: self.options.group, source: Arc::clone(source) })
-            }
-            None => Ok(()),
-        }
+        let failure = self.raft.store().failure.get().cloned();
+        failure.map_or(Ok(()), |source| Err(Error::Log { group: self.options.group, source }))
     }
 
     fn assert_advanced(&self) {

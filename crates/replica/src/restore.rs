@@ -31,10 +31,8 @@ pub fn repair_log(
     if applied.next() < first {
         return Err(Error::StateBehindLog { group, applied, first });
     }
-    let fits = applied <= log.last_index(group) && {
-        let term = log.term(group, applied).map_err(|source| log_error(group, source))?;
-        term == applied_term
-    };
+    let fits = applied <= log.last_index(group)
+        && log.term(group, applied).map_err(|source| log_error(group, source))? == applied_term;
     Ok((!fits).then_some(LogEdit::Reset { group, index: applied, term: applied_term }))
 }
 
@@ -101,11 +99,8 @@ pub(crate) fn conf_changes(
 
 /// Checks that the log belongs to this replica, and not to an earlier one of the group.
 fn check_hosted(log: &dyn Log, group: GroupId, replica: ReplicaId) -> Result<(), Error> {
-    let record = log.groups().into_iter().find(|(found, _)| *found == group);
-    match record {
-        Some((_, GroupRecord::Hosted(found))) if found == replica => Ok(()),
-        _ => Err(Error::NotHosted { group, replica }),
-    }
+    let is_hosted = log.groups().contains(&(group, GroupRecord::Hosted(replica)));
+    if is_hosted { Ok(()) } else { Err(Error::NotHosted { group, replica }) }
 }
 
 fn log_error(group: GroupId, source: LogError) -> Error {

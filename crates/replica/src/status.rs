@@ -1,11 +1,10 @@
 //! The raft status of a replica, and on a leader that of its peers.
 
-use std::fmt;
-
 use flin_storage::ids::{LogIndex, ReplicaId, Term};
 
 /// The role of a replica.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Role {
     /// Replicates the log of a leader.
     #[default]
@@ -16,17 +15,6 @@ pub enum Role {
     Candidate,
     /// Proposes entries and replicates them.
     Leader,
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Role::Follower => "follower",
-            Role::PreCandidate => "pre-candidate",
-            Role::Candidate => "candidate",
-            Role::Leader => "leader",
-        })
-    }
 }
 
 impl From<raft::StateRole> for Role {

@@ -15,10 +15,12 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use crate::catch_up::CatchUpMessages;
 use crate::convert;
 use crate::message::{self, SnapshotHead};
-use crate::options::Options;
 
 /// The bytes of entries that are in memory at a time while raft looks for configuration changes.
 const PAGE_BYTES: u64 = 1 << 20;
+
+/// Entries that were read for raft.
+type Page = Result<Vec<eraftpb::Entry>, LogError>;
 
 /// One group of the shared log as a storage of raft-rs.
 pub(crate) struct GroupLog {
@@ -33,46 +35,18 @@ pub(crate) struct GroupLog {
     /// The messages with old entries that are in flight.
     pub catch_up: RefCell<CatchUpMessages>,
     /// The first failure of the log.
-    failure: OnceLock<Arc<LogError>>,
+    pub failure: OnceLock<Arc<LogError>>,
 }
 
 impl GroupLog {
-    pub fn new(
-        options: &Options,
-        log: Arc<dyn Log>,
-        hard_state: eraftpb::HardState,
-        applied: LogIndex,
-        configuration: Configuration,
-    ) -> Self {
-        let catch_up = RefCell::new(CatchUpMessages::new(options.catch_up_window.clone()));
-        GroupLog {
-            group: options.group,
-            catch_up,
-            log,
-            hard_state,
-            applied,
-            configuration,
-            failure: OnceLock::new(),
-        }
-    }
-
-    pub fn failure(&self) -> Option<&Arc<LogError>> {
-        self.failure.get()
-    }
-
     /// The entries `low..high` that fit into `bytes_max`, but at least one.
-    fn page(&self, low: u64, high: u64, bytes_max: u64) -> Result<Vec<eraftpb::Entry>, LogError> {
+    fn page(&self, low: u64, high: u64, bytes_max: u64) -> Page {
         let entries = self.log.entries(self.group, LogIndex(low), LogIndex(high), bytes_max)?;
         Ok(fitting(entries, bytes_max))
     }
 
     /// The same for a follower that catches up. There are none if it has to wait for its turn, or for the disk.
-    fn old_page(
-        &self,
-        low: u64,
-        high: u64,
-        bytes_max: u64,
-    ) -> Result<Vec<eraftpb::Entry>, LogError> {
+    fn old_page(&self, low: u64, high: u64, bytes_max: u64) -> Page {
         let mut catch_up = self.catch_up.borrow_mut();
         let Some(allowed) = catch_up.allowed_bytes() else { return Ok(Vec::new()) };
         let (from, to, bytes_max) = (LogIndex(low), LogIndex(high), bytes_max.min(allowed));
@@ -84,7 +58,7 @@ impl GroupLog {
 
     /// The entries `low..high` without their data. Before an election raft-rs 0.7 reads all unapplied entries at once,
     /// only to look at their types (tikv/raft-rs#530). It gives a limit for every other read.
-    fn headers(&self, mut low: u64, high: u64) -> Result<Vec<eraftpb::Entry>, LogError> {
+    fn headers(&self, mut low: u64, high: u64) -> Page {
         let mut headers = Vec::new();
         while low < high {
             let page = self.page(low, high, PAGE_BYTES)?;

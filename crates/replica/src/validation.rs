@@ -12,7 +12,7 @@ use crate::options::{INDEX_MAX, READS_PENDING_MAX, TERM_MAX};
 use crate::storage::GroupLog;
 
 /// The length of read index contexts, see `replica::read_contexts`.
-pub(crate) const READ_CONTEXT_BYTES: usize = 24;
+const READ_CONTEXT_BYTES: usize = 24;
 
 /// Decodes `message` if `raft` may see it. `newest_replica` is the greatest id that was in a
 /// configuration since the start.

@@ -106,10 +106,9 @@ impl Replica {
 
     /// Applies the changes up to `index`, which were compacted before the caller reported them.
     pub(super) fn apply_compacted_changes(&mut self, index: LogIndex) {
-        while let Some((first, _)) = self.unapplied.first_key_value()
-            && *first <= index
+        while let Some((&first, _)) = self.unapplied.first_key_value()
+            && first <= index
         {
-            let first = *first;
             let next = self.configuration_at(first);
             self.apply_change(first, &next);
         }
@@ -120,9 +119,7 @@ impl Replica {
         let newest_replica = self.configuration().nodes.last_key_value().map(|(id, _)| *id);
         self.newest_replica = self.newest_replica.max(newest_replica.unwrap_or(ReplicaId(0)));
     }
-}
 
-impl Replica {
     /// What the first unapplied change leads to, which is at `index`.
     fn configuration_at(&self, index: LogIndex) -> Configuration {
         let change = self.change_at(index);

@@ -57,45 +57,39 @@ impl Replica {
             term: self.term(),
             leader: self.leader(),
             commit: self.commit_index(),
-            last: LogIndex(raft.raft_log.last_index()),
+            last: self.last_index(),
             applied_to: LogIndex(raft.raft_log.applied),
             configuration_settled: self.configuration_settled(),
             transferring_to: raft.lead_transferee.map(ReplicaId),
             peers: if self.leading() { self.peers() } else { Vec::new() },
         }
     }
-}
 
-impl Replica {
     fn peers(&self) -> Vec<PeerProgress> {
         let raft = &self.raft.raft;
         let timeout = u64::from(self.options.election_ticks);
-        let mut peers: Vec<PeerProgress> = raft
-            .prs()
-            .iter()
-            .filter(|(id, _)| **id != self.options.replica.0)
-            .map(|(id, progress)| {
-                let replica = ReplicaId(*id);
-                let last_contact = self.last_contact.get(&replica);
-                let in_snapshot = progress.state == raft::ProgressState::Snapshot;
-                let is_close = progress.matched + CAUGHT_UP_LAG_MAX >= raft.raft_log.committed;
-                // After a lost message raft probes a peer until the next append. An idle group may append
-                // nothing for hours, so a probed peer counts as caught up if it has the whole log.
-                let caught_up = match progress.state {
-                    raft::ProgressState::Replicate => is_close,
-                    raft::ProgressState::Probe => progress.matched == raft.raft_log.last_index(),
-                    raft::ProgressState::Snapshot => false,
-                };
-                PeerProgress {
-                    replica,
-                    voter: raft.prs().conf().voters().contains(*id),
-                    matched: LogIndex(progress.matched),
-                    active: last_contact.is_some_and(|at| self.ticks - at <= timeout),
-                    caught_up,
-                    in_snapshot,
-                }
-            })
-            .collect();
+        let mut peers = Vec::new();
+        for (id, progress) in raft.prs().iter().filter(|(id, _)| **id != self.options.replica.0) {
+            let replica = ReplicaId(*id);
+            let last_contact = self.last_contact.get(&replica);
+            let in_snapshot = progress.state == raft::ProgressState::Snapshot;
+            let is_close = progress.matched + CAUGHT_UP_LAG_MAX >= raft.raft_log.committed;
+            // After a lost message raft probes a peer until the next append. An idle group may append
+            // nothing for hours, so a probed peer counts as caught up if it has the whole log.
+            let caught_up = match progress.state {
+                raft::ProgressState::Replicate => is_close,
+                raft::ProgressState::Probe => progress.matched == raft.raft_log.last_index(),
+                raft::ProgressState::Snapshot => false,
+            };
+            peers.push(PeerProgress {
+                replica,
+                voter: raft.prs().conf().voters().contains(*id),
+                matched: LogIndex(progress.matched),
+                active: last_contact.is_some_and(|at| self.ticks - at <= timeout),
+                caught_up,
+                in_snapshot,
+            });
+        }
         peers.sort_by_key(|peer| peer.replica);
         peers
     }

@@ -16,7 +16,6 @@ use flin_storage::ids::{LogIndex, ReplicaId};
 use crate::error::ReadIndexError;
 use crate::ready::ReadState;
 use crate::timeout::mix;
-use crate::validation::READ_CONTEXT_BYTES;
 
 const PREFIX_BYTES: usize = 16;
 
@@ -40,10 +39,7 @@ impl ReadContexts {
             return Err(ReadIndexError::ContextReused);
         }
         self.last = Some(context);
-        let mut wire = Vec::with_capacity(READ_CONTEXT_BYTES);
-        wire.extend_from_slice(&self.prefix);
-        wire.extend_from_slice(&context.to_be_bytes());
-        Ok(wire)
+        Ok([&self.prefix[..], &context.to_be_bytes()].concat())
     }
 
     /// The answer to a request of this incarnation; `None` if it is for another one.

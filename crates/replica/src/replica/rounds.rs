@@ -63,7 +63,7 @@ impl Replica {
             term: Term(self.raft.raft.term),
             leader: replica_id(soft.leader_id),
         });
-        let read_states = ready.take_read_states();
+        let reads = ready.take_read_states().into_iter();
         let handed_out = Ready {
             number: ready.number(),
             role_changed,
@@ -73,10 +73,7 @@ impl Replica {
             must_sync,
             messages_after_sync,
             committed: self.hand_out(ready.take_committed_entries()),
-            reads: read_states
-                .into_iter()
-                .filter_map(|state| self.read_contexts.decode(state))
-                .collect(),
+            reads: reads.filter_map(|state| self.read_contexts.decode(state)).collect(),
         };
         self.pending = Some(PendingReady { ready, snapshot });
         Ok(Some(handed_out))
@@ -131,9 +128,7 @@ impl Replica {
             self.raft.mut_store().applied = index;
         }
     }
-}
 
-impl Replica {
     /// Updates the tracker with what this ready changes in the log.
     fn track_conf_changes(&mut self, ready: &raft::Ready, snapshot: Option<&SnapshotHead>) {
         if let Some(head) = snapshot {
