@@ -1,6 +1,5 @@
 //! Time as a parameter: a node uses the system's clock, a simulation its own.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 

@@ -5,8 +5,12 @@ use flin_storage::engine::EngineError;
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId};
 use flin_storage::log::LogError;
 
+/// The result of work whose failure stops the node.
+pub(crate) type Result<T, E = Fatal> = std::result::Result<T, E>;
+
 /// A failure that stops the node: it can no longer keep what it has acknowledged, or cannot know whether it does.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum Fatal {
     /// The log failed.
     #[error("the log failed")]
@@ -16,12 +20,7 @@ pub enum Fatal {
     Engine(#[from] EngineError),
     /// A replica failed.
     #[error("raft of group {group} failed")]
-    Replica {
-        /// The group.
-        group: GroupId,
-        /// The cause.
-        source: flin_replica::Error,
-    },
+    Replica { group: GroupId, source: flin_replica::Error },
     /// The log no longer contains entries that this node had acknowledged.
     #[error("the log of group {group} lost what it had acknowledged; the disk cannot be trusted")]
     LostLog {
@@ -32,10 +31,7 @@ pub enum Fatal {
     },
     /// Raft has accepted a snapshot whose content the engine does not have, which is a bug.
     #[error("the snapshot of group {group} was accepted before it was staged")]
-    SnapshotNotStaged {
-        /// The group.
-        group: GroupId,
-    },
+    SnapshotNotStaged { group: GroupId },
     /// A replica could not be restored or created.
     #[error("host a group")]
     Host(#[from] HostError),
@@ -47,35 +43,19 @@ pub enum Fatal {
     Panicked(&'static str),
     /// A committed entry cannot be read: a newer version wrote it, or it is damaged.
     #[error("entry {index} of group {group} cannot be applied: {what}")]
-    Entry {
-        /// The group.
-        group: GroupId,
-        /// The entry.
-        index: LogIndex,
-        /// What is wrong.
-        what: String,
-    },
+    Entry { group: GroupId, index: LogIndex, what: String },
 }
 
 /// Why a replica could not be restored or created on this node.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum HostError {
     /// The log has a replica of the group, the engine has no state of it.
     #[error("the log hosts replica {replica} of group {group}, but its state is gone")]
-    StateMissing {
-        /// The group.
-        group: GroupId,
-        /// This node's replica.
-        replica: ReplicaId,
-    },
+    StateMissing { group: GroupId, replica: ReplicaId },
     /// Log and state do not fit together.
     #[error("restore group {group}")]
-    Replica {
-        /// The group.
-        group: GroupId,
-        /// The cause.
-        source: flin_replica::Error,
-    },
+    Replica { group: GroupId, source: flin_replica::Error },
     /// The engine failed.
     #[error("the engine failed")]
     Engine(#[from] EngineError),

@@ -21,7 +21,7 @@ use flin_storage::engine::{Engine, KeyRange, WriteBatch};
 use flin_storage::ids::{GroupId, LogIndex, PartitionId, Term};
 use flin_storage::mutex::lock;
 
-use crate::error::Fatal;
+use crate::error::{Fatal, Result};
 use crate::handover::local::LocalOwnership;
 use crate::snapshot::stage_name;
 
@@ -105,7 +105,7 @@ pub(crate) struct Installer {
 
 impl Installer {
     /// Runs until the worker has ended, or until a failure that stops the node.
-    pub(crate) fn run(self) -> Result<(), Fatal> {
+    pub(crate) fn run(self) -> Result<()> {
         while self.queue.wait() {
             self.turn()?;
         }
@@ -113,7 +113,7 @@ impl Installer {
     }
 
     /// Does one job, if there is one.
-    pub(crate) fn turn(&self) -> Result<(), Fatal> {
+    pub(crate) fn turn(&self) -> Result<()> {
         let mut content = lock(&self.queue.content);
         let Some(Replacement { group, by, done }) = content.replacements.pop_front() else {
             let is_due = std::mem::take(&mut content.is_reclaim_due);
@@ -131,11 +131,7 @@ impl Installer {
         Ok(())
     }
 
-    fn install(
-        &self,
-        group: GroupId,
-        partitions: &BTreeSet<PartitionId>,
-    ) -> Result<GroupState, Fatal> {
+    fn install(&self, group: GroupId, partitions: &BTreeSet<PartitionId>) -> Result<GroupState> {
         self.engine.install(&stage_name(group), &ranges_of(group, partitions))?;
         let state = self.load(group)?;
 
@@ -149,7 +145,7 @@ impl Installer {
 
     /// The group keeps its partitions with their records, so no other replica can bring them back in an earlier state. Frozen
     /// ones stay whole, because another replica may be about to take them over.
-    fn discard(&self, group: GroupId, needed: (LogIndex, Term)) -> Result<GroupState, Fatal> {
+    fn discard(&self, group: GroupId, needed: (LogIndex, Term)) -> Result<GroupState> {
         let needed_snapshot = Some(needed).filter(|_| !is_active(Bug::ForgetDiscard));
         let state = GroupState { needed_snapshot, ..self.load(group)? };
         let mut stage = self.engine.stage(OWN_STAGE)?;
@@ -165,7 +161,7 @@ impl Installer {
         Ok(state)
     }
 
-    fn reclaim(&self) -> Result<(), Fatal> {
+    fn reclaim(&self) -> Result<()> {
         let partitions = self.ownership.lock().begin_reclaim(&*self.engine)?;
         if partitions.is_empty() {
             return Ok(());
@@ -177,7 +173,7 @@ impl Installer {
         Ok(())
     }
 
-    fn load(&self, group: GroupId) -> Result<GroupState, Fatal> {
+    fn load(&self, group: GroupId) -> Result<GroupState> {
         let what = || "the record of the group is missing".to_owned();
         let state = GroupState::load(&*self.engine, group)?;
         state.ok_or_else(|| Fatal::Entry { group, index: LogIndex(0), what: what() })

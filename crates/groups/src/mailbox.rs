@@ -79,21 +79,19 @@ impl Mailbox {
     /// An empty mailbox with room for [`INPUTS_MAX`], of a node whose groups are spread over so many `executors`.
     pub fn new(executors: usize) -> Self {
         let (sender, inputs) = sync_channel(INPUTS_MAX);
-        Mailbox {
-            groups: Groups {
-                inputs: sender,
-                has_inputs: Arc::default(),
-                executors: Executors::new(executors),
-                partitions: Arc::new(Partitions::new()),
-                ownership: Arc::default(),
-                installer: Arc::default(),
-                snapshot_bytes_per_second: Arc::default(),
-                wait_queues: Arc::default(),
-                change_feeds: Arc::default(),
-                event_sink: Arc::default(),
-            },
-            inputs,
-        }
+        let groups = Groups {
+            inputs: sender,
+            has_inputs: Arc::default(),
+            executors: Executors::new(executors),
+            partitions: Arc::new(Partitions::new()),
+            ownership: Arc::default(),
+            installer: Arc::default(),
+            snapshot_bytes_per_second: Arc::default(),
+            wait_queues: Arc::default(),
+            change_feeds: Arc::default(),
+            event_sink: Arc::default(),
+        };
+        Mailbox { groups, inputs }
     }
 }
 
@@ -127,11 +125,6 @@ impl Groups {
     /// How fast this node can send snapshots now without slowing down its clients; 0 if there is no limit.
     pub fn snapshot_bytes_per_second(&self) -> u64 {
         self.snapshot_bytes_per_second.load(Ordering::Relaxed)
-    }
-
-    /// A handle to a worker that is not there.
-    pub(crate) fn disconnected() -> Self {
-        Mailbox::new(1).groups
     }
 
     /// Executes writes if this node leads the partition. Nodes of 0.3.0 send the commands of their
@@ -181,11 +174,7 @@ impl Groups {
     }
 
     /// Answers a run of reads, linearizably, if this node leads the partition: at once where its lease allows that.
-    pub async fn read(
-        &self,
-        partition: PartitionId,
-        reads: Vec<Read>,
-    ) -> Result<Vec<Reply>, RequestError> {
+    pub async fn read(&self, partition: PartitionId, reads: Vec<Read>) -> BatchResult {
         match &reads[..] {
             [Read::Await { key, what, ms: ms @ 1.. }] => {
                 self.watch(partition, key, what, *ms).await
@@ -198,9 +187,7 @@ impl Groups {
 
     /// Answers once there is an entry after the requested one, or when the request has waited long enough.
     async fn changes(&self, partition: PartitionId, request: ChangesRequest) -> BatchResult {
-        let Some(clock) = self.partitions.clock() else {
-            return Err(RequestError::TryLater("the node is starting".into()));
-        };
+        let clock = self.partitions.clock()?;
         let feed = self.change_feeds.request(partition, clock.monotonic_ms());
         // Being a linearizable read, it also proves that no other leader has written more.
         let read_applied = async || {
@@ -212,8 +199,7 @@ impl Groups {
         if applied == request.after && request.wait_ms > 0 {
             let mut progress = feed.applied.subscribe();
             let next = async { progress.wait_for(|index| *index > request.after).await.is_ok() };
-            if within(&*clock, Duration::from_millis(request.wait_ms.into()), next).await.is_some()
-            {
+            if within(clock, Duration::from_millis(request.wait_ms.into()), next).await.is_some() {
                 applied = read_applied().await?;
             }
         }
@@ -264,14 +250,12 @@ impl Groups {
 
     fn ask(&self, input: Input) -> Result<(), RequestError> {
         self.inputs.try_send(input).map(|()| self.has_inputs.notify_one()).map_err(|error| {
-            match error {
-                TrySendError::Full(_) => RequestError::TryLater(format!(
-                    "this node is overloaded: {INPUTS_MAX} requests are waiting"
-                )),
-                TrySendError::Disconnected(_) => {
-                    RequestError::TryLater("the node is stopping".into())
+            RequestError::TryLater(match error {
+                TrySendError::Full(_) => {
+                    format!("this node is overloaded: {INPUTS_MAX} requests are waiting")
                 }
-            }
+                TrySendError::Disconnected(_) => "the node is stopping".into(),
+            })
         })
     }
 }

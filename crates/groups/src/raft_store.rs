@@ -10,11 +10,10 @@ use flin_meta::ClusterState;
 use flin_storage::ids::{GroupId, ReplicaId, Term};
 use flin_storage::log::{Entry, GroupRecord};
 use flin_storage::membership::Configuration;
-use tokio::sync::Notify;
 
 use crate::clock::within;
 use crate::dependencies::Dependencies;
-use crate::error::Fatal;
+use crate::error::Result;
 use crate::executor::Executor;
 use crate::executor::event_loop::ExecutorLoop;
 use crate::executor::progress::ExecutorProgress;
@@ -37,7 +36,7 @@ pub struct Workers {
     /// Tasks for the event loops of the clients.
     pub executors: Vec<ExecutorLoop>,
     /// The body of the thread that installs snapshots.
-    pub installer: Box<dyn FnOnce() -> Result<(), Fatal> + Send>,
+    pub installer: Box<dyn FnOnce() -> Result<()> + Send>,
 }
 
 /// The raft groups of a node, restored and not running yet.
@@ -48,15 +47,14 @@ pub struct RaftStore {
     replicas: BTreeMap<GroupId, Group>,
     executors: Vec<Executor>,
     progress: Arc<ExecutorProgress>,
-    cluster: Option<ClusterState>,
 }
 
 impl RaftStore {
     /// Restores the groups that the log and the engine of `deps` have. Inputs come from `mailbox`.
     ///
     /// # Errors
-    /// [`Fatal`]: log and engine do not fit together, or cannot be read.
-    pub fn open(deps: Dependencies, mailbox: Mailbox) -> Result<RaftStore, Fatal> {
+    /// [`Fatal`](crate::Fatal): log and engine do not fit together, or cannot be read.
+    pub fn open(deps: Dependencies, mailbox: Mailbox) -> Result<RaftStore> {
         let Mailbox { groups, inputs } = mailbox;
         let mut states = hosting::open_states(&deps.engine, &*deps.log)?;
         groups.ownership.lock().add_all(&states);
@@ -64,7 +62,7 @@ impl RaftStore {
         let cluster = ClusterState::load(&*deps.engine)?;
         let progress = Arc::new(ExecutorProgress::new(deps.apply_bytes_max));
         let mut executors = executors(&deps, &groups, &progress);
-        executors[groups.executors.number_of(GroupId::META)].cluster.clone_from(&cluster);
+        executors[groups.executors.number_of(GroupId::META)].cluster = cluster;
 
         let mut replicas = BTreeMap::new();
         for (group, record) in deps.log.groups() {
@@ -73,19 +71,16 @@ impl RaftStore {
                 continue;
             };
             let hosted = hosting::start_replica(&deps, group, replica, &state)?;
-            executors[groups.executors.number_of(group)].add_group(
-                group,
-                state,
-                hosted.lease.clone(),
-            )?;
+            let executor = &mut executors[groups.executors.number_of(group)];
+            executor.add_group(group, state, hosted.lease.clone())?;
             replicas.insert(group, hosted);
         }
-        Ok(RaftStore { deps, groups, inputs, replicas, executors, progress, cluster })
+        Ok(RaftStore { deps, groups, inputs, replicas, executors, progress })
     }
 
     /// The meta group's state, if this node has a replica of that group.
     pub fn cluster(&self) -> Option<&ClusterState> {
-        self.cluster.as_ref()
+        self.executors[self.groups.executors.number_of(GroupId::META)].cluster.as_ref()
     }
 
     /// What has to run.
@@ -105,7 +100,7 @@ impl RaftStore {
     }
 
     fn build(self) -> (RaftLoop, Vec<Executor>, Installer) {
-        let RaftStore { deps, groups, inputs, replicas, executors, progress, .. } = self;
+        let RaftStore { deps, groups, inputs, replicas, executors, progress } = self;
         let handle = groups.clone();
         let installer = Installer {
             engine: deps.engine.clone(),
@@ -113,14 +108,10 @@ impl RaftStore {
             queue: groups.installer.clone(),
             wake_worker: Box::new(move || _ = handle.tell(Input::Progress)),
         };
-        let worker = Worker::new(deps, progress, &groups, replicas);
+        let worker = Worker::new(deps, progress, groups, replicas);
         // Peers learn how long a lease may be before they get an answer that grants one.
         worker.report();
-        (
-            RaftLoop { worker, inputs, next: None, has_inputs: groups.has_inputs },
-            executors,
-            installer,
-        )
+        (RaftLoop { worker, inputs, next: None }, executors, installer)
     }
 }
 
@@ -136,12 +127,7 @@ fn executors(
         engine: deps.engine.clone(),
         clock: deps.clock.clone(),
         unsent_replies: unsent_replies.clone(),
-        disk: Arc::new(Disk::new(
-            deps.engine.clone(),
-            deps.clock.clone(),
-            deps.blocking,
-            deps.answer_bytes_max,
-        )),
+        disk: Arc::new(Disk::new(deps)),
         evicts: deps.eviction.is_some(),
         follower_reads: deps.metrics.follower_reads.clone(),
     });
@@ -174,15 +160,14 @@ pub struct RaftLoop {
     inputs: Receiver<Input>,
     /// An input that was received only to know that there is one.
     next: Option<Input>,
-    has_inputs: Arc<Notify>,
 }
 
 impl RaftLoop {
     /// One turn, which may wait for the disk. Returns false after [`Input::Stop`].
     ///
     /// # Errors
-    /// [`Fatal`]: the node has to stop.
-    pub fn turn(&mut self) -> Result<bool, Fatal> {
+    /// [`Fatal`](crate::Fatal): the node has to stop.
+    pub fn turn(&mut self) -> Result<bool> {
         let inputs = self.next.take().into_iter().chain(self.inputs.try_iter());
         self.worker.turn(inputs.take(INPUTS_PER_TURN))?;
         Ok(!self.worker.is_stopped)
@@ -196,7 +181,8 @@ impl RaftLoop {
             if idle_ms == 0 || self.has_inputs() {
                 return;
             }
-            within(&*clock, Duration::from_millis(idle_ms), self.has_inputs.notified()).await;
+            let input = self.worker.shared.has_inputs.notified();
+            within(&*clock, Duration::from_millis(idle_ms), input).await;
         }
     }
 
@@ -218,8 +204,8 @@ impl Stepper {
     /// One turn of the worker's event loop.
     ///
     /// # Errors
-    /// [`Fatal`]: the node has to stop.
-    pub fn turn(&mut self) -> Result<(), Fatal> {
+    /// [`Fatal`](crate::Fatal): the node has to stop.
+    pub fn turn(&mut self) -> Result<()> {
         self.raft.turn().map(drop)
     }
 
@@ -237,8 +223,8 @@ impl Stepper {
     /// One turn of an executor, with at most `tasks` tasks of its queue.
     ///
     /// # Errors
-    /// [`Fatal`]: the node has to stop.
-    pub fn execute(&mut self, number: usize, tasks: usize) -> Result<(), Fatal> {
+    /// [`Fatal`](crate::Fatal): the node has to stop.
+    pub fn execute(&mut self, number: usize, tasks: usize) -> Result<()> {
         let (executor, has_more) = &mut self.executors[number];
         *has_more = executor.turn(executor.queue.take(tasks))?;
         Ok(())
@@ -247,8 +233,8 @@ impl Stepper {
     /// One job of the installer, if it has one.
     ///
     /// # Errors
-    /// [`Fatal`]: the node has to stop.
-    pub fn install(&mut self) -> Result<(), Fatal> {
+    /// [`Fatal`](crate::Fatal): the node has to stop.
+    pub fn install(&mut self) -> Result<()> {
         self.installer.turn()
     }
 
@@ -280,16 +266,13 @@ impl Stepper {
 
     /// The partitions that each replica of the node has in the engine.
     pub fn ownership(&self) -> BTreeMap<GroupId, Ownership> {
-        self.raft.worker.ownership.lock().groups.clone()
+        self.raft.worker.shared.ownership.lock().groups.clone()
     }
 
     /// The raft status of this node's replica of a group, for messages.
     pub fn describe(&self, group: GroupId) -> String {
-        self.raft
-            .worker
-            .groups
-            .get(&group)
-            .map_or_else(String::new, |hosted| format!("{:?}", hosted.replica.status()))
+        let hosted = self.raft.worker.groups.get(&group);
+        hosted.map_or_else(String::new, |hosted| format!("{:?}", hosted.replica.status()))
     }
 
     /// The configuration that this node's replica of a group has applied.

@@ -72,6 +72,16 @@ impl<'a> JobAdmission<'a> {
         self.pushes
     }
 
+    /// Refuses the running request if it exceeds a limit with `write`.
+    fn check(&self, write: &Write) -> Result<(), RequestError> {
+        // Its entry would fit into no message between nodes.
+        if self.request.write_bytes > WRITE_BYTES_MAX {
+            return Err(too_large());
+        }
+        self.executor.check_removals(self.request.removed_rows)?;
+        self.executor.check_space(self.group, self.is_cache_full, slice::from_ref(write))
+    }
+
     fn stop(&mut self, stop: Stop) -> Abort {
         self.request.stop = Some(stop);
         Abort::Unavailable
@@ -105,12 +115,7 @@ impl Admission for JobAdmission<'_> {
         self.request.writes = if is_sliced { 1 } else { self.request.writes + 1 };
         self.request.write_bytes += write.size_bytes();
         self.request.removed_rows += removed_rows;
-        check_size(self.request.write_bytes)
-            .and_then(|()| self.executor.check_removals(self.request.removed_rows))
-            .and_then(|()| {
-                self.executor.check_space(self.group, self.is_cache_full, slice::from_ref(write))
-            })
-            .map_err(|error| self.stop(Stop::Refused(error)))?;
+        self.check(write).map_err(|error| self.stop(Stop::Refused(error)))?;
 
         let queues = &self.executor.worker.wait_queues;
         if queues.is_used() && !is_sliced {
@@ -123,11 +128,6 @@ impl Admission for JobAdmission<'_> {
         }
         Ok(())
     }
-}
-
-/// Refuses a request whose entry would fit into no message between nodes.
-fn check_size(write_bytes: usize) -> Result<(), RequestError> {
-    if write_bytes <= WRITE_BYTES_MAX { Ok(()) } else { Err(too_large()) }
 }
 
 /// Whether a full cache refuses `write`. It still takes a restore, and what nodes store for themselves, such as scripts and users.

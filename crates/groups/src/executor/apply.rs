@@ -5,9 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use flin_data::apply::ExecutedSection;
-use flin_data::command::{Committed, Content};
 use flin_data::envelope::Envelope;
 use flin_data::keys::GroupState;
 use flin_data::operation::Write;
@@ -16,10 +14,11 @@ use flin_mutant::{Bug, is_active};
 use flin_storage::engine::WriteBatch;
 use flin_storage::ids::{GroupId, LogIndex, PartitionId};
 use flin_storage::log::{Entry, EntryKind};
+use flin_storage::membership::Configuration;
 use tracing::error;
 
 use super::change_feed::ChangeFeeds;
-use super::decoding::{AppliedConfigurations, decode_entry};
+use super::decoding::EntryDecoder;
 use super::effects::{Effects, FeedRecord};
 use super::follower::Follower;
 use super::progress::GroupProgress;
@@ -27,7 +26,7 @@ use super::task::ChangeSender;
 use super::uncommitted::UncommittedEntry;
 use super::{Executor, StateMachine};
 use crate::clock::Clock;
-use crate::error::Fatal;
+use crate::error::{Fatal, Result};
 use crate::mailbox::Input;
 use crate::routing::requests::RequestError;
 
@@ -48,7 +47,7 @@ pub(crate) fn is_step(group: GroupId, entry: &Entry) -> bool {
 
 impl Executor {
     /// Applies committed entries of any number of groups, and sends their replies. A step of a hand-over is written by itself.
-    pub(super) fn apply(&mut self, mut commits: BTreeMap<GroupId, Commits>) -> Result<(), Fatal> {
+    pub(super) fn apply(&mut self, mut commits: BTreeMap<GroupId, Commits>) -> Result<()> {
         while !commits.is_empty() {
             let groups = Vec::from_iter(commits.keys().copied());
             self.apply_until_steps(std::mem::take(&mut commits))?;
@@ -62,7 +61,7 @@ impl Executor {
     }
 
     /// Applies the entries before the first step of each group with one engine write, and defers the others.
-    fn apply_until_steps(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<(), Fatal> {
+    fn apply_until_steps(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<()> {
         let (mut effects, mut has_published) = (Effects::default(), false);
         let mut progress = Vec::with_capacity(commits.len());
         for (group, mut commits) in commits {
@@ -74,7 +73,7 @@ impl Executor {
             let configurations = if commits.entries.is_empty() {
                 continue;
             } else if group == GroupId::META {
-                apply_changes(&mut machine.state, &mut self.cluster, commits, &mut effects)?.applied
+                apply_changes(&mut machine.state, &mut self.cluster, commits, &mut effects)?
             } else if machine.leader.uncommitted.len() == 0 {
                 let StateMachine { state, partitions, .. } = machine;
                 let (engine, readers) = (&*self.engine, &*self.worker.partitions);
@@ -94,13 +93,11 @@ impl Executor {
         mismatches
             .into_iter()
             .for_each(|(partition, index)| self.report_mismatch(partition, index));
-        let changed = changed
-            .into_iter()
-            .map(|(group, partition)| (partition, &self.groups[&group].partitions[&partition]));
-        let changed = Vec::from_iter(changed);
-        changed
-            .iter()
-            .for_each(|(partition, state)| self.worker.partitions.of(*partition).announce(state));
+        let state = |(group, partition)| (partition, &self.groups[&group].partitions[&partition]);
+        let changed = Vec::from_iter(changed.into_iter().map(state));
+        for (partition, state) in &changed {
+            self.worker.partitions.of(*partition).announce(state);
+        }
         self.write(batch)?;
         for (partition, state) in changed {
             self.worker.partitions.of(partition).publish(state);
@@ -137,7 +134,7 @@ impl Executor {
         }
     }
 
-    fn write(&self, batch: WriteBatch) -> Result<(), Fatal> {
+    fn write(&self, batch: WriteBatch) -> Result<()> {
         if batch.edits.is_empty() {
             return Ok(());
         }
@@ -177,7 +174,7 @@ impl StateMachine {
         entries: Vec<Entry>,
         (feeds, clock): (&ChangeFeeds, &dyn Clock),
         effects: &mut Effects,
-    ) -> Result<u64, Fatal> {
+    ) -> Result<u64> {
         let (mut changed, mut expired_keys) = (Vec::new(), 0);
         for entry in entries {
             let is_this = |own: &UncommittedEntry| {
@@ -225,15 +222,10 @@ fn apply_changes(
     cluster: &mut Option<ClusterState>,
     commits: Commits,
     Effects { batch, changes, .. }: &mut Effects,
-) -> Result<AppliedConfigurations, Fatal> {
-    let decode = |data: Bytes| {
-        Change::decode(&data).map(Content::Command).map_err(|error| error.to_string())
-    };
-    let mut configurations = AppliedConfigurations::after(&state.configuration);
-    let entries = commits.entries.into_iter();
-    let entries =
-        entries.map(|entry| decode_entry(GroupId::META, entry, &mut configurations, decode));
-    let entries: Vec<Committed<Change>> = entries.collect::<Result<_, Fatal>>()?;
+) -> Result<Vec<(LogIndex, Configuration)>> {
+    let mut decoder = EntryDecoder::new(GroupId::META, &state.configuration);
+    let decode = |entry| decoder.decode(entry, |data| Change::decode(&data));
+    let entries: Vec<_> = commits.entries.into_iter().map(decode).collect::<Result<_>>()?;
     let results = apply_cluster(state, cluster, &entries, batch);
     let mut waiters = commits.waiters.into_iter().peekable();
     for (entry, result) in entries.iter().zip(results) {
@@ -242,5 +234,5 @@ fn apply_changes(
             changes.extend(waiters.into_iter().map(|answer| (answer, result.clone())));
         }
     }
-    Ok(configurations)
+    Ok(decoder.configurations)
 }

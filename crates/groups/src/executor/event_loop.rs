@@ -16,7 +16,7 @@ use super::Executor;
 use super::queue::Work;
 use super::task::Task;
 use crate::clock::{within, yield_now};
-use crate::error::Fatal;
+use crate::error::Result;
 
 /// The most tasks whose entries are written in one batch.
 const TASKS_PER_TURN: usize = 256;
@@ -45,8 +45,8 @@ impl ExecutorLoop {
     /// One turn. Returns false once the Raft worker has ended, and all its tasks are done.
     ///
     /// # Errors
-    /// [`Fatal`]: the node has to stop.
-    pub fn turn(&mut self) -> Result<bool, Fatal> {
+    /// [`Fatal`](crate::Fatal): the node has to stop.
+    pub fn turn(&mut self) -> Result<bool> {
         let executor = &mut self.executor;
         let (work, began_us) = (executor.queue.take(TASKS_PER_TURN), executor.clock.monotonic_us());
         self.has_more = match began_us < self.slow_until_us || may_be_slow(&work) {

@@ -25,7 +25,7 @@ use super::sweep::EXPIRED_PER_COMMAND;
 use super::task::{Permit, Request};
 use super::uncommitted::UncommittedEntry;
 use super::{Executor, StateMachine};
-use crate::error::Fatal;
+use crate::error::Result;
 use crate::job::{self, Job, JobProgress};
 use crate::mailbox::Input;
 use crate::prefetch::Prefetch;
@@ -75,7 +75,7 @@ impl Executor {
     }
 
     /// Executes one entry in each group with requests. Returns whether a group could go on at once.
-    pub(super) fn execute(&mut self) -> Result<bool, Fatal> {
+    pub(super) fn execute(&mut self) -> Result<bool> {
         let (mut has_more, mut wakes_worker) = (false, false);
         let now_ms = self.clock.monotonic_ms();
         // The group with the oldest request runs first. If a large write has to wait for memory, later large writes wait behind it.
@@ -126,7 +126,7 @@ impl Executor {
         leader: &mut Leader,
         permit: Permit,
         is_out_of_room: &Cell<bool>,
-    ) -> Result<bool, Fatal> {
+    ) -> Result<bool> {
         let machine = &self.groups[&group];
         let Leader { waiting, parked, expiring, eviction, uncommitted, .. } = leader;
         uncommitted.index();
@@ -140,7 +140,6 @@ impl Executor {
         let has_events = self.worker.change_feeds.is_used() || self.worker.event_sink().is_some();
         entry.event_log().is_enabled = has_events;
 
-        let (executed, step) = (Vec::new(), TransactionStep::None);
         let mut execution = Execution {
             executor: self,
             group,
@@ -151,16 +150,15 @@ impl Executor {
             parked,
             expiring,
             eviction,
-            executed,
-            step,
+            executed: Vec::new(),
+            step: TransactionStep::None,
             is_out_of_room,
         };
         let has_more = execution.fill()?;
         let Execution { entry, executed, step, .. } = execution;
 
         let term = permit.term;
-        if let Some(entry) = entry.finish(group, index)? {
-            let ExecutedEntry { data, batch, sections } = entry;
+        if let Some(ExecutedEntry { data, batch, sections }) = entry.finish(group, index)? {
             if data.len() > ENTRY_BYTES_MAX {
                 refuse_too_large(executed);
                 return Ok(has_more);
@@ -197,7 +195,7 @@ impl Executor {
 
 impl Execution<'_> {
     /// Removes expired and evicted keys, and runs waiting requests. Returns true if the next entry could go on at once.
-    fn fill(&mut self) -> Result<bool, Fatal> {
+    fn fill(&mut self) -> Result<bool> {
         if !mem::take(&mut self.expiring.has_filled_entry) || self.waiting.is_empty() {
             self.remove_expired()?;
             match self.evict()? {
@@ -215,21 +213,19 @@ impl Execution<'_> {
             let WaitingRequest { request, since_ms } = self.waiting.pop_front().expect("one waits");
             prefetched -= 1;
 
-            match request {
+            let had_room = match request {
                 // A hand-over has moved the partition since the request was routed.
                 _ if !self.entry.has(request.partition()) => {
-                    request.fail(&RequestError::NotLeader { leader: None })
+                    request.fail(&RequestError::NotLeader { leader: None });
+                    continue;
                 }
                 Request::Writes { partition, writes, answer } => {
-                    if !self.run_writes(partition, writes, answer, since_ms)? {
-                        return Ok(false);
-                    }
+                    self.run_writes(partition, writes, answer, since_ms)?
                 }
-                Request::Job(submitted) => {
-                    if !self.run_job(submitted, since_ms)? {
-                        return Ok(false);
-                    }
-                }
+                Request::Job(submitted) => self.run_job(submitted, since_ms)?,
+            };
+            if !had_room {
+                return Ok(false);
             }
         }
         Ok(!self.waiting.is_empty() || !self.expiring.partitions.is_empty() || self.eviction.is_due)
@@ -261,7 +257,7 @@ impl Execution<'_> {
         count
     }
 
-    fn remove_expired(&mut self) -> Result<(), Fatal> {
+    fn remove_expired(&mut self) -> Result<()> {
         while !self.entry.is_full()
             && let Some(partition) = self.expiring.partitions.pop_front()
         {
@@ -279,7 +275,7 @@ impl Execution<'_> {
         Ok(())
     }
 
-    fn evict(&mut self) -> Result<Evicted, Fatal> {
+    fn evict(&mut self) -> Result<Evicted> {
         let entry = (&mut self.entry, self.is_first);
         let evicted = match self.eviction.run(self.executor, self.machine, entry)? {
             Evicted::Behind if self.has_waited_long() => Evicted::ForNow,
@@ -304,7 +300,7 @@ impl Execution<'_> {
         writes: Vec<Write>,
         answer: ReplySender,
         since_ms: u64,
-    ) -> Result<bool, Fatal> {
+    ) -> Result<bool> {
         if !writes.iter().all(|write| self.entry.admits(partition, write)) {
             self.park(Request::Writes { partition, writes, answer }, since_ms);
             return Ok(true);
@@ -341,7 +337,7 @@ impl Execution<'_> {
 
     /// Runs the first requests of a job. Its sender submits the others again after their commit, so
     /// that no request overtakes another. Returns false as [`Execution::run_writes`] does.
-    fn run_job(&mut self, submitted: SubmittedJob, since_ms: u64) -> Result<bool, Fatal> {
+    fn run_job(&mut self, submitted: SubmittedJob, since_ms: u64) -> Result<bool> {
         let Some(memory) = self.reserve(submitted.request_bytes) else {
             self.waiting.push_front(WaitingRequest { request: Request::Job(submitted), since_ms });
             return Ok(false);
@@ -382,7 +378,7 @@ impl Execution<'_> {
         &mut self,
         job: &mut dyn Job,
         submitted: &SubmittedJob,
-    ) -> Result<Option<RanRequests>, Fatal> {
+    ) -> Result<Option<RanRequests>> {
         if self.names_locked_key(job) {
             return Ok(None);
         }

@@ -18,10 +18,10 @@ use flin_storage::log::Entry;
 use flin_storage::membership::Configuration;
 
 use super::change_feed::ChangeFeeds;
-use super::decoding::{AppliedConfigurations, Logged, decode_entry};
+use super::decoding::{EntryDecoder, Logged};
 use super::effects::{Effects, FeedRecord};
 use crate::clock::Clock;
-use crate::error::Fatal;
+use crate::error::{Fatal, Result};
 use crate::prefetch::Prefetch;
 use crate::read::partitions::Partitions;
 
@@ -45,10 +45,8 @@ pub(super) struct Follower<'a> {
 impl Follower<'_> {
     /// Applies `entries`, none of which is a step of a hand-over, and returns the configurations
     /// that they lead to. The rows of the last run are left in the effects, unless it is full.
-    pub fn apply(mut self, entries: Vec<Entry>) -> Result<Vec<(LogIndex, Configuration)>, Fatal> {
-        let decode =
-            |data| Logged::decode(data).map(Content::Command).map_err(|error| error.to_string());
-        let mut configurations = AppliedConfigurations::after(&self.state.configuration);
+    pub fn apply(mut self, entries: Vec<Entry>) -> Result<Vec<(LogIndex, Configuration)>> {
+        let mut decoder = EntryDecoder::new(self.group, &self.state.configuration);
         let log_bytes: usize = entries.iter().map(|entry| entry.data.len()).sum();
         let mut entries = entries.into_iter().peekable();
 
@@ -57,15 +55,14 @@ impl Follower<'_> {
             run.reserve(log_bytes.min(RUN_LOG_BYTES) / WRITE_BYTES);
             while let Some(entry) = entries.next_if(|_| bytes < RUN_LOG_BYTES && !run.is_full()) {
                 bytes += entry.data.len();
-                let entry = decode_entry(self.group, entry, &mut configurations, decode)?;
-                self.apply_entry(&mut run, entry)?;
+                self.apply_entry(&mut run, decoder.decode(entry, Logged::decode)?)?;
             }
             self.finish(run, entries.peek().is_none())?;
         }
-        Ok(configurations.applied)
+        Ok(decoder.configurations)
     }
 
-    fn finish(&mut self, run: Apply<'_>, is_last: bool) -> Result<(), Fatal> {
+    fn finish(&mut self, run: Apply<'_>, is_last: bool) -> Result<()> {
         // The next run reads these rows from the engine. They have their own applied index, and no
         // reply was sent yet.
         let writes_now = !is_last || run.is_full();
@@ -87,11 +84,8 @@ impl Follower<'_> {
         Ok(())
     }
 
-    fn apply_entry(
-        &mut self,
-        run: &mut Apply<'_>,
-        Committed { index, term, content }: Committed<Logged>,
-    ) -> Result<(), Fatal> {
+    fn apply_entry(&mut self, run: &mut Apply<'_>, entry: Committed<Logged>) -> Result<()> {
+        let Committed { index, term, content } = entry;
         (self.state.applied, self.state.applied_term) = (index, term);
         let content = match content {
             Content::Command(Logged::Envelope(envelope)) => {
@@ -120,7 +114,7 @@ impl Follower<'_> {
         Ok(())
     }
 
-    fn apply_sections(&mut self, run: &mut Apply<'_>, envelope: &Envelope) -> Result<(), Fatal> {
+    fn apply_sections(&mut self, run: &mut Apply<'_>, envelope: &Envelope) -> Result<()> {
         self.state.is_separate |= !envelope.sections.is_empty();
         let (mut sections, mut decoded) = (envelope.sections.iter(), Vec::new());
         while sections.len() > 0 {
@@ -155,7 +149,7 @@ impl Follower<'_> {
         partition: PartitionId,
         index: LogIndex,
         writes: &[Write],
-    ) -> Result<Option<FeedRecord>, Fatal> {
+    ) -> Result<Option<FeedRecord>> {
         let Some(state) = run.state(partition).or_else(|| self.partitions.get(&partition)) else {
             return Err(self.unreadable(format!(
                 "it has a section of partition {partition}, which its group does not own"

@@ -99,7 +99,7 @@ use self::queue::{ExecutorQueue, Work};
 use self::reads::WaitingReads;
 use self::task::Task;
 use crate::clock::Clock;
-use crate::error::Fatal;
+use crate::error::Result;
 use crate::eviction_policy::EvictionPolicy;
 use crate::mailbox::{Groups, Input};
 use crate::metrics::RaftMetrics;
@@ -153,7 +153,7 @@ pub(crate) struct StateMachine {
 
 impl Executor {
     /// Runs tasks, and executes one entry in each group that can. Returns whether there may be more to do.
-    pub(crate) fn turn(&mut self, work: Work) -> Result<bool, Fatal> {
+    pub(crate) fn turn(&mut self, work: Work) -> Result<bool> {
         let Work { tasks, requests, has_more_tasks } = work;
         self.run_tasks(tasks)?;
         self.admit(requests);
@@ -163,7 +163,7 @@ impl Executor {
     }
 
     /// Runs some tasks: first everything that was committed, then the reads.
-    fn run_tasks(&mut self, tasks: Vec<Task>) -> Result<(), Fatal> {
+    fn run_tasks(&mut self, tasks: Vec<Task>) -> Result<()> {
         let mut commits: BTreeMap<GroupId, Commits> = BTreeMap::new();
         let (mut reads, mut bytes) = (Vec::new(), 0);
         let last_sweep = tasks.iter().rposition(|task| matches!(task, Task::Sweep { .. }));
@@ -177,7 +177,7 @@ impl Executor {
                     commits.waiters.extend(waiters);
                 }
                 Task::Read { group, index, batches, is_leader } => {
-                    reads.push((group, WaitingReads::new(index, batches, is_leader)));
+                    reads.push((group, WaitingReads { index, batches, is_leader, arrived: None }));
                 }
                 Task::Permit { group, permit } => {
                     if let Some(machine) = self.groups.get_mut(&group) {
@@ -223,7 +223,7 @@ impl Executor {
     }
 
     /// Applies committed entries, and answers the reads that waited for them.
-    fn apply_and_read(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<(), Fatal> {
+    fn apply_and_read(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<()> {
         let groups: Vec<GroupId> = commits.keys().copied().collect();
         self.apply(commits)?;
         groups.into_iter().try_for_each(|group| self.answer_waiting_reads(group))

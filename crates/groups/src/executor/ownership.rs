@@ -16,7 +16,7 @@ use flin_storage::log::Entry;
 use super::effects::Effects;
 use super::progress::GroupProgress;
 use super::{Executor, StateMachine};
-use crate::error::Fatal;
+use crate::error::{Fatal, Result};
 use crate::handover::local::OwnershipTable;
 use crate::mailbox::Input;
 use crate::raft::pending::UNKNOWN_AFTER_REMOVAL;
@@ -32,7 +32,7 @@ impl Executor {
         group: GroupId,
         state: GroupState,
         lease: Arc<Lease>,
-    ) -> Result<(), Fatal> {
+    ) -> Result<()> {
         if state.needed_snapshot.is_some() {
             return Ok(());
         }
@@ -46,16 +46,14 @@ impl Executor {
             partitions.insert(*partition, record);
         }
         let (waiting_reads, leader, deferred) = Default::default();
-        self.groups.insert(
-            group,
-            StateMachine { state, partitions, lease, deferred, waiting_reads, leader },
-        );
+        let machine = StateMachine { state, partitions, lease, deferred, waiting_reads, leader };
+        self.groups.insert(group, machine);
         Ok(())
     }
 
     /// Applies the step at which the entries of `group` have stopped, and returns those after it. `None` if there is no step, or
     /// if it has to wait until another replica of this node has frozen its partitions.
-    pub(super) fn apply_step(&mut self, group: GroupId) -> Result<Option<Vec<Entry>>, Fatal> {
+    pub(super) fn apply_step(&mut self, group: GroupId) -> Result<Option<Vec<Entry>>> {
         let Some(machine) = self.groups.get(&group) else { return Ok(None) };
         let Some(Entry { index, term, data, .. }) = machine.deferred.first().cloned() else {
             return Ok(None);
@@ -98,10 +96,8 @@ impl Executor {
         machine.decide(&[entries.remove(0)], &mut Effects::default());
         self.metrics.entries_applied.inc();
         let ownership = Some((index, ownership));
-        self.progress.record([(
-            group,
-            GroupProgress { applied: index, configurations: Vec::new(), ownership },
-        )]);
+        let progress = GroupProgress { applied: index, configurations: Vec::new(), ownership };
+        self.progress.record([(group, progress)]);
         self.worker.tell(Input::Progress);
         Ok(Some(entries))
     }
@@ -113,20 +109,17 @@ impl Executor {
         group: GroupId,
         step: &HandoverStep,
         after: &Ownership,
-    ) -> Result<Option<Records>, Fatal> {
+    ) -> Result<Option<Records>> {
+        let before = &self.groups[&group].state.ownership.partitions;
         let mut gained = BTreeMap::new();
-        for partition in
-            after.partitions.difference(&self.groups[&group].state.ownership.partitions)
-        {
+        for partition in after.partitions.difference(before) {
             match PartitionState::load(&*self.engine, *partition)? {
                 Some(record @ PartitionState { owner: Owner::Frozen { epoch, .. }, .. })
                     if (epoch == step.id() || is_active(Bug::ConfuseHandovers))
                         && table.is_free(*partition, group) =>
                 {
-                    gained.insert(
-                        *partition,
-                        PartitionState { owner: Owner::Listed { epoch }, ..record },
-                    );
+                    let owner = Owner::Listed { epoch };
+                    gained.insert(*partition, PartitionState { owner, ..record });
                 }
                 _ => return Ok(None),
             }
@@ -134,7 +127,7 @@ impl Executor {
         Ok(Some(gained))
     }
 
-    pub(super) fn remove_group(&mut self, group: GroupId) -> Result<(), Fatal> {
+    pub(super) fn remove_group(&mut self, group: GroupId) -> Result<()> {
         self.release_group(group, UNKNOWN_AFTER_REMOVAL);
         let mut table = self.worker.ownership.lock();
         table.groups.remove(&group);

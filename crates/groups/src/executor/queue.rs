@@ -13,7 +13,7 @@ use flin_storage::log::Entry;
 use flin_storage::mutex::lock;
 use tokio::sync::Notify;
 
-use crate::error::Fatal;
+use crate::error::{Fatal, Result};
 use crate::executor::task::{Request, Task};
 use crate::executor::turn_budget::take_turn;
 use crate::raft::flow_control::BACKLOG_ENTRIES_MAX;
@@ -81,12 +81,12 @@ impl Executors {
 
     /// Adds a task of `group`, and blocks while the queue is full. An executor never waits for the worker, so the two cannot
     /// deadlock.
-    pub(crate) fn push(&self, group: GroupId, task: Task) -> Result<(), Fatal> {
+    pub(crate) fn push(&self, group: GroupId, task: Task) -> Result<()> {
         self.of(group).push(task, 0)
     }
 
     /// As [`Executors::push`], for a task that may wait a moment after `now_ms`.
-    pub(crate) fn push_lazily(&self, group: GroupId, task: Task, now_ms: u64) -> Result<(), Fatal> {
+    pub(crate) fn push_lazily(&self, group: GroupId, task: Task, now_ms: u64) -> Result<()> {
         self.of(group).push(task, now_ms + GATHER_MS)
     }
 
@@ -132,7 +132,7 @@ impl ExecutorQueue {
         self.wakes.notify_one();
     }
 
-    fn push(&self, task: Task, wake_at_ms: u64) -> Result<(), Fatal> {
+    fn push(&self, task: Task, wake_at_ms: u64) -> Result<()> {
         let mut content = self.content();
         while content.tasks.len() >= TASKS_MAX && content.committed.is_none() && !content.is_closed
         {

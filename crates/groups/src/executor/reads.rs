@@ -7,27 +7,21 @@ use flin_storage::ids::{GroupId, LogIndex};
 
 use super::Executor;
 use super::task::Reads;
-use crate::error::Fatal;
+use crate::error::Result;
 use crate::routing::requests::RequestError;
 
 pub(super) struct WaitingReads {
     /// What the group has to apply first.
-    index: LogIndex,
-    batches: Vec<Reads>,
-    is_leader: bool,
+    pub(super) index: LogIndex,
+    pub(super) batches: Vec<Reads>,
+    pub(super) is_leader: bool,
     /// For one batch that waits for a lock: the index of its partition when it first met that.
-    arrived: Option<LogIndex>,
-}
-
-impl WaitingReads {
-    pub(super) fn new(index: LogIndex, batches: Vec<Reads>, is_leader: bool) -> Self {
-        WaitingReads { index, batches, is_leader, arrived: None }
-    }
+    pub(super) arrived: Option<LogIndex>,
 }
 
 impl Executor {
     /// Answers reads, or lets them wait until the group has applied their index and transactions have released their keys.
-    pub(super) fn read(&mut self, group: GroupId, reads: WaitingReads) -> Result<(), Fatal> {
+    pub(super) fn read(&mut self, group: GroupId, reads: WaitingReads) -> Result<()> {
         let Some(machine) = self.groups.get_mut(&group) else { return Ok(()) };
         if machine.state.applied < reads.index {
             machine.waiting_reads.push(reads);
@@ -37,7 +31,7 @@ impl Executor {
         batches.into_iter().try_for_each(|batch| self.answer(group, batch, is_leader, arrived))
     }
 
-    pub(super) fn answer_waiting_reads(&mut self, group: GroupId) -> Result<(), Fatal> {
+    pub(super) fn answer_waiting_reads(&mut self, group: GroupId) -> Result<()> {
         let Some(machine) = self.groups.get_mut(&group) else { return Ok(()) };
         let applied = machine.state.applied;
         let ready: Vec<WaitingReads> =
@@ -56,7 +50,7 @@ impl Executor {
         batch: Reads,
         is_leader: bool,
         arrived: Option<LogIndex>,
-    ) -> Result<(), Fatal> {
+    ) -> Result<()> {
         let Some(machine) = self.groups.get_mut(&group).filter(|_| !batch.answer.is_closed())
         else {
             return Ok(());

@@ -12,11 +12,11 @@ use flin_storage::ids::{GroupId, LogIndex, NodeId, Timestamp};
 use flin_storage::log::{Entry, Log};
 
 use crate::clock::{Clock, Sleep};
-use crate::error::Fatal;
+use crate::error::Result;
 use crate::executor::Executor;
 use crate::executor::apply::{Commits, is_step};
 use crate::executor::progress::ExecutorProgress;
-use crate::mailbox::Groups;
+use crate::mailbox::Mailbox;
 use crate::metrics::RaftMetrics;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::in_flight::InFlightBytes;
@@ -30,7 +30,7 @@ pub(crate) fn replay_handovers(
     engine: &Arc<dyn Engine>,
     log: &dyn Log,
     states: &mut BTreeMap<GroupId, GroupState>,
-) -> Result<(), Fatal> {
+) -> Result<()> {
     let mut ends = BTreeMap::new();
     for (group, state) in states.iter().filter(|(_, state)| state.needed_snapshot.is_none()) {
         let committed = log.hard_state(*group).commit.min(log.last_index(*group));
@@ -66,7 +66,7 @@ pub fn replay(
     log: &dyn Log,
     group: GroupId,
     state: GroupState,
-) -> Result<GroupState, Fatal> {
+) -> Result<GroupState> {
     let (configuration, last) = (state.configuration.clone(), log.last_index(group));
     let end =
         steps(log, group, state.applied, last)?.first().map_or(last, |step| LogIndex(step.0 - 1));
@@ -78,7 +78,7 @@ pub fn replay(
 
 impl Executor {
     /// Applies the log of `group` up to `end`, or to a step that has to wait. Returns whether it has applied anything.
-    fn replay(&mut self, log: &dyn Log, group: GroupId, end: LogIndex) -> Result<bool, Fatal> {
+    fn replay(&mut self, log: &dyn Log, group: GroupId, end: LogIndex) -> Result<bool> {
         let before = self.groups[&group].state.applied;
         let mut entries = Vec::new();
         loop {
@@ -98,7 +98,7 @@ fn steps(
     group: GroupId,
     mut after: LogIndex,
     last: LogIndex,
-) -> Result<Vec<LogIndex>, Fatal> {
+) -> Result<Vec<LogIndex>> {
     let mut steps = Vec::new();
     while after < last {
         let entries: Vec<Entry> = log.entries(group, after.next(), last.next(), PAGE_BYTES)?;
@@ -112,13 +112,13 @@ fn steps(
 fn offline_executor(
     engine: &Arc<dyn Engine>,
     states: BTreeMap<GroupId, GroupState>,
-) -> Result<Executor, Fatal> {
+) -> Result<Executor> {
     let mut executor = Executor {
         engine: engine.clone(),
         clock: Arc::new(StoppedClock),
         cluster_view: ClusterView::new(NodeId(0)),
         progress: Arc::new(ExecutorProgress::new(u64::MAX)),
-        worker: Groups::disconnected(),
+        worker: Mailbox::new(1).groups,
         metrics: RaftMetrics::unregistered(),
         cluster: ClusterState::load(&**engine)?,
         groups: BTreeMap::new(),

@@ -10,7 +10,7 @@ use flin_data::operation::{DatabaseWrite, Write};
 use flin_data::read::has_due;
 use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
 
-use crate::error::Fatal;
+use crate::error::Result;
 use crate::executor::Executor;
 use crate::executor::sample::{LedPartition, estimate_bytes};
 use crate::executor::task::Request;
@@ -22,7 +22,7 @@ const ESTIMATES_PER_SWEEP: usize = 16;
 
 impl Executor {
     /// Looks after the partitions of `groups`, which are led here.
-    pub(crate) fn sweep(&mut self, groups: &[GroupId], with_upkeep: bool) -> Result<(), Fatal> {
+    pub(crate) fn sweep(&mut self, groups: &[GroupId], with_upkeep: bool) -> Result<()> {
         let machines = groups.iter().filter_map(|group| self.groups.get(group));
         let partitions = machines.flat_map(|machine| &machine.partitions);
         let led = Vec::from_iter(partitions.map(|(partition, state)| (*partition, state)));
@@ -58,7 +58,7 @@ impl Executor {
     }
 
     /// Reports the sizes of the partitions, and returns where the next estimates begin.
-    fn measure(&self, led: &[LedPartition<'_>]) -> Result<usize, Fatal> {
+    fn measure(&self, led: &[LedPartition<'_>]) -> Result<usize> {
         let mut uncounted = Vec::new();
         for &(partition, state) in led {
             match state.data_bytes() {
@@ -72,10 +72,8 @@ impl Executor {
         for (turn, (partition, state)) in uncounted.into_iter().enumerate() {
             // A cache needs the size of each.
             if turn < ESTIMATES_PER_SWEEP || self.eviction.is_some() {
-                self.cluster_view.set_estimated_bytes(
-                    partition,
-                    estimate_bytes(&*self.engine, (partition, state))?,
-                );
+                let bytes = estimate_bytes(&*self.engine, (partition, state))?;
+                self.cluster_view.set_estimated_bytes(partition, bytes);
             }
             if turn < ESTIMATES_PER_SWEEP && state.is_separate() && state.is_writable() {
                 self.propose(partition, vec![Write::Database(DatabaseWrite::CountBytes)]);

@@ -86,9 +86,8 @@ impl Request {
     /// The partition of its first key.
     pub(crate) fn partition(&self) -> PartitionId {
         match self {
-            Request::Writes { partition, .. } | Request::Job(SubmittedJob { partition, .. }) => {
-                *partition
-            }
+            Request::Writes { partition, .. } => *partition,
+            Request::Job(submitted) => submitted.partition,
         }
     }
 

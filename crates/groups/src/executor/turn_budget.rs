@@ -31,11 +31,8 @@ pub(super) fn take_turn(queue: &mut VecDeque<Task>, tasks_max: usize) -> Vec<Tas
             let count = spend(used_bytes.entry(*group).or_default(), entries);
             if let Some(first_left) = entries.get(count).map(|entry| entry.index) {
                 let waiters = waiters.split_off(waiters.partition_point(|it| it.0 < first_left));
-                left.push(Task::Commit {
-                    group: *group,
-                    entries: entries.split_off(count),
-                    waiters,
-                });
+                let entries = entries.split_off(count);
+                left.push(Task::Commit { group: *group, entries, waiters });
             }
         }
         taken.push(task);

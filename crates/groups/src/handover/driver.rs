@@ -34,7 +34,7 @@ impl Worker {
         let may_propose =
             |hosted: &Group| hosted.allows_permit() && hosted.applied >= hosted.proposed_step;
         let step = |(group, hosted): (&GroupId, &Group)| {
-            Some((*group, next_step(&cluster, *group, &self.observe(&cluster, *group, hosted))?))
+            Some((*group, next_step(&cluster, *group, &self.observe(&cluster, hosted))?))
         };
         let steps =
             Vec::from_iter(self.groups.iter().filter(|(_, it)| may_propose(it)).filter_map(step));
@@ -56,12 +56,8 @@ impl Worker {
             let is_current = !target.is_uninitialized()
                 && target.ownership.frozen.is_none()
                 && target.ownership.partitions == *cluster.partitions_of(handover.target);
-            let (source_replica, target_replica) = (source.id.0, target.id.0);
-            is_current.then_some(FreezeConfirmation {
-                handover: id.0,
-                source_replica,
-                target_replica,
-            })
+            let (handover, source_replica, target_replica) = (id.0, source.id.0, target.id.0);
+            is_current.then_some(FreezeConfirmation { handover, source_replica, target_replica })
         };
         cluster.handovers.iter().filter_map(confirmation).collect()
     }
@@ -83,12 +79,8 @@ impl Worker {
         self.handover_deadlines = cluster.handovers.iter().map(deadline).collect();
     }
 
-    fn observe<'a>(
-        &'a self,
-        cluster: &ClusterState,
-        group: GroupId,
-        hosted: &'a Group,
-    ) -> Observation<'a> {
+    fn observe<'a>(&'a self, cluster: &ClusterState, hosted: &'a Group) -> Observation<'a> {
+        let group = hosted.replica.group();
         let mut seen = Observation {
             ownership: &hosted.ownership,
             members: hosted.configuration.nodes.keys().copied().collect(),
@@ -100,11 +92,8 @@ impl Worker {
         };
         let Some((id, handover)) = cluster.handover_of(group) else { return seen };
         let (view, now_ms) = (&self.deps.cluster_view, self.deps.clock.monotonic_ms());
-        let other = view.leadership(if handover.source == group {
-            handover.target
-        } else {
-            handover.source
-        });
+        let other = if handover.source == group { handover.target } else { handover.source };
+        let other = view.leadership(other);
         let is_full = |group| {
             let known = view.leadership(group);
             known.is_recent(now_ms)

@@ -30,7 +30,7 @@ pub(super) struct Observation<'a> {
 pub(super) fn next_step(
     cluster: &ClusterState,
     group: GroupId,
-    seen: &Observation<'_>,
+    seen: &Observation,
 ) -> Option<HandoverStep> {
     let lost = lost_step(cluster, group, seen).filter(|_| !is_active(Bug::ForgetLostSteps));
     lost.or_else(|| match cluster.handover_of(group)? {
@@ -41,11 +41,7 @@ pub(super) fn next_step(
 
 /// A step of a finished hand-over that the group lacks. A recovery from a lost quorum takes committed entries back; otherwise the
 /// log has the step already, and ignores its repetition.
-fn lost_step(
-    cluster: &ClusterState,
-    group: GroupId,
-    seen: &Observation<'_>,
-) -> Option<HandoverStep> {
+fn lost_step(cluster: &ClusterState, group: GroupId, seen: &Observation) -> Option<HandoverStep> {
     let Ownership { partitions, frozen, decided, .. } = seen.ownership;
     // A hand-over is also absent from a meta state that is older than it, so check its number too.
     let is_finished = |id| id < cluster.next_handover_id && !cluster.handovers.contains_key(&id);
@@ -61,11 +57,7 @@ fn lost_step(
     })
 }
 
-fn source_step(
-    id: HandoverId,
-    handover: &Handover,
-    seen: &Observation<'_>,
-) -> Option<HandoverStep> {
+fn source_step(id: HandoverId, handover: &Handover, seen: &Observation) -> Option<HandoverStep> {
     if seen.ownership.resolved.id >= id {
         return None;
     }
@@ -84,11 +76,7 @@ fn source_step(
     }
 }
 
-fn target_step(
-    id: HandoverId,
-    handover: &Handover,
-    seen: &Observation<'_>,
-) -> Option<HandoverStep> {
+fn target_step(id: HandoverId, handover: &Handover, seen: &Observation) -> Option<HandoverStep> {
     if seen.ownership.decided.id >= id {
         return None;
     }
@@ -98,11 +86,8 @@ fn target_step(
     }
     let has_confirmed = |replicas: &BTreeSet<_>| replicas.is_subset(&confirmed);
     if seen.frozen_replicas.is_some_and(has_confirmed) && has_confirmed(&seen.members) {
-        return Some(HandoverStep::TakeOver {
-            id,
-            partitions: handover.partitions.clone(),
-            confirmed,
-        });
+        let partitions = handover.partitions.clone();
+        return Some(HandoverStep::TakeOver { id, partitions, confirmed });
     }
     // After a recovery the source may have followed a decision that this group has lost.
     let is_open = seen.other.is_some_and(|source| source.resolved.id < id);

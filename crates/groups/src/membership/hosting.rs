@@ -11,12 +11,12 @@ use flin_data::keys::{GroupState, PartitionState, group_range, partition_range};
 use flin_meta::{Birth, ClusterState};
 use flin_replica::{Options, Replica, repair_log};
 use flin_storage::engine::{Edit, Engine, WriteBatch};
-use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId};
+use flin_storage::ids::{GroupId, LogIndex, ReplicaId};
 use flin_storage::log::{GroupRecord, HardState, Log, LogEdit};
 use tracing::info;
 
 use crate::dependencies::Dependencies;
-use crate::error::{Fatal, HostError};
+use crate::error::{HostError, Result};
 use crate::executor::replay::replay_handovers;
 use crate::executor::task::Task;
 use crate::handover::local::OwnershipTable;
@@ -32,38 +32,6 @@ pub struct NewReplica {
     /// What a new group begins with. `None` if the group exists already: then the replica has neither
     /// configuration nor state before its first snapshot.
     pub birth: Option<Birth>,
-}
-
-/// The replicas that `state` places on `node` and that are not there yet. One that the log knows as removed is
-/// never created again, even if an old `state` still names it.
-fn missing_replicas(
-    state: &ClusterState,
-    node: NodeId,
-    hosted: &BTreeMap<GroupId, Group>,
-    log: &dyn Log,
-) -> Vec<NewReplica> {
-    let placed: Vec<(GroupId, ReplicaId)> =
-        state.groups_on(node).filter(|(group, _)| !hosted.contains_key(group)).collect();
-    if placed.is_empty() {
-        return Vec::new();
-    }
-
-    let records = BTreeMap::from_iter(log.groups());
-    let is_removed = |group: GroupId, replica: ReplicaId| match records.get(&group) {
-        Some(GroupRecord::Removed(last)) => replica <= *last,
-        Some(GroupRecord::Hosted(_)) | None => false,
-    };
-    placed
-        .into_iter()
-        .filter(|(group, replica)| !is_removed(*group, *replica))
-        .map(|(group, replica)| NewReplica { group, replica, birth: state.birth(group, replica) })
-        .collect()
-}
-
-/// Whether `state` no longer has `replica`. False if `state` is older than the replica, as it may be after a
-/// restart; ids are assigned in ascending order.
-pub(crate) fn is_stale(state: &ClusterState, group: GroupId, replica: ReplicaId) -> bool {
-    replica < state.next_replica_id && !state.names_replica(group, replica)
 }
 
 /// Writes the first state of new replicas.
@@ -94,22 +62,17 @@ pub fn create_replicas(
                 batch.edits.push(Edit::delete_range(range));
             }
         }
-        let state = birth.clone().map_or_else(
-            GroupState::default,
-            |Birth { configuration, partitions }| {
-                GroupState::create(group, configuration, partitions, &mut batch)
-            },
-        );
+        let state = match birth.clone() {
+            Some(birth) => {
+                GroupState::create(group, birth.configuration, birth.partitions, &mut batch)
+            }
+            None => GroupState::default(),
+        };
         must_flush |=
             birth.is_some() && GroupState::load_persisted(engine, group)?.as_ref() != Some(&state);
-        edits.push(LogEdit::Create {
-            group,
-            replica,
-            index: state.applied,
-            term: state.applied_term,
-        });
-        let (term, commit) = (state.applied_term, state.applied);
-        let hard_state = HardState { term, vote: ReplicaId(0), commit };
+        let (index, term) = (state.applied, state.applied_term);
+        edits.push(LogEdit::Create { group, replica, index, term });
+        let hard_state = HardState { term, vote: ReplicaId(0), commit: index };
         edits.push(LogEdit::HardState { group, state: hard_state });
         states.push(state);
     }
@@ -124,15 +87,14 @@ pub fn create_replicas(
 
 impl Worker {
     /// Creates the replicas that the meta state places on this node, and hands their state to the executors.
-    pub(crate) fn add_missing_replicas(&mut self) -> Result<(), Fatal> {
+    pub(crate) fn add_missing_replicas(&mut self) -> Result<()> {
         let Some(cluster) = self.cluster.clone() else { return Ok(()) };
-        let node = self.deps.cluster_view.node();
         let mut ready = Vec::new();
         self.unborn.clear();
         // It is held from the check that the partitions are free until the new replicas have them.
-        let local = self.ownership.clone();
+        let local = self.shared.ownership.clone();
         let mut table = local.lock();
-        for new_replica in missing_replicas(&cluster, node, &self.groups, &*self.deps.log) {
+        for new_replica in self.missing_replicas(&cluster) {
             let group = new_replica.group;
             if self.suspended.contains_key(&group) || self.retired.contains_key(&group) {
                 continue;
@@ -149,9 +111,7 @@ impl Worker {
         }
 
         let states = create_replicas(&*self.deps.engine, &*self.deps.log, &ready)?;
-        table.add_all(
-            &ready.iter().map(|new_replica| new_replica.group).zip(states.clone()).collect(),
-        );
+        table.add_all(&ready.iter().map(|new| new.group).zip(states.clone()).collect());
         drop(table);
         info!(groups = ready.len(), "hosting the replicas placed on this node");
         for (NewReplica { group, replica, birth }, state) in ready.into_iter().zip(states) {
@@ -160,33 +120,40 @@ impl Worker {
                 // It does not delay the node's readiness: it gets a vote or partitions only after it has caught up.
                 hosted.catch_up = CatchUp::Done;
             }
-            self.host(group, hosted, state)?;
+            self.host(hosted, state)?;
             self.groups.entry(group).and_modify(Group::campaign_if_new);
         }
         Ok(())
     }
 
+    /// The replicas that `state` places on this node and that are not here yet. One that the log knows as removed is
+    /// never created again, even if an old `state` still names it.
+    fn missing_replicas(&self, state: &ClusterState) -> Vec<NewReplica> {
+        let placed = state.groups_on(self.deps.cluster_view.node());
+        let placed = Vec::from_iter(placed.filter(|(group, _)| !self.groups.contains_key(group)));
+        if placed.is_empty() {
+            return Vec::new();
+        }
+
+        let records = BTreeMap::from_iter(self.deps.log.groups());
+        let new_replica = |(group, replica)| match records.get(&group) {
+            Some(GroupRecord::Removed(last)) if replica <= *last => None,
+            _ => Some(NewReplica { group, replica, birth: state.birth(group, replica) }),
+        };
+        placed.into_iter().filter_map(new_replica).collect()
+    }
+
     /// Lets a replica take part in rounds, and has its executor apply the entries after `state`.
-    pub(crate) fn host(
-        &mut self,
-        group: GroupId,
-        mut hosted: Group,
-        state: GroupState,
-    ) -> Result<(), Fatal> {
-        let lease = hosted.lease.clone();
+    pub(crate) fn host(&mut self, mut hosted: Group, state: GroupState) -> Result<()> {
+        let (group, lease) = (hosted.replica.group(), hosted.lease.clone());
         hosted.preferred_leader = self.cluster.as_ref().and_then(|it| it.preferred_replica(group));
         self.dirty.insert(group);
         self.groups.insert(group, hosted);
-        self.executors.push(group, Task::AddGroup { group, state: state.into(), lease })
+        self.shared.executors.push(group, Task::AddGroup { group, state: state.into(), lease })
     }
 
     /// Returns whether the first replica of `group` can be created now.
-    fn prepare_birth(
-        &self,
-        table: &OwnershipTable,
-        group: GroupId,
-        birth: &Birth,
-    ) -> Result<bool, Fatal> {
+    fn prepare_birth(&self, table: &OwnershipTable, group: GroupId, birth: &Birth) -> Result<bool> {
         let engine = &*self.deps.engine;
         for partition in &birth.partitions {
             // Those rows are of a replica that is about to be removed, unless the meta state is out of date.
@@ -203,12 +170,8 @@ impl Worker {
         // A split happens under load, so the flush is left to another thread.
         if GroupState::load(engine, group)?.is_none() {
             let mut batch = WriteBatch::default();
-            GroupState::create(
-                group,
-                birth.configuration.clone(),
-                birth.partitions.clone(),
-                &mut batch,
-            );
+            let Birth { configuration, partitions } = birth.clone();
+            GroupState::create(group, configuration, partitions, &mut batch);
             engine.write_at_once(batch)?;
         }
         Ok(GroupState::load_persisted(engine, group)?.is_some())
@@ -222,11 +185,11 @@ impl Worker {
 /// left over from earlier ones and is deleted.
 ///
 /// # Errors
-/// [`Fatal`]: log and engine do not fit together, or cannot be read.
+/// [`Fatal`](crate::Fatal): log and engine do not fit together, or cannot be read.
 pub fn open_states(
     engine: &Arc<dyn Engine>,
     log: &dyn Log,
-) -> Result<BTreeMap<GroupId, GroupState>, Fatal> {
+) -> Result<BTreeMap<GroupId, GroupState>> {
     let mut states = BTreeMap::new();
     for (group, record) in log.groups() {
         let GroupRecord::Hosted(replica) = record else { continue };
@@ -248,10 +211,7 @@ pub fn open_states(
     Ok(states)
 }
 
-fn delete_leftovers(
-    engine: &dyn Engine,
-    states: &BTreeMap<GroupId, GroupState>,
-) -> Result<(), Fatal> {
+fn delete_leftovers(engine: &dyn Engine, states: &BTreeMap<GroupId, GroupState>) -> Result<()> {
     let (mut table, mut batch) = (OwnershipTable::default(), WriteBatch::default());
     table.add_all(states);
     let separate = GroupState::load_separate(engine)?.into_iter().map(|(group, _)| group);
@@ -304,7 +264,7 @@ mod tests {
     use flin_engine::log::{LogOptions, SharedLog};
     use flin_fakes::{MemoryDisk, MemoryEngine};
     use flin_storage::engine::Reader;
-    use flin_storage::ids::PartitionId;
+    use flin_storage::ids::{NodeId, PartitionId};
     use flin_storage::membership::Configuration;
 
     use super::*;

@@ -26,8 +26,7 @@ impl Worker {
     /// Takes the next step in every group that is led here and has a job, a joint configuration to leave, or a learner.
     pub(crate) fn drive_moves(&mut self) {
         let Some(cluster) = self.cluster.clone() else { return };
-        let groups: Vec<GroupId> = self.groups.keys().copied().collect();
-        for group in groups {
+        for group in Vec::from_iter(self.groups.keys().copied()) {
             self.drive_move(group, &cluster);
         }
     }

@@ -12,7 +12,7 @@
 //! The engine must also have its hand-overs durably: the group that got its partitions may still have to find them frozen.
 //!
 //! A tombstone in the log, durable before the state is deleted, keeps the replica from ever coming back: a
-//! replica that had forgotten its vote could vote twice. After a crash in between, [`hosting::open_states`] finds
+//! replica that had forgotten its vote could vote twice. After a crash in between, [`open_states`](super::hosting::open_states) finds
 //! the tombstone and deletes the rest.
 
 use flin_data::keys::GroupState;
@@ -21,8 +21,7 @@ use flin_storage::ids::{GroupId, ReplicaId};
 use flin_storage::log::LogEdit;
 use tracing::info;
 
-use crate::error::Fatal;
-use crate::membership::hosting;
+use crate::error::Result;
 use crate::raft::group::Group;
 use crate::raft::log_compaction::is_ownership_durable;
 use crate::raft::worker::Worker;
@@ -33,7 +32,7 @@ const RETIRED_TICKS: u64 = 1_200;
 
 impl Worker {
     /// Removes the replicas that the meta state no longer has, as far as their groups do not need them.
-    pub(crate) fn remove_stale_replicas(&mut self) -> Result<(), Fatal> {
+    pub(crate) fn remove_stale_replicas(&mut self) -> Result<()> {
         let Some(state) = self.cluster.clone() else { return Ok(()) };
         let now_ms = self.deps.clock.monotonic_ms();
         let is_unneeded = |group: GroupId, hosted: &Group| {
@@ -43,24 +42,20 @@ impl Worker {
             let log = &self.deps.log;
             let last_term = log.term(group, log.last_index(group)).ok();
             let members = || self.deps.cluster_view.members_since(group, last_term?, now_ms);
-            let is_reported_without = || {
-                members().is_some_and(|members| {
-                    members.iter().all(|member| member.replica != hosted.id.0)
-                })
-            };
+            let is_reported_without =
+                || members().is_some_and(|all| all.iter().all(|it| it.replica != hosted.id.0));
             hosted.is_uninitialized()
                 || hosted.is_removed()
                 || state.is_dissolved(group)
                 || is_reported_without()
         };
-        let stale: Vec<GroupId> = self
-            .groups
-            .iter()
-            .filter(|(group, hosted)| hosting::is_stale(&state, **group, hosted.id))
-            .filter(|(group, hosted)| is_unneeded(**group, hosted))
-            .map(|(group, _)| *group)
-            .collect();
-        for group in stale {
+        // The meta state may be older than a replica, as after a restart; ids are assigned in ascending order.
+        let is_stale = |(group, hosted): &(&GroupId, &Group)| {
+            hosted.id < state.next_replica_id
+                && !state.names_replica(**group, hosted.id)
+                && is_unneeded(**group, hosted)
+        };
+        for group in Vec::from_iter(self.groups.iter().filter(is_stale).map(|(group, _)| *group)) {
             self.retire(group, state.is_dissolved(group))?;
         }
         let mut removed = Vec::new();
@@ -72,7 +67,7 @@ impl Worker {
     }
 
     /// Stops raft for a replica that is to be removed.
-    fn retire(&mut self, group: GroupId, is_dissolved: bool) -> Result<(), Fatal> {
+    fn retire(&mut self, group: GroupId, is_dissolved: bool) -> Result<()> {
         let Some(mut hosted) = self.groups.remove(&group) else { return Ok(()) };
         self.dirty.remove(&group);
         let is_merged =
@@ -83,17 +78,17 @@ impl Worker {
         let revoked = hosted.revoke_permit();
         hosted.fail_requests(&RequestError::NotLeader { leader: None });
         self.report_due = true;
-        revoked.map_or(Ok(()), |task| self.executors.push(group, task))
+        revoked.map_or(Ok(()), |task| self.shared.executors.push(group, task))
     }
 
-    fn is_durable(&self, group: GroupId) -> Result<bool, Fatal> {
+    fn is_durable(&self, group: GroupId) -> Result<bool> {
         let engine = &*self.deps.engine;
         let state = GroupState::load(engine, group)?.filter(|state| state.is_separate);
         let state = state.filter(|_| !is_active(Bug::RemoveBeforeFlush));
         Ok(state.map_or(Ok(true), |state| is_ownership_durable(engine, group, &state.ownership))?)
     }
 
-    fn remove_replicas(&mut self, replicas: &[(GroupId, ReplicaId)]) -> Result<(), Fatal> {
+    fn remove_replicas(&mut self, replicas: &[(GroupId, ReplicaId)]) -> Result<()> {
         if replicas.is_empty() {
             return Ok(());
         }

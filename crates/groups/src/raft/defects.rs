@@ -34,7 +34,7 @@ impl Worker {
 
     /// Whether this node must not answer the reads of a group even as its leader: its data may be wrong, and another node can lead.
     pub(crate) fn leaves_reads(&self, group: GroupId) -> bool {
-        let differing = self.groups.get(&group).filter(|_| self.partitions.differs());
+        let differing = self.groups.get(&group).filter(|_| self.shared.partitions.differs());
         let Some(hosted) = differing.filter(|hosted| hosted.is_leader()) else { return false };
         let (view, now_ms) = (&self.deps.cluster_view, self.deps.clock.monotonic_ms());
         let can_lead = |node: &NodeId| {
@@ -52,7 +52,7 @@ impl Worker {
         let now = self.deps.clock.now();
         let led = self.groups.values().filter(|hosted| hosted.is_leader());
         let partitions = led.flat_map(|hosted| &hosted.ownership.partitions);
-        let ahead_ms = partitions.map(|it| self.partitions.time_ahead_ms(*it, now)).max();
+        let ahead_ms = partitions.map(|it| self.shared.partitions.time_ahead_ms(*it, now)).max();
         ahead_ms.filter(|ms| *ms > PARTITION_TOLERANCE_MS).unwrap_or(0)
     }
 }

@@ -289,12 +289,11 @@ impl Group {
     /// [`RequestError::Unknown`] what was.
     pub(crate) fn fail_requests(mut self, not_done: &RequestError) {
         self.lease.invalidate();
-        for (_, answer) in self.changes.drain(..) {
+        for (_, answer) in self.changes {
             let _ = answer.send(Err(not_done.clone()));
         }
-        let requests = std::mem::take(&mut self.read_index_requests);
-        let waiting = requests.into_values().flat_map(|request| request.batches);
-        for batch in self.reads.drain(..).chain(waiting) {
+        let waiting = self.read_index_requests.into_values().flat_map(|request| request.batches);
+        for batch in self.reads.into_iter().chain(waiting) {
             let _ = batch.reads.answer.send(Err(not_done.clone()));
         }
         for answer in self.pending.skip(LogIndex(u64::MAX - 1)) {

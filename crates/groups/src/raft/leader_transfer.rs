@@ -44,12 +44,8 @@ impl Worker {
             let status = hosted.replica.status();
             let rank = |(node, peer): &(NodeId, &PeerProgress)| {
                 let closeness = peer.matched.min(hosted.applied_at_ticks[0]);
-                (
-                    !avoided.contains(node),
-                    closeness,
-                    Reverse(given.get(node).copied()),
-                    peer.matched,
-                )
+                let fewest_given = Reverse(given.get(node).copied());
+                (!avoided.contains(node), closeness, fewest_given, peer.matched)
             };
             let targets = hosted.healthy_voters(&status);
             let to = targets.filter(|(node, _)| !excluded.contains(node)).max_by_key(rank);

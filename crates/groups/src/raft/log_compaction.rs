@@ -19,7 +19,7 @@ use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::{GroupRecord, Log, LogEdit, compacted_bytes};
 use tracing::info;
 
-use crate::error::Fatal;
+use crate::error::Result;
 use crate::raft::worker::Worker;
 use crate::routing::cluster_view::DiskSpace;
 
@@ -88,7 +88,7 @@ pub(crate) fn is_ownership_durable(
 impl Worker {
     /// If the log is over its limit, drops its oldest entries as far as they are `durable`, and deletes the segments that
     /// only had such entries.
-    pub(crate) fn compact(&mut self, durable: &BTreeMap<GroupId, LogIndex>) -> Result<(), Fatal> {
+    pub(crate) fn compact(&mut self, durable: &BTreeMap<GroupId, LogIndex>) -> Result<()> {
         let (log, budget) = (&self.deps.log, self.deps.log_budget_bytes);
         let old = log.older_than(kept_bytes(budget));
         let lagging = old.iter().filter_map(|(group, index)| self.lagging(*group, *index)).max();

@@ -21,6 +21,7 @@ const RATE_WINDOW_MS: u64 = 3_000;
 const SLOW_BYTES_PER_SECOND: u64 = 4 << 20;
 
 /// A follower that needs a snapshot, or that a move adds.
+#[derive(Default)]
 pub(crate) struct Recipient {
     pub(super) node: NodeId,
     /// The term of the leader.
@@ -37,7 +38,9 @@ pub(crate) struct Recipient {
     progress_ms: u64,
 }
 
+#[derive(Default)]
 enum Attempt {
+    #[default]
     None,
     /// Raft wants a snapshot sent, from this time on.
     Due {
@@ -61,16 +64,7 @@ struct Running {
 
 impl Recipient {
     pub(super) fn new(node: NodeId, term: Term, now_ms: u64) -> Self {
-        Recipient {
-            node,
-            term,
-            attempt: Attempt::None,
-            attempts: 0,
-            last_error: None,
-            matched: LogIndex(0),
-            best_bytes: 0,
-            progress_ms: now_ms,
-        }
+        Recipient { node, term, progress_ms: now_ms, ..Recipient::default() }
     }
 
     /// Raft wants a snapshot sent to the follower, which has its log up to `matched`. That cancels the transfer before.

@@ -49,7 +49,7 @@ use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::{Entry, EntryKind, LogEdit};
 use tracing::debug;
 
-use crate::error::Fatal;
+use crate::error::{Fatal, Result};
 use crate::executor::apply::is_step;
 use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, Group};
@@ -63,7 +63,7 @@ const WRITE_BUDGETS_PER_ROUND: u64 = 4;
 
 impl Worker {
     /// Does one round for all dirty groups.
-    pub(crate) fn round(&mut self) -> Result<(), Fatal> {
+    pub(crate) fn round(&mut self) -> Result<()> {
         if self.dirty.is_empty() {
             return Ok(());
         }
@@ -102,7 +102,7 @@ impl Worker {
 
     /// Gives the executor the committed entries that need not wait for the sync. That is safe, because Raft reports an entry as
     /// committed only if it is already on this node's disk.
-    fn apply_early(&mut self, group: GroupId, ready: &mut Ready) -> Result<(), Fatal> {
+    fn apply_early(&mut self, group: GroupId, ready: &mut Ready) -> Result<()> {
         let are_commands = ready.committed.iter().all(|entry| entry.kind == EntryKind::Command);
         if ready.committed.is_empty() || !are_commands || ready.role_changed.is_some() {
             return Ok(());
@@ -114,7 +114,7 @@ impl Worker {
     }
 
     /// Persists what groups have ready with one record, and carries out what had to wait for that.
-    pub(crate) fn finish_round(&mut self, mut readies: Vec<(GroupId, Ready)>) -> Result<(), Fatal> {
+    pub(crate) fn finish_round(&mut self, mut readies: Vec<(GroupId, Ready)>) -> Result<()> {
         let edits: Vec<_> =
             readies.iter_mut().flat_map(|(_, ready)| ready.edits.drain(..)).collect();
         if !edits.is_empty() {
@@ -138,7 +138,7 @@ impl Worker {
     }
 
     /// Proposes the waiting entries of a group, and requests a read index for its waiting reads.
-    fn submit_requests(&mut self, group: GroupId) -> Result<(), Fatal> {
+    fn submit_requests(&mut self, group: GroupId) -> Result<()> {
         let (tick, context) = (self.tick, self.next_context());
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         let has_reads = !hosted.reads.is_empty();
@@ -150,7 +150,7 @@ impl Worker {
             revoked = hosted.propose_entries(self.deps.clock.now());
         }
         for task in revoked.into_iter().chain(hosted.grant_permit(context)) {
-            self.executors.push(group, task)?;
+            self.shared.executors.push(group, task)?;
         }
         if !hosted.changes.is_empty() {
             hosted.propose_changes();
@@ -158,7 +158,7 @@ impl Worker {
         if has_reads && is_active(Bug::ReadWithoutQuorum) {
             let batches = hosted.reads.drain(..).map(|batch| batch.reads).collect();
             let read = Task::Read { group, index: LogIndex(0), batches, is_leader: true };
-            return self.executors.push(group, read);
+            return self.shared.executors.push(group, read);
         }
         if has_reads {
             hosted.request_read_index(context, tick, self.deps.clock.boot_us());
@@ -166,7 +166,7 @@ impl Worker {
         Ok(())
     }
 
-    fn persist(&self, edits: &[LogEdit], must_sync: bool) -> Result<(), Fatal> {
+    fn persist(&self, edits: &[LogEdit], must_sync: bool) -> Result<()> {
         self.deps.log.write(edits)?;
         if must_sync {
             let begun_us = self.deps.clock.monotonic_us();
@@ -178,15 +178,13 @@ impl Worker {
     }
 
     /// Tells raft that its `Ready` is persisted, and carries out the part of it that had to wait for that.
-    fn finish_ready(&mut self, group: GroupId, mut ready: Ready) -> Result<(), Fatal> {
+    fn finish_ready(&mut self, group: GroupId, mut ready: Ready) -> Result<()> {
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         let mut committed = std::mem::take(&mut ready.committed);
         let read_states = std::mem::take(&mut ready.reads);
         let mut messages = std::mem::take(&mut ready.messages_after_sync);
-        let advanced = hosted
-            .replica
-            .advance(ready.number)
-            .map_err(|source| Fatal::Replica { group, source })?;
+        let advanced = hosted.replica.advance(ready.number);
+        let advanced = advanced.map_err(|source| Fatal::Replica { group, source })?;
         messages.extend(advanced.messages);
         committed.extend(advanced.committed);
         if let Some(change) = ready.role_changed {
@@ -211,7 +209,7 @@ impl Worker {
         group: GroupId,
         entries: Vec<Entry>,
         may_wait: bool,
-    ) -> Result<(), Fatal> {
+    ) -> Result<()> {
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         let mut waiters = Vec::new();
         if !hosted.pending.is_empty() {
@@ -221,10 +219,9 @@ impl Worker {
                     waiters.push((entry.index, decided.committed));
                 }
                 let error = hosted.not_leader();
-                decided
-                    .replaced
-                    .into_iter()
-                    .for_each(|answer| drop(answer.send(Err(error.clone()))));
+                for answer in decided.replaced {
+                    drop(answer.send(Err(error.clone())));
+                }
             }
         }
         let committed = entries.last().map(|entry| entry.index);
@@ -244,20 +241,15 @@ impl Worker {
         hosted.committed_step = step.unwrap_or(hosted.committed_step);
         let task = Task::Commit { group, entries, waiters };
         match may_wait && step.is_none() && !self.progress.backlog.is_full() {
-            true => self.executors.push_lazily(group, task, self.deps.clock.monotonic_ms()),
-            false => self.executors.push(group, task),
+            true => self.shared.executors.push_lazily(group, task, self.deps.clock.monotonic_ms()),
+            false => self.shared.executors.push(group, task),
         }
     }
 
     /// A majority has confirmed the read index `index`, which was requested with `context`. The worker requests one
     /// to serve reads and renew the lease, to confirm its leadership before it reports a finished move, to catch up after
     /// the start, and to find out how stale a follower is.
-    fn on_read_index(
-        &mut self,
-        group: GroupId,
-        context: u64,
-        index: LogIndex,
-    ) -> Result<(), Fatal> {
+    fn on_read_index(&mut self, group: GroupId, context: u64, index: LogIndex) -> Result<()> {
         self.on_leadership_confirmed(group, context);
         let lease_us = self.lease_us();
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
@@ -278,7 +270,7 @@ impl Worker {
         }
         let batches = request.batches.into_iter().map(|batch| batch.reads);
         let (batches, is_leader) = (batches.collect(), hosted.is_leader());
-        self.executors.push(group, Task::Read { group, index, batches, is_leader })
+        self.shared.executors.push(group, Task::Read { group, index, batches, is_leader })
     }
 
     fn on_role_change(&mut self, group: GroupId, change: RoleChange) {

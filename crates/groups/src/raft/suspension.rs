@@ -12,7 +12,7 @@ use flin_storage::ids::{FeatureLevel, GroupId};
 use tokio::sync::oneshot;
 use tracing::{info, warn};
 
-use crate::error::Fatal;
+use crate::error::{Fatal, Result};
 use crate::executor::task::Task;
 use crate::installer::{NewState, Replacement};
 use crate::membership::hosting::start_replica;
@@ -30,10 +30,10 @@ impl Worker {
         message: Message,
         content: &SnapshotContent,
         done: oneshot::Sender<()>,
-    ) -> Result<(), Fatal> {
-        let group = message.group;
+    ) -> Result<()> {
+        let (group, engine) = (message.group, &*self.deps.engine);
         if self.groups.contains_key(&group)
-            && !self.ownership.lock().reserve(&*self.deps.engine, group, &content.partitions)?
+            && !self.shared.ownership.lock().reserve(engine, group, &content.partitions)?
         {
             info!(%group, "ignored a snapshot: another replica of this node has some of its partitions");
         } else if let Some(hosted) = self.groups.get_mut(&group) {
@@ -48,7 +48,7 @@ impl Worker {
             installation.done = Some(done);
         } else {
             self.staged.remove(&group);
-            self.ownership.lock().reserved.remove(&group);
+            self.shared.ownership.lock().reserved.remove(&group);
             let _ = done.send(());
         }
         Ok(())
@@ -56,18 +56,14 @@ impl Worker {
 
     /// Begins to replace a group's state by the staged snapshot, first in the engine and then in the log. After a crash
     /// between the two the engine is ahead of the log, which [`flin_replica::repair_log`] mends at start.
-    pub(crate) fn begin_install(&mut self, group: GroupId, ready: Ready) -> Result<(), Fatal> {
+    pub(crate) fn begin_install(&mut self, group: GroupId, ready: Ready) -> Result<()> {
         let partitions = self.staged.remove(&group).ok_or(Fatal::SnapshotNotStaged { group })?;
         self.begin_replacement(group, NewState::Snapshot(partitions), Some(ready), None)
     }
 
     /// Discards the data of a replica that lacks the snapshot which `message` announces. A majority without this replica has
     /// committed that snapshot, so it has everything that these data have. The log and the vote stay.
-    pub(crate) fn make_room(
-        &mut self,
-        message: &Message,
-        done: oneshot::Sender<()>,
-    ) -> Result<(), Fatal> {
+    pub(crate) fn make_room(&mut self, message: &Message, done: oneshot::Sender<()>) -> Result<()> {
         let group = message.group;
         let is_allowed = self.deps.cluster_view.topology().allows(FeatureLevel::FOURTH);
         let hosted = self.groups.get(&group).filter(|_| is_allowed);
@@ -88,30 +84,30 @@ impl Worker {
         by: NewState,
         ready: Option<Ready>,
         done: Option<oneshot::Sender<()>>,
-    ) -> Result<(), Fatal> {
+    ) -> Result<()> {
         let Some(mut hosted) = self.groups.remove(&group) else { return Ok(()) };
         hosted.lease.invalidate();
         hosted.recipients.clear();
         let (finished, installed) = sync_channel(1);
         let installation = Installation { hosted, ready, installed, done };
         self.suspended.insert(group, Suspended::Installing(Box::new(installation)));
-        self.executors.push(group, Task::Replace(Replacement { group, by, done: finished }))
+        self.shared.executors.push(group, Task::Replace(Replacement { group, by, done: finished }))
     }
 
     /// Begins to delete the state of a group whose replica was removed.
-    pub(crate) fn begin_deletion(&mut self, group: GroupId) -> Result<(), Fatal> {
+    pub(crate) fn begin_deletion(&mut self, group: GroupId) -> Result<()> {
         let (done, deleted) = sync_channel(1);
         self.suspended.insert(group, Suspended::Deleting(deleted));
-        self.executors.push(group, Task::RemoveGroup { group, done })
+        self.shared.executors.push(group, Task::RemoveGroup { group, done })
     }
 
     /// Ends the suspension of the groups whose state is replaced or deleted.
-    pub(crate) fn resume_groups(&mut self) -> Result<(), Fatal> {
+    pub(crate) fn resume_groups(&mut self) -> Result<()> {
         let before = self.suspended.len();
         for (group, suspended) in mem::take(&mut self.suspended) {
             match suspended {
                 Suspended::Installing(installation) => match poll(&installation.installed)? {
-                    Some(state) => self.finish_replacement(group, *installation, &state)?,
+                    Some(state) => self.finish_replacement(*installation, state)?,
                     None => drop(self.suspended.insert(group, Suspended::Installing(installation))),
                 },
                 Suspended::Deleting(deleted) if poll(&deleted)?.is_some() => {}
@@ -121,15 +117,15 @@ impl Worker {
         if self.suspended.len() < before { self.sync_placement() } else { Ok(()) }
     }
 
-    fn finish_replacement(
-        &mut self,
-        group: GroupId,
-        Installation { hosted, ready, done, .. }: Installation,
-        state: &GroupState,
-    ) -> Result<(), Fatal> {
-        match ready {
-            Some(ready) => self.finish_install(group, hosted, ready, state)?,
-            None => self.restart_replica(group, hosted, state)?,
+    fn finish_replacement(&mut self, installation: Installation, state: GroupState) -> Result<()> {
+        let Installation { hosted, ready, done, .. } = installation;
+        if let Some(ready) = ready {
+            self.finish_install(hosted, ready, state)?;
+        } else {
+            // Its data are discarded. It starts as it would at the next start of the node.
+            let restarted = start_replica(&self.deps, hosted.replica.group(), hosted.id, &state)?;
+            hosted.fail_requests(&RequestError::NotLeader { leader: None });
+            self.host(restarted, state)?;
         }
         if let Some(done) = done {
             let _ = done.send(());
@@ -137,25 +133,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Starts a replica whose data are discarded as the next start of the node would.
-    fn restart_replica(
-        &mut self,
-        group: GroupId,
-        old: Group,
-        state: &GroupState,
-    ) -> Result<(), Fatal> {
-        let hosted = start_replica(&self.deps, group, old.id, state)?;
-        old.fail_requests(&RequestError::NotLeader { leader: None });
-        self.host(group, hosted, state.clone())
-    }
-
-    fn finish_install(
-        &mut self,
-        group: GroupId,
-        mut hosted: Group,
-        ready: Ready,
-        state: &GroupState,
-    ) -> Result<(), Fatal> {
+    fn finish_install(&mut self, mut hosted: Group, ready: Ready, state: GroupState) -> Result<()> {
+        let group = hosted.replica.group();
         let head = ready.snapshot.as_ref().expect("an installation begins with a snapshot");
         if (state.applied, state.applied_term) != (head.index, head.term) {
             let what =
@@ -170,12 +149,12 @@ impl Worker {
         for answer in hosted.pending.skip(state.applied) {
             let _ = answer.send(Err(RequestError::Unknown(UNKNOWN_AFTER_SNAPSHOT.into())));
         }
-        self.host(group, hosted, state.clone())?;
+        self.host(hosted, state)?;
         self.finish_round(vec![(group, ready)])
     }
 }
 
-fn poll<T>(result: &Receiver<T>) -> Result<Option<T>, Fatal> {
+fn poll<T>(result: &Receiver<T>) -> Result<Option<T>> {
     match result.try_recv() {
         Ok(result) => Ok(Some(result)),
         Err(TryRecvError::Empty) => Ok(None),

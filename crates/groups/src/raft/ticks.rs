@@ -9,7 +9,7 @@ use flin_proto::peer::{HandoverOutcome, LeaderReport, LedGroup, PartitionLoad};
 use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
 use tracing::warn;
 
-use crate::error::Fatal;
+use crate::error::Result;
 use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, Group};
 use crate::raft::pace::CommitTimes;
@@ -32,7 +32,7 @@ const EXECUTION_TICKS_MAX: u32 = 100;
 
 impl Worker {
     /// Lets one raft tick pass in all groups, and does what is due.
-    pub(crate) fn tick(&mut self) -> Result<(), Fatal> {
+    pub(crate) fn tick(&mut self) -> Result<()> {
         self.tick += 1;
         // One context is enough for all groups: each replica has its own requests.
         let context = self.next_context();
@@ -49,7 +49,7 @@ impl Worker {
             hosted.campaign_if_new();
             if hosted.applied < hosted.committed_step {
                 let group = hosted.replica.group();
-                self.executors.try_push(group, Task::Resume { group });
+                self.shared.executors.try_push(group, Task::Resume { group });
             }
         }
         let commits = std::mem::take(&mut self.commit_times);
@@ -77,7 +77,7 @@ impl Worker {
         if self.tick.is_multiple_of(REPORT_TICKS) {
             let now_ms = self.deps.clock.monotonic_ms();
             let served = self.groups.values().flat_map(|hosted| &hosted.ownership.partitions);
-            served.for_each(|partition| self.partitions.of(*partition).traffic.measure(now_ms));
+            served.for_each(|it| self.shared.partitions.of(*it).traffic.measure(now_ms));
         }
         // A hand-over begins once the leaders of its groups have reported them as healthy.
         self.report_due |= self.has_handovers();
@@ -106,8 +106,8 @@ impl Worker {
     fn request_reclaim(&self) {
         let is_moving = self.cluster.as_ref().is_some_and(|cluster| !cluster.jobs.is_empty());
         let is_due = !is_moving || self.reported_short || self.tick.is_multiple_of(RECLAIM_TICKS);
-        if is_due && !self.ownership.lock().deleted.is_empty() {
-            self.installer.request_reclaim();
+        if is_due && !self.shared.ownership.lock().deleted.is_empty() {
+            self.shared.installer.request_reclaim();
         }
     }
 
@@ -115,19 +115,19 @@ impl Worker {
         let is_sending = self.groups.values().any(Group::sends_snapshot);
         let sent_bytes = self.deps.metrics.snapshot_bytes_sent.get();
         let limit = self.snapshot_pace.tick(self.deps.timing.tick, commits, is_sending, sent_bytes);
-        self.snapshot_bytes_per_second.store(limit, Ordering::Relaxed);
+        self.shared.snapshot_bytes_per_second.store(limit, Ordering::Relaxed);
     }
 
     fn request_sweeps(&self) {
         let mut led: BTreeMap<usize, Vec<GroupId>> = BTreeMap::new();
         for (group, hosted) in &self.groups {
             if *group != GroupId::META && hosted.is_leader() {
-                led.entry(self.executors.number_of(*group)).or_default().push(*group);
+                led.entry(self.shared.executors.number_of(*group)).or_default().push(*group);
             }
         }
         let with_upkeep = self.tick.is_multiple_of(UPKEEP_TICKS);
         for groups in led.into_values() {
-            self.executors.try_push(groups[0], Task::Sweep { groups, with_upkeep });
+            self.shared.executors.try_push(groups[0], Task::Sweep { groups, with_upkeep });
         }
     }
 
@@ -135,7 +135,8 @@ impl Worker {
     /// its leaderships away, and the requests that wait here look for the next leader.
     fn check_executors(&mut self) {
         let mut is_stuck = false;
-        for (queue, watch) in self.executors.queues().iter().zip(&mut self.executor_watches) {
+        let queues = self.shared.executors.queues();
+        for (queue, watch) in queues.iter().zip(&mut self.executor_watches) {
             let is_needed =
                 queue.has_requests() || (self.progress.backlog.is_full() && queue.len() > 0);
             let is_stalled = std::mem::replace(&mut watch.turns, queue.turns()) == watch.turns;
@@ -232,9 +233,8 @@ impl Worker {
         }));
         let metrics = &self.deps.metrics;
         let hosted = || self.replicas().map(|(_, hosted)| hosted);
-        metrics
-            .leaders
-            .set(hosted().filter(|it| it.is_leader()).map(Group::weight).sum::<usize>() as i64);
+        let leaders: usize = hosted().filter(|it| it.is_leader()).map(Group::weight).sum();
+        metrics.leaders.set(leaders as i64);
         metrics.replicas.set(hosted().map(Group::weight).sum::<usize>() as i64);
         metrics.log_bytes.set(i64::try_from(self.deps.log.size_bytes()).unwrap_or(i64::MAX));
         let disk = cluster_view.disk(cluster_view.node());
@@ -292,7 +292,8 @@ impl Worker {
     }
 
     fn load(&self, partition: PartitionId) -> PartitionLoad {
-        let (reads_per_second, writes_per_second) = self.partitions.of(partition).traffic.rates();
+        let (reads_per_second, writes_per_second) =
+            self.shared.partitions.of(partition).traffic.rates();
         let bytes = self.deps.cluster_view.estimated_bytes(partition);
         PartitionLoad { partition: partition.0.into(), bytes, reads_per_second, writes_per_second }
     }

@@ -19,7 +19,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use flin_meta::ClusterState;
 use flin_proto::peer::FreezeConfirmation;
@@ -28,17 +27,13 @@ use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
 use tracing::debug;
 
 use crate::dependencies::{Dependencies, Timing};
-use crate::error::Fatal;
+use crate::error::{Fatal, Result};
 use crate::executor::progress::{ExecutorProgress, GroupProgress};
-use crate::executor::queue::Executors;
 use crate::executor::task::Reads;
-use crate::handover::local::LocalOwnership;
-use crate::installer::InstallerQueue;
 use crate::mailbox::{Groups, Input};
 use crate::raft::flow_control::{ApplyBacklog, DeferredAppends};
 use crate::raft::group::{Group, ReadBatch, Suspended};
 use crate::raft::pace::{CatchUpPace, CommitTimes, SnapshotPace};
-use crate::read::partitions::Partitions;
 use crate::routing::requests::RequestError;
 use crate::snapshot::TransferId;
 
@@ -46,12 +41,10 @@ use crate::snapshot::TransferId;
 pub(crate) struct Worker {
     pub(crate) deps: Dependencies,
     pub(crate) progress: Arc<ExecutorProgress>,
-    pub(crate) executors: Executors,
+    /// What the worker shares with the other threads.
+    pub(crate) shared: Groups,
     /// One for each executor.
     pub(crate) executor_watches: Vec<ExecutorWatch>,
-    pub(crate) partitions: Arc<Partitions>,
-    pub(crate) ownership: Arc<LocalOwnership>,
-    pub(crate) installer: Arc<InstallerQueue>,
     pub(crate) groups: BTreeMap<GroupId, Group>,
     /// Groups that wait for the installer or the executor; they are not in `groups` meanwhile.
     pub(crate) suspended: BTreeMap<GroupId, Suspended>,
@@ -69,8 +62,6 @@ pub(crate) struct Worker {
     pub(crate) commit_times: CommitTimes,
     pub(crate) catch_up_pace: CatchUpPace,
     pub(crate) snapshot_pace: SnapshotPace,
-    /// Where the senders of snapshots find that pace.
-    pub(crate) snapshot_bytes_per_second: Arc<AtomicU64>,
     pub(crate) next_transfer: TransferId,
     /// Groups that may have requests or a raft `Ready` for the next round.
     pub(crate) dirty: BTreeSet<GroupId>,
@@ -111,21 +102,17 @@ impl Worker {
     pub(crate) fn new(
         deps: Dependencies,
         progress: Arc<ExecutorProgress>,
-        handle: &Groups,
+        shared: Groups,
         groups: BTreeMap<GroupId, Group>,
     ) -> Self {
-        let Groups { executors, partitions, ownership, installer, .. } = handle.clone();
         let dirty = groups.keys().copied().collect();
         let next_tick_ms = deps.clock.monotonic_ms() + tick_ms(deps.timing);
         Worker {
             next_transfer: TransferId(deps.seed),
             deps,
             progress,
-            executor_watches: vec![ExecutorWatch::default(); executors.queues().len()],
-            executors,
-            partitions,
-            ownership,
-            installer,
+            executor_watches: vec![ExecutorWatch::default(); shared.executors.queues().len()],
+            shared,
             retired: BTreeMap::new(),
             staged: BTreeMap::new(),
             unborn: BTreeMap::new(),
@@ -137,7 +124,6 @@ impl Worker {
             commit_times: CommitTimes::default(),
             catch_up_pace: CatchUpPace::new(),
             snapshot_pace: SnapshotPace::default(),
-            snapshot_bytes_per_second: handle.snapshot_bytes_per_second.clone(),
             dirty,
             throttled: BTreeSet::new(),
             cluster: None,
@@ -155,7 +141,7 @@ impl Worker {
     }
 
     /// One turn of the event loop: inputs, what was applied, a tick if one is due, and a round.
-    pub(crate) fn turn(&mut self, inputs: impl IntoIterator<Item = Input>) -> Result<(), Fatal> {
+    pub(crate) fn turn(&mut self, inputs: impl IntoIterator<Item = Input>) -> Result<()> {
         inputs.into_iter().try_for_each(|input| self.handle(input))?;
         self.take_progress();
         self.take_proposals();
@@ -181,7 +167,7 @@ impl Worker {
     }
 
     pub(crate) fn wake_executors(&self) {
-        self.executors.wake(self.deps.clock.monotonic_ms());
+        self.shared.executors.wake(self.deps.clock.monotonic_ms());
     }
 
     /// When the next turn is due if no input comes before, by the monotonic clock; 0 while there is work.
@@ -196,7 +182,7 @@ impl Worker {
         self.last_context
     }
 
-    fn handle(&mut self, input: Input) -> Result<(), Fatal> {
+    fn handle(&mut self, input: Input) -> Result<()> {
         match input {
             Input::Messages(messages) => {
                 messages.into_iter().try_for_each(|message| self.receive(message))?;
@@ -232,7 +218,7 @@ impl Worker {
     }
 
     fn read(&mut self, reads: Reads) {
-        let (since, partitions) = (self.tick, self.partitions.clone());
+        let (since, partitions) = (self.tick, self.shared.partitions.clone());
         let group = partitions.group_of(reads.partition).filter(|group| !self.leaves_reads(*group));
         let group = group.ok_or(RequestError::NotLeader { leader: None });
         match group.and_then(|group| self.require_leader(group)) {
@@ -244,7 +230,7 @@ impl Worker {
         }
     }
 
-    fn receive(&mut self, message: Message) -> Result<(), Fatal> {
+    fn receive(&mut self, message: Message) -> Result<()> {
         if !message.is_append() {
             return self.step(message);
         }
@@ -255,7 +241,7 @@ impl Worker {
     }
 
     /// Gives raft the append messages that the next round and the executor have room for.
-    fn step_appends(&mut self) -> Result<(), Fatal> {
+    fn step_appends(&mut self) -> Result<()> {
         while let Some(message) =
             self.deferred.pop(appendable(&self.groups, &self.progress.backlog))
         {
@@ -274,7 +260,7 @@ impl Worker {
     }
 
     /// Gives raft a message of a peer. Messages that raft may not see are dropped, as if they had been lost.
-    fn step(&mut self, message: Message) -> Result<(), Fatal> {
+    fn step(&mut self, message: Message) -> Result<()> {
         let group = message.group;
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         self.dirty.insert(group);
@@ -301,9 +287,8 @@ impl Worker {
     /// The group, marked dirty, if its leader is on this node.
     fn require_leader(&mut self, group: GroupId) -> Result<&mut Group, RequestError> {
         let Some(hosted) = self.groups.get_mut(&group) else {
-            return Err(RequestError::NotLeader {
-                leader: self.deps.cluster_view.leadership(group).leader,
-            });
+            let leader = self.deps.cluster_view.leadership(group).leader;
+            return Err(RequestError::NotLeader { leader });
         };
         if !hosted.is_leader() {
             return Err(hosted.not_leader());
@@ -384,7 +369,7 @@ impl Worker {
         }
     }
 
-    fn update_cluster(&mut self, state: Arc<ClusterState>) -> Result<(), Fatal> {
+    fn update_cluster(&mut self, state: Arc<ClusterState>) -> Result<()> {
         for (group, hosted) in &mut self.groups {
             hosted.preferred_leader = state.preferred_replica(*group);
         }
@@ -398,7 +383,7 @@ impl Worker {
     /// Called again from time to time, since not everything is possible at once: a replica is removed only when
     /// its group no longer needs it ([`removal`](crate::membership::removal)), and a node has at most one replica of a
     /// group, so the next one is created after that.
-    pub(crate) fn sync_placement(&mut self) -> Result<(), Fatal> {
+    pub(crate) fn sync_placement(&mut self) -> Result<()> {
         self.remove_stale_replicas()?;
         self.add_missing_replicas()
     }
@@ -408,8 +393,8 @@ impl Worker {
 impl Drop for Worker {
     fn drop(&mut self) {
         self.replicas().for_each(|(_, hosted)| hosted.lease.invalidate());
-        self.executors.close();
-        self.installer.close();
+        self.shared.executors.close();
+        self.shared.installer.close();
     }
 }
 

@@ -17,6 +17,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::spawn_blocking;
 
 use crate::clock::{Clock, yield_now};
+use crate::dependencies::Dependencies;
 use crate::prefetch::Prefetch;
 
 /// A read is quick if it takes less for each key. What it takes beyond that is a debt, which quicker reads pay off.
@@ -54,13 +55,9 @@ struct Readers {
 impl Disk {
     /// A value may have the greatest size allowed, and is in memory twice before it counts as an unsent reply. So there are as many
     /// permits as `answer_bytes_max` has room for.
-    pub(crate) fn new(
-        engine: Arc<dyn Engine>,
-        clock: Arc<dyn Clock>,
-        blocking: Blocking,
-        answer_bytes_max: u64,
-    ) -> Self {
-        let permits = (answer_bytes_max / (2 * VALUE_BYTES_MAX as u64)).clamp(2, 64) as usize;
+    pub(crate) fn new(deps: &Dependencies) -> Self {
+        let (engine, clock, blocking) = (deps.engine.clone(), deps.clock.clone(), deps.blocking);
+        let permits = (deps.answer_bytes_max / (2 * VALUE_BYTES_MAX as u64)).clamp(2, 64) as usize;
         let (readers, permits) = (Mutex::default(), Semaphore::new(permits));
         Disk { engine, clock, blocking, debt_us: 0.into(), hits: 0.into(), readers, permits }
     }

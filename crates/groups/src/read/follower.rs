@@ -51,7 +51,7 @@ impl Worker {
     /// Answers reads from this node's replica of their partition if it follows. They are dropped if it leads or is
     /// too stale; the caller then asks the leader.
     pub(crate) fn read_replica(&mut self, reads: Reads) {
-        let Some(group) = self.partitions.group_of(reads.partition) else { return };
+        let Some(group) = self.shared.partitions.group_of(reads.partition) else { return };
         let (context, tick) = (self.next_context(), self.tick);
         let now_us = self.deps.clock.boot_us();
         let Some(hosted) = self.groups.get_mut(&group).filter(|hosted| !hosted.is_leader()) else {
@@ -63,7 +63,7 @@ impl Worker {
             ReadPath::Local => {
                 let (index, batches) = (LogIndex(0), vec![reads]);
                 let read = Task::Read { group, index, batches, is_leader: false };
-                return self.executors.try_push(group, read);
+                return self.shared.executors.try_push(group, read);
             }
             ReadPath::AwaitCheck { context } => context,
             ReadPath::StartCheck => {

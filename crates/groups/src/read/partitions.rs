@@ -15,6 +15,7 @@ use crate::raft::traffic::Traffic;
 use crate::read::lease::Lease;
 use crate::read::local::LocalReader;
 use crate::read::position::Position;
+use crate::routing::requests::RequestError;
 
 /// All partitions that a cluster can have.
 pub(crate) struct Partitions {
@@ -104,8 +105,9 @@ impl Partitions {
     }
 
     /// The node's clock, once the groups are open.
-    pub(crate) fn clock(&self) -> Option<Arc<dyn Clock>> {
-        self.reader.get().map(|reader| reader.clock.clone())
+    pub(crate) fn clock(&self) -> Result<&dyn Clock, RequestError> {
+        let clock = self.reader.get().map(|reader| &*reader.clock);
+        clock.ok_or_else(|| RequestError::TryLater("the node is starting".into()))
     }
 
     /// Whether a replica of this node has computed another result than its leader.

@@ -49,13 +49,11 @@ impl ClusterView {
             serving: Err(FORMING.into()),
             space_is_short: false,
         };
+        let observed = Observed { not_ready: Some("starting".into()), ..Observed::default() };
         Arc::new(ClusterView {
             defects: OwnDefects::default(),
             node,
-            observed: RwLock::new(Observed {
-                not_ready: Some("starting".into()),
-                ..Observed::default()
-            }),
+            observed: RwLock::new(observed),
             topology: RwLock::new(Arc::new(topology)),
             topology_changed: Notify::new(),
             space_is_short: AtomicBool::new(false),
@@ -160,10 +158,7 @@ impl ClusterView {
             "" => feature_level.version().unwrap_or_default(),
             version => version,
         };
-        let build = Build { version: version.to_owned(), feature_level };
-        if observed.builds.get(&node) != Some(&build) {
-            observed.builds.insert(node, build);
-        }
+        observed.builds.insert(node, Build { version: version.to_owned(), feature_level });
         observed.loads.extend(report.load.map(|load| (node, load)));
         observed.confirmations.insert(node, report.confirmations.clone());
         if report.lease_us > 0 {
@@ -172,10 +167,10 @@ impl ClusterView {
         set_member(&mut observed.leaving, node, report.leaving);
         set_member(&mut observed.behind, node, report.is_behind);
         for led in &report.groups {
-            let Ok(group) = u16::try_from(led.group) else { continue };
+            let Ok(group) = u16::try_from(led.group).map(GroupId) else { continue };
             let as_of = Position { term: Term(led.term), index: LogIndex(led.applied) };
-            let latest = observed.update_members(GroupId(group), as_of, &led.members, now_ms);
-            let known = observed.groups.entry(GroupId(group)).or_default();
+            let latest = observed.update_members(group, as_of, &led.members, now_ms);
+            let known = observed.groups.entry(group).or_default();
             if !latest || as_of.term < known.term {
                 continue;
             }
@@ -197,8 +192,8 @@ impl ClusterView {
                 decided,
                 cannot_evict: led.cannot_evict,
             };
-            observed.set_loads(GroupId(group), led);
-            observed.set_transfers(GroupId(group), node, led);
+            observed.set_loads(group, led);
+            observed.set_transfers(group, node, led);
             if node != self.node {
                 observed.forget_sizes(led);
             }
@@ -211,10 +206,7 @@ impl ClusterView {
 
     /// Whether this node is ready, else why not.
     pub fn ready(&self) -> Result<(), String> {
-        match &self.observed.read().expect(POISON).not_ready {
-            None => Ok(()),
-            Some(reason) => Err(reason.clone()),
-        }
+        self.observed.read().expect(POISON).not_ready.clone().map_or(Ok(()), Err)
     }
 
     /// Publishes why this node is not ready, or that it is.
@@ -417,14 +409,8 @@ impl ClusterView {
         let is_gone = |node| cluster.as_ref().is_some_and(|state| has_left(state, node));
         let space_is_short = observed.disks.iter().any(|(node, it)| it.is_short && !is_gone(*node));
         self.space_is_short.store(space_is_short, Relaxed);
-        *topology = Arc::new(Topology {
-            node: self.node,
-            cluster,
-            groups,
-            leaders,
-            serving,
-            space_is_short,
-        });
+        let node = self.node;
+        *topology = Arc::new(Topology { node, cluster, groups, leaders, serving, space_is_short });
         drop((observed, topology));
         self.topology_changed.notify_waiters();
     }

@@ -86,9 +86,7 @@ fn encoded(replies: Vec<Reply>) -> Bytes {
 pub fn outcome(result: BatchResult) -> Outcome {
     match result {
         Ok(replies) => Outcome::Reply(encoded(replies)),
-        Err(RequestError::NotLeader { leader }) => {
-            Outcome::NotLeader(leader.map_or(0, |node| node.0))
-        }
+        Err(RequestError::NotLeader { leader }) => Outcome::NotLeader(leader.unwrap_or_default().0),
         Err(RequestError::TryLater(words)) => Outcome::TryLater(words),
         Err(RequestError::NoSpace(words)) => Outcome::NoSpace(words),
         Err(RequestError::Unknown(words)) => Outcome::Unknown(words),

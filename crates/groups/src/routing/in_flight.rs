@@ -11,7 +11,7 @@ use bytes::Bytes;
 use flin_data::operation::Reply;
 use flin_storage::guarded_bytes::attach_guard;
 
-use crate::routing::requests::RequestError;
+use crate::routing::requests::{BatchResult, RequestError};
 
 /// Smaller items are not counted; it is enough that queues limit their number.
 pub(crate) const LARGE_BYTES: usize = 64 << 10;
@@ -67,7 +67,7 @@ impl InFlightBytes {
     ///
     /// # Errors
     /// [`RequestError::TryLater`] if the values have no room.
-    pub(crate) fn track_replies(&self, replies: Vec<Reply>) -> Result<Vec<Reply>, RequestError> {
+    pub(crate) fn track_replies(&self, replies: Vec<Reply>) -> BatchResult {
         let bytes: usize = replies.iter().map(large_bytes).sum();
         if bytes == 0 {
             return Ok(replies);

@@ -129,15 +129,9 @@ impl Observed {
         if let Some(first) =
             group.first_partition().filter(|_| led.partitions.is_empty() && led.resolved.is_none())
         {
-            self.partitions.insert(
-                first,
-                PartitionLoad {
-                    partition: first.0.into(),
-                    bytes,
-                    reads_per_second,
-                    writes_per_second,
-                },
-            );
+            let partition = first.0.into();
+            let load = PartitionLoad { partition, bytes, reads_per_second, writes_per_second };
+            self.partitions.insert(first, load);
         }
         let numbered =
             |load: &PartitionLoad| Some((PartitionId(load.partition.try_into().ok()?), *load));
@@ -170,10 +164,9 @@ impl Observed {
         for (id, handover) in &state.handovers {
             let decided = self.groups.get(&handover.target).map(|target| target.decided);
             if decided == Some(Outcome { id: *id, is_taken: true }) {
-                handover
-                    .partitions
-                    .iter()
-                    .for_each(|it| owners[usize::from(it.0)] = handover.target);
+                for partition in &handover.partitions {
+                    owners[usize::from(partition.0)] = handover.target;
+                }
             }
         }
         owners

@@ -1,6 +1,5 @@
 //! What a node asks of the partitions of its cluster, and how that can fail.
 
-use std::future::Future;
 use std::sync::Arc;
 
 use flin_data::operation::{Read, Reply, Write};

@@ -51,28 +51,35 @@ pub enum Attempt<T = Vec<Reply>> {
 }
 
 /// Whose leader executes a request.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Display)]
 enum Destination {
+    #[display("the meta group")]
     Meta,
+    #[display("partition {_0}")]
     Partition(PartitionId),
 }
 
-/// A request that can be sent to another node.
-trait Forwardable: Clone + Send + Sync + 'static {
+/// A request on its way to another node.
+struct Encoded {
+    to: Destination,
+    run: Run,
+    /// Whether executing it twice does no harm.
+    is_idempotent: bool,
+}
+
+/// A request that a leader executes, here or on another node.
+trait Execute: Clone + Send + Sync + 'static {
     /// Whether executing it twice does no harm.
     fn is_idempotent(&self) -> bool;
 
     /// As it is sent to another node.
     fn encode(&self) -> Run;
-}
 
-/// A request that a leader executes, here or on another node.
-trait Execute: Forwardable {
     /// Executes it if this node leads the group.
     fn execute(self, groups: &Groups, to: Destination) -> impl Future<Output = BatchResult> + Send;
 }
 
-impl Forwardable for Operations {
+impl Execute for Operations {
     fn is_idempotent(&self) -> bool {
         !self.are_writes()
     }
@@ -83,9 +90,7 @@ impl Forwardable for Operations {
             Operations::Reads(reads) => Run::Read(Read::encode_all(reads)),
         }
     }
-}
 
-impl Execute for Operations {
     async fn execute(self, groups: &Groups, to: Destination) -> BatchResult {
         let Destination::Partition(partition) = to else {
             unreachable!("operations have a partition")
@@ -98,7 +103,7 @@ impl Execute for Operations {
 }
 
 /// A change of the meta state: proposing it again is refused or changes nothing.
-impl Forwardable for Change {
+impl Execute for Change {
     fn is_idempotent(&self) -> bool {
         true
     }
@@ -107,9 +112,7 @@ impl Forwardable for Change {
         let json = serde_json::to_vec(self).expect("a change is plain data with string keys");
         Run::Change(json.into())
     }
-}
 
-impl Execute for Change {
     async fn execute(self, groups: &Groups, _: Destination) -> BatchResult {
         groups.change(self).await.map(|()| vec![Reply::Ok])
     }
@@ -158,14 +161,8 @@ impl Router {
     /// The transactions of the partitions that this node leads, as far as it has applied them.
     pub(crate) fn transactions(&self) -> Vec<(PartitionId, TransactionTable)> {
         let topology = self.cluster_view.topology();
-        let led = (0..)
-            .map(PartitionId)
-            .zip(&topology.leaders)
-            .filter(|(_, leader)| **leader == Some(topology.node));
-        led.filter_map(|(partition, _)| {
-            Some((partition, self.groups.partitions.transactions(partition)?))
-        })
-        .collect()
+        let led = (0..topology.partitions()).map(PartitionId).filter(|it| topology.leads(*it));
+        led.filter_map(|it| Some((it, self.groups.partitions.transactions(it)?))).collect()
     }
 
     fn leader_of(&self, destination: Destination) -> Option<NodeId> {
@@ -188,7 +185,10 @@ impl Router {
                 leader @ Some(_) if !route.forward => {
                     return Err(RequestError::NotLeader { leader });
                 }
-                Some(leader) => self.forward(leader, to, &request).await,
+                Some(leader) => {
+                    let (run, is_idempotent) = (request.encode(), request.is_idempotent());
+                    self.forward(leader, Encoded { to, run, is_idempotent }).await
+                }
                 None => Attempt::Retry("no leader is known".into()),
             };
             match attempt {
@@ -210,13 +210,9 @@ impl Router {
 
     /// A leader that has frozen answers nothing, so a read leaves it as soon as there is another one. A write has to wait: only
     /// that leader knows what became of it.
-    async fn forward(
-        &self,
-        leader: NodeId,
-        to: Destination,
-        request: &impl Forwardable,
-    ) -> Attempt {
-        let is_read = request.is_idempotent() && matches!(to, Destination::Partition(_));
+    async fn forward(&self, leader: NodeId, request: Encoded) -> Attempt {
+        let to = request.to;
+        let is_read = request.is_idempotent && matches!(to, Destination::Partition(_));
         let is_replaced = async {
             loop {
                 let changed = self.cluster_view.topology_changed();
@@ -228,45 +224,34 @@ impl Router {
         };
         tokio::select! {
             biased;
-            attempt = self.on_peer(leader, to, request) => attempt,
+            attempt = self.on_peer(leader, request) => attempt,
             () = is_replaced, if is_read => Attempt::Retry("its leadership moved".into()),
         }
     }
 
-    async fn on_peer(
-        &self,
-        leader: NodeId,
-        to: Destination,
-        request: &impl Forwardable,
-    ) -> Attempt {
+    async fn on_peer(&self, leader: NodeId, request: Encoded) -> Attempt {
+        let Encoded { to, run, is_idempotent } = request;
         let group = match to {
             Destination::Meta => GroupId::META,
             Destination::Partition(partition) => partition.first_group(),
         };
         let (answer, outcome) = oneshot::channel();
-        let forwarded = Forwarded { group, run: request.encode(), answer };
-        if self.peers.forward(leader, forwarded).is_err() {
-            return Attempt::Retry(format!(
-                "node {} takes no more requests",
-                self.cluster_view.name_of(leader)
-            ));
+        let retry =
+            |why| Attempt::Retry(format!("node {} {why}", self.cluster_view.name_of(leader)));
+        if self.peers.forward(leader, Forwarded { group, run, answer }).is_err() {
+            return retry("takes no more requests");
         }
         let outcome = match within(&*self.clock, OUTCOME_TIME, outcome).await {
             Some(Ok(Ok(outcome))) => outcome,
             // A request whose answer was dropped never left its queue.
-            Some(Err(_) | Ok(Err(Lost::NotSent))) => {
-                return Attempt::Retry(format!(
-                    "node {} cannot be reached",
-                    self.cluster_view.name_of(leader)
-                ));
-            }
+            Some(Err(_) | Ok(Err(Lost::NotSent))) => return retry("cannot be reached"),
             Some(Ok(Err(Lost::Sent))) => {
-                return broken(request, "the connection to the leader broke");
+                return broken(is_idempotent, "the connection to the leader broke");
             }
-            None => return broken(request, TOO_LATE),
+            None => return broken(is_idempotent, TOO_LATE),
         };
         self.settle(forward::result_of(outcome).unwrap_or_else(|error| {
-            Err(lost(request.is_idempotent(), &format!("the reply is malformed: {error}")))
+            Err(lost(is_idempotent, &format!("the reply is malformed: {error}")))
         }))
     }
 
@@ -286,11 +271,11 @@ impl Router {
 const TOO_LATE: &str = "no majority confirmed it within 10 s";
 
 /// What becomes of an attempt that may have been executed.
-fn broken(request: &impl Forwardable, reason: &str) -> Attempt {
-    if request.is_idempotent() || is_active(Bug::RetryWrites) {
+fn broken(is_idempotent: bool, reason: &str) -> Attempt {
+    if is_idempotent || is_active(Bug::RetryWrites) {
         Attempt::Retry(reason.to_owned())
     } else {
-        Attempt::Done(Err(lost(request.is_idempotent(), reason)))
+        Attempt::Done(Err(lost(is_idempotent, reason)))
     }
 }
 

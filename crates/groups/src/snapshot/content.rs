@@ -75,8 +75,7 @@ impl ContentReader {
             let record = record.map(PartitionState::decode).transpose().ok()?;
             is_listed.then(|| (partition, record.map(|it| it.version()).unwrap_or_default()))
         };
-        Some(SnapshotContent {
-            partitions: self.records.into_iter().map(version).collect::<Option<_>>()?,
-        })
+        let partitions = self.records.into_iter().map(version).collect::<Option<_>>()?;
+        Some(SnapshotContent { partitions })
     }
 }

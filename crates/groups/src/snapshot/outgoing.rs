@@ -21,6 +21,7 @@ pub struct InvalidAcknowledgement {
 }
 
 /// A transfer whose snapshot is neither installed nor refused yet. Each connection begins with [`Outgoing::open`].
+#[derive(Default)]
 pub struct Outgoing {
     head: SnapshotHead,
     /// The frames that are not acknowledged, in order: those that were sent, then those that were not.
@@ -44,17 +45,8 @@ impl Outgoing {
     /// `None` if `head` is another kind of frame.
     pub fn new(id: TransferId, head: SnapshotFrame, kept_bytes_max: usize) -> Option<Self> {
         let Some(Frame::Head(head)) = head.frame else { return None };
-        Some(Outgoing {
-            head: SnapshotHead { transfer: id.0, ..head },
-            kept: VecDeque::new(),
-            kept_bytes: 0,
-            kept_bytes_max,
-            taken: 0,
-            sent: 0,
-            at: None,
-            begun: false,
-            ended: false,
-        })
+        let head = SnapshotHead { transfer: id.0, ..head };
+        Some(Outgoing { head, kept_bytes_max, ..Outgoing::default() })
     }
 
     /// Begins a new connection, and returns its first frame. The next one is sent after the receiver has

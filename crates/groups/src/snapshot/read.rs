@@ -97,6 +97,7 @@ fn read_view(
 }
 
 /// Encodes keys and values as numbered frames, with a checksum over all of them.
+#[derive(Default)]
 pub struct FrameEncoder {
     /// The keys and values of the next frame, one after the other.
     bytes: Vec<u8>,
@@ -111,9 +112,7 @@ impl FrameEncoder {
     pub fn begin(message: Message, disk_bytes: u64) -> (FrameEncoder, SnapshotFrame) {
         let message = Some(wire(message));
         let head = SnapshotHead { message, format: FORMAT, disk_bytes, ..Default::default() };
-        let (bytes, ends, checksum) = Default::default();
-        let encoder = FrameEncoder { bytes, ends, checksum, sequence: 0 };
-        (encoder, SnapshotFrame { frame: Some(Frame::Head(head)), sequence: 0 })
+        (FrameEncoder::default(), SnapshotFrame { frame: Some(Frame::Head(head)), sequence: 0 })
     }
 
     /// Adds a key, in ascending order, with its value. Returns a frame when that is complete.

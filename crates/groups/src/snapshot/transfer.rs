@@ -1,11 +1,11 @@
 //! One attempt to send a snapshot, as the raft worker hands it to the network.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_replica::Message;
 use flin_storage::ids::NodeId;
+use flin_storage::mutex::lock;
 use tokio_util::sync::CancellationToken;
 
 /// The number that a sender gives to a transfer. The first one is random, so that a restart does not repeat one.
@@ -29,13 +29,7 @@ pub struct Transfer {
 
 /// How far a transfer is.
 #[derive(Debug, Default)]
-pub struct TransferMeter {
-    is_queued: AtomicBool,
-    is_complete: AtomicBool,
-    data_bytes: AtomicU64,
-    taken_bytes: AtomicU64,
-    waited_us: AtomicU64,
-}
+pub struct TransferMeter(Mutex<MeterReading>);
 
 /// What a [`TransferMeter`] shows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,32 +49,28 @@ pub struct MeterReading {
 impl TransferMeter {
     /// The transfer begins or ends to wait for others.
     pub fn set_queued(&self, is_queued: bool) {
-        self.is_queued.store(is_queued, Relaxed);
+        lock(&self.0).is_queued = is_queued;
     }
 
     /// The receiver has acknowledged `bytes` more, and with them perhaps all.
     pub fn add_taken(&self, bytes: u64, is_complete: bool) {
-        self.taken_bytes.fetch_add(bytes, Relaxed);
-        self.is_complete.store(is_complete, Relaxed);
+        let mut reading = lock(&self.0);
+        reading.taken_bytes += bytes;
+        reading.is_complete = is_complete;
     }
 
     /// The sender has waited for the receiver.
     pub fn add_waited(&self, time: Duration) {
-        self.waited_us.fetch_add(time.as_micros() as u64, Relaxed);
+        lock(&self.0).waited += time;
     }
 
     pub(super) fn raise_data_bytes(&self, bytes: u64) {
-        self.data_bytes.fetch_max(bytes, Relaxed);
+        let mut reading = lock(&self.0);
+        reading.data_bytes = reading.data_bytes.max(bytes);
     }
 
     /// The figures now.
     pub fn read(&self) -> MeterReading {
-        MeterReading {
-            is_queued: self.is_queued.load(Relaxed),
-            is_complete: self.is_complete.load(Relaxed),
-            data_bytes: self.data_bytes.load(Relaxed),
-            taken_bytes: self.taken_bytes.load(Relaxed),
-            waited: Duration::from_micros(self.waited_us.load(Relaxed)),
-        }
+        *lock(&self.0)
     }
 }

@@ -59,9 +59,13 @@ struct Attempt {
     partitions: u16,
     /// Where it may hold locks.
     locked: BTreeSet<PartitionId>,
+    /// When it stops waiting for locks, by the monotonic clock.
+    deadline_ms: u64,
     /// Whether it has to stage a large value.
     has_paged_copy: bool,
 }
+
+type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// Why an attempt has not committed.
 enum Failure {
@@ -115,12 +119,11 @@ impl<R: Requests> Coordinator<R> {
         keys.retain(|key| key.len() <= KEY_BYTES_MAX);
         let (mut conflicts, mut has_paged_copy, mut is_extended) = (0, false, false);
         loop {
-            let id = self.next_id(started);
+            let (id, locked) = (self.next_id(started), BTreeSet::new());
             let mut attempt =
-                Attempt { id, partitions, locked: BTreeSet::new(), has_paged_copy: false };
+                Attempt { id, partitions, locked, deadline_ms, has_paged_copy: false };
             let locks_first = conflicts > 0 || has_paged_copy;
-            let outcome =
-                self.try_once(&mut attempt, &mut keys, &mut body, locks_first, deadline_ms);
+            let outcome = self.try_once(&mut attempt, &mut keys, &mut body, locks_first);
             let failure = match outcome.await {
                 Ok(committed) => return Ok(committed),
                 Err(Failure::Request(unknown @ RequestError::Unknown(_))) => return Err(unknown),
@@ -170,10 +173,9 @@ impl<R: Requests> Coordinator<R> {
         keys: &mut BTreeSet<Bytes>,
         body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
         locks_first: bool,
-        deadline_ms: u64,
-    ) -> Result<(T, Committed), Failure> {
+    ) -> Result<(T, Committed)> {
         if locks_first {
-            self.lock(attempt, keys, deadline_ms).await?;
+            self.lock(attempt, keys).await?;
         }
         let (output, mut commit) = self.execute(attempt, keys, body).await?;
 
@@ -183,30 +185,21 @@ impl<R: Requests> Coordinator<R> {
             if !locks_first && (commit.copy.is_some() || !commit.with_messages.is_empty()) {
                 return Err(Failure::Aborted(Abort::Restart));
             }
-            self.stage(attempt, keys, &mut commit, deadline_ms).await?;
+            self.stage(attempt, keys, &mut commit).await?;
         }
         Ok((output, self.commit(attempt, commit.prepares).await?))
     }
 
     /// Locks `keys`, so that neither writes nor younger transactions can starve this one.
-    async fn lock(
-        &self,
-        attempt: &mut Attempt,
-        keys: &BTreeSet<Bytes>,
-        deadline_ms: u64,
-    ) -> Result<(), Failure> {
+    async fn lock(&self, attempt: &mut Attempt, keys: &BTreeSet<Bytes>) -> Result<()> {
         let mut missing: BTreeMap<PartitionId, Vec<Bytes>> = BTreeMap::new();
         for key in keys {
             missing.entry(partition_of_key(key, attempt.partitions)).or_default().push(key.clone());
         }
         let (clock, mut waits) = (&self.participants.clock, 0);
         loop {
-            let steps = missing
-                .iter()
-                .map(|(partition, keys)| {
-                    (*partition, TransactionWrite::Lock { keys: keys.clone() })
-                })
-                .collect();
+            let lock = |keys: &Vec<Bytes>| TransactionWrite::Lock { keys: keys.clone() };
+            let steps = missing.iter().map(|(partition, keys)| (*partition, lock(keys))).collect();
             let statuses = self.participants.send(attempt.id, steps).await;
             attempt.note_locks(&statuses);
             for (partition, status) in statuses {
@@ -217,7 +210,7 @@ impl<R: Requests> Coordinator<R> {
                         return Err(Failure::Request(RequestError::TryLater(reason.into())));
                     }
                     Ok(Status::Busy) | Err(RequestError::Unknown(_))
-                        if clock.monotonic_ms() < deadline_ms => {}
+                        if clock.monotonic_ms() < attempt.deadline_ms => {}
                     Ok(_) | Err(RequestError::Unknown(_)) => {
                         return Err(Failure::Aborted(Abort::Conflict));
                     }
@@ -238,7 +231,7 @@ impl<R: Requests> Coordinator<R> {
         attempt: &Attempt,
         keys: &mut BTreeSet<Bytes>,
         body: &mut impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
-    ) -> Result<(T, Commit), Failure> {
+    ) -> Result<(T, Commit)> {
         let replicas = self.replicas(attempt);
         let failure = |abort| Failure::of_read(abort, &replicas);
         let mut workspace = Workspace::new(attempt.partitions, self.participants.clock.now())
@@ -272,7 +265,7 @@ impl<R: Requests> Coordinator<R> {
         &self,
         attempt: &mut Attempt,
         mut prepares: BTreeMap<PartitionId, Prepare>,
-    ) -> Result<Committed, Failure> {
+    ) -> Result<Committed> {
         let is_read_only = prepares.values().all(|prepare| prepare.changes.is_empty());
         if is_read_only
             && prepares.len() == 1
@@ -287,11 +280,8 @@ impl<R: Requests> Coordinator<R> {
         if has_committed(&statuses) {
             let has_locks = !attempt.locked.is_empty();
             attempt.locked.extend(statuses.into_keys());
-            return Ok(Committed {
-                id: attempt.id,
-                partitions: attempt.locked.iter().copied().collect(),
-                has_locks,
-            });
+            let partitions = attempt.locked.iter().copied().collect();
+            return Ok(Committed { id: attempt.id, partitions, has_locks });
         }
         Err(match failure_of(statuses) {
             Failure::Request(error) if is_read_only => not_done(error),
@@ -300,7 +290,7 @@ impl<R: Requests> Coordinator<R> {
     }
 
     /// What only reads one partition needs no log entry: it takes effect at a moment when all keys are as it read them.
-    async fn validate(&self, partition: PartitionId, prepare: &Prepare) -> Result<(), Failure> {
+    async fn validate(&self, partition: PartitionId, prepare: &Prepare) -> Result<()> {
         let (reads, expected) = prepare.checks();
         let found = self.participants.requests.read(partition, reads).await.map_err(not_done)?;
         if found == expected { Ok(()) } else { Err(Failure::Aborted(Abort::Conflict)) }

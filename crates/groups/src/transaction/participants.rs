@@ -17,6 +17,9 @@ use crate::routing::requests::{Batch, Operations, RequestError, Requests, Route}
 const RETRY_TIME_MS: u64 = 8_000;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
+/// The step that each partition is sent.
+pub(super) type Steps = BTreeMap<PartitionId, TransactionWrite>;
+
 /// What each partition replied to a step.
 pub(super) type Statuses = BTreeMap<PartitionId, Result<Status, RequestError>>;
 
@@ -61,11 +64,7 @@ impl<R: Requests> Participants<R> {
     }
 
     /// Sends one step to each of some partitions, once.
-    pub async fn send(
-        &self,
-        id: TransactionId,
-        steps: BTreeMap<PartitionId, TransactionWrite>,
-    ) -> Statuses {
+    pub async fn send(&self, id: TransactionId, steps: Steps) -> Statuses {
         let partitions: Vec<PartitionId> = steps.keys().copied().collect();
         let batches =
             steps.into_iter().map(|(partition, step)| self.batch(partition, id, step)).collect();
@@ -90,7 +89,7 @@ impl<R: Requests> Participants<R> {
     pub async fn send_with_retries(
         &self,
         id: TransactionId,
-        mut steps: BTreeMap<PartitionId, TransactionWrite>,
+        mut steps: Steps,
         is_final: impl Fn(Status) -> bool,
     ) -> Statuses {
         let mut deadline_ms = self.clock.monotonic_ms() + RETRY_TIME_MS;
@@ -160,10 +159,7 @@ impl<R: Requests> Participants<R> {
 }
 
 /// The same step for each of `partitions`.
-pub(super) fn for_all(
-    partitions: &[PartitionId],
-    step: &TransactionWrite,
-) -> BTreeMap<PartitionId, TransactionWrite> {
+pub(super) fn for_all(partitions: &[PartitionId], step: &TransactionWrite) -> Steps {
     partitions.iter().map(|partition| (*partition, step.clone())).collect()
 }
 

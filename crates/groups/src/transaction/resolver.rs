@@ -83,21 +83,17 @@ async fn resolve(
         Phase::Prepared => {
             let statuses = participants.send(id, for_all(all, &inquire)).await;
             let commit = has_committed(&statuses);
+            let is_final = |status: &_| matches!(status, Ok(Status::Aborted | Status::Forgotten));
             // If one has forgotten a commit, all have finished it, and nothing can be aborted.
-            if commit
-                || statuses
-                    .values()
-                    .any(|status| matches!(status, Ok(Status::Aborted | Status::Forgotten)))
-            {
+            if commit || statuses.values().any(is_final) {
                 info!(%partition, participants = all.len(), commit, "resolving an abandoned transaction");
                 participants.finish(id, all, commit).await;
             }
         }
         Phase::Committed => {
             if participants.finish(id, all, true).await {
-                participants
-                    .send(id, for_all(all, &TransactionWrite::Forget { by_coordinator: false }))
-                    .await;
+                let forget = TransactionWrite::Forget { by_coordinator: false };
+                participants.send(id, for_all(all, &forget)).await;
             }
         }
     }

@@ -10,7 +10,7 @@ use flin_storage::ids::PartitionId;
 use futures::FutureExt as _;
 
 use super::participants::Participants;
-use crate::routing::requests::{BatchResult, Operations, RequestError, Requests, Route};
+use crate::routing::requests::{Operations, RequestError, Requests, Route};
 
 /// The replicas that one attempt reads.
 pub(super) struct Replicas<'a, R> {
@@ -51,17 +51,13 @@ impl<R: Requests> Replicas<'_, R> {
         self.read_all(partition, vec![read]).await?.pop().ok_or(Abort::Unavailable)
     }
 
+    /// Remembers why if the reads fail.
     async fn read_all(
         &self,
         partition: PartitionId,
         reads: Vec<Read>,
     ) -> Result<Vec<Reply>, Abort> {
-        self.noted(self.participants.requests.read(partition, reads).await)
-    }
-
-    /// Remembers why a read has failed.
-    fn noted(&self, result: BatchResult) -> Result<Vec<Reply>, Abort> {
-        result.map_err(|error| {
+        self.participants.requests.read(partition, reads).await.map_err(|error| {
             let _ = self.error.set(error);
             Abort::Unavailable
         })

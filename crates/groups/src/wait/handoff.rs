@@ -89,14 +89,12 @@ impl Groups {
         keys: &BTreeSet<Bytes>,
         pushes: Range<u64>,
     ) {
-        let (queues, Some(clock)) = (&self.wait_queues, self.partitions.clock()) else {
-            return;
-        };
+        let (queues, Ok(clock)) = (&self.wait_queues, self.partitions.clock()) else { return };
         queues.sweep(clock.monotonic_ms());
         let until_ms = clock.monotonic_ms() + TURN_MS;
         for key in keys {
             let left = Duration::from_millis(until_ms.saturating_sub(clock.monotonic_ms()));
-            if within(&*clock, left, self.turns_ended(partition, key, &pushes)).await.is_none() {
+            if within(clock, left, self.turns_ended(partition, key, &pushes)).await.is_none() {
                 queues.with(partition, key, |queue| queue.evict(&pushes));
             }
         }

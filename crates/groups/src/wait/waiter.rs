@@ -7,9 +7,9 @@ use bytes::Bytes;
 use flin_data::operation::{Read, Refusal, Reply, WaitFor, WaiterId, WaiterRequest, WaiterStep};
 use flin_storage::ids::PartitionId;
 
-use crate::clock::{Clock, within};
+use crate::clock::within;
 use crate::mailbox::Groups;
-use crate::routing::requests::{BatchResult, Operations, RequestError, read_barrier};
+use crate::routing::requests::{BatchResult, Operations, read_barrier};
 use crate::wait::queue::{TURN_MS, WaitQueue, WaitQueues};
 
 /// A client's place in the wait queue of a key.
@@ -63,10 +63,7 @@ impl Groups {
 
     /// Replies with 0 once the key has `what`, and with nil after `ms` milliseconds.
     async fn wait(&self, place: &mut Place<'_>, what: &WaitFor, ms: u32) -> BatchResult {
-        let clock = self.partitions.clock();
-        let clock: &dyn Clock = clock
-            .as_deref()
-            .ok_or_else(|| RequestError::TryLater("the node is starting".into()))?;
+        let clock = self.partitions.clock()?;
         place.queues.sweep(clock.monotonic_ms());
         let (mut id, until_ms) = (place.id, clock.monotonic_ms() + u64::from(ms));
         let wake = place.with(|queue| queue.join(id, what, place.is_watcher, until_ms + TURN_MS));

@@ -98,14 +98,8 @@ pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan
 fn finished_moves(state: &ClusterState, observation: &Observation) -> Vec<Change> {
     let finish = |(group, job): (&GroupId, &Job)| {
         let report = observation.finished_job(*group, job.id)?;
-        let known = observation.groups.get(group)?;
-        Some(Change::FinishMove {
-            group: *group,
-            job: job.id,
-            undone: report.undone,
-            bytes: known.bytes,
-            as_of: known.as_of,
-        })
+        let ObservedGroup { bytes, as_of, .. } = *observation.groups.get(group)?;
+        Some(Change::FinishMove { group: *group, job: job.id, undone: report.undone, bytes, as_of })
     };
     state.jobs.iter().filter_map(finish).collect()
 }
@@ -148,10 +142,8 @@ fn impossible_jobs(state: &ClusterState, observation: &Observation) -> Vec<Chang
         let placed = state.replicas_of(*group);
         let is_unexpected =
             voters.iter().any(|voter| !placed.contains(voter) && job.add != Some(*voter));
-        let is_missing =
-            |replica: &&Placement| !voters.contains(replica) && job.remove != Some(**replica);
-        let is_possible = !is_unexpected && !placed.iter().any(|replica| is_missing(&replica));
-        (!is_possible).then_some(Change::UndoMove { group: *group, job: job.id })
+        let is_missing = placed.iter().any(|it| !voters.contains(it) && job.remove != Some(*it));
+        (is_unexpected || is_missing).then_some(Change::UndoMove { group: *group, job: job.id })
     };
     state.jobs.iter().filter_map(undo).collect()
 }
@@ -179,10 +171,8 @@ fn liveness_changes(state: &ClusterState, observation: &Observation) -> Vec<Chan
 
 /// Removes members that were replaced and have no replicas left.
 fn empty_members(state: &ClusterState) -> Vec<Change> {
-    let gone = state
-        .members
-        .iter()
-        .filter(|(node, member)| member.state == MemberState::Replaced && state.holds(**node) == 0);
+    let replaced = state.members.iter().filter(|(_, it)| it.state == MemberState::Replaced);
+    let gone = replaced.filter(|(node, _)| state.holds(**node) == 0);
     gone.map(|(node, _)| Change::RemoveMember { node: *node }).collect()
 }
 

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_meta::{BalancerInput, Change, ClusterState, Handover, Move, Placement, plan_moves};
+use flin_meta::{BalancerInput, Change, ClusterState, Handover, Move, Placement, Plan, plan_moves};
 use flin_proto::peer::GroupMember;
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 use tokio_util::sync::CancellationToken;
@@ -85,13 +85,9 @@ pub fn balancer_input(
     state: &ClusterState,
     now_ms: u64,
 ) -> BalancerInput {
+    let members = state.members.keys().copied();
     BalancerInput {
-        down: state
-            .members
-            .keys()
-            .copied()
-            .filter(|node| !cluster_view.is_alive(*node, now_ms))
-            .collect(),
+        down: members.filter(|node| !cluster_view.is_alive(*node, now_ms)).collect(),
         bytes: state.groups().map(|group| (group, cluster_view.leadership(group).bytes)).collect(),
     }
 }
@@ -158,7 +154,7 @@ impl Balancer {
         self.metrics.set_plan(Some((state, &plan, &progress)));
         self.log_stalls(&progress.stalls);
         let observation = self.observe(state, now_ms);
-        self.propose(state, &observation, decide(state, &observation, plan)).await;
+        self.propose(state, &observation, plan).await;
     }
 
     /// What this node knows of groups and members in the pass at `now_ms`.
@@ -180,16 +176,11 @@ impl Balancer {
         }
     }
 
-    /// Proposes one change after the other. Planned moves are only valid for `state`, so they are left out once
+    /// Proposes the decided changes in order. Planned moves are only valid for `state`, so they are left out once
     /// another change was accepted; the next pass, which follows at once, plans them again.
-    async fn propose(
-        &mut self,
-        state: &ClusterState,
-        observation: &Observation,
-        changes: Vec<Change>,
-    ) {
+    async fn propose(&mut self, state: &ClusterState, observation: &Observation, plan: Plan) {
         let mut is_changed = false;
-        for change in changes {
+        for change in decide(state, observation, plan) {
             let is_planned = matches!(
                 change,
                 Change::StartMoves { .. }
@@ -213,8 +204,9 @@ impl Balancer {
                         self.cluster_view.topology().cluster.as_ref().map(|now| now.revision);
                     if is_planned && revision != Some(state.revision) {
                         debug!(reason, "the cluster changed while moves were planned");
-                    } else {
-                        self.warn_once(&change, reason);
+                    } else if self.warned.as_ref() != Some(&reason) {
+                        warn!(?change, reason, "the meta group refused a change of the balancer");
+                        self.warned = Some(reason);
                     }
                 }
                 Err(error) => {
@@ -238,8 +230,12 @@ impl Balancer {
     fn log_change(&self, state: &ClusterState, observation: &Observation, change: &Change) {
         match change {
             Change::StartMoves { moves, .. } => {
-                for started in moves {
-                    self.log_move(state, observation, started);
+                for &Move { group, add, remove } in moves {
+                    let from = remove.and_then(|replica| state.node_of(group, replica));
+                    let (to_node, from_node) =
+                        (add.unwrap_or_default().0, from.unwrap_or_default().0);
+                    let bytes = observation.bytes(group);
+                    info!(group = name(group), to_node, from_node, bytes, "moving a replica");
                 }
             }
             Change::FinishMove { group, undone, bytes, .. } => {
@@ -290,26 +286,6 @@ impl Balancer {
                 info!(groups = leaders.len(), "changed preferred leaders");
             }
             _ => {}
-        }
-    }
-
-    fn log_move(&self, state: &ClusterState, observation: &Observation, started: &Move) {
-        let group = started.group;
-        let from = started.remove.and_then(|replica| state.node_of(group, replica));
-        let (to_node, from_node) = (started.add.unwrap_or_default().0, from.unwrap_or_default().0);
-        info!(
-            group = name(group),
-            to_node,
-            from_node,
-            bytes = observation.bytes(group),
-            "moving a replica"
-        );
-    }
-
-    fn warn_once(&mut self, change: &Change, reason: String) {
-        if self.warned.as_ref() != Some(&reason) {
-            warn!(?change, reason, "the meta group refused a change of the balancer");
-            self.warned = Some(reason);
         }
     }
 }

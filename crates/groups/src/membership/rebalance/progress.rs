@@ -132,10 +132,8 @@ impl StallWatch {
 
     /// The progress of `plan`, without the time that is left.
     pub(super) fn progress(&self, now: Moment<'_>, plan: &Plan) -> Progress {
-        let mut progress = Progress {
-            bytes_left: plan.bytes_left.saturating_sub(now.copied(&plan.undo).bytes),
-            ..Progress::default()
-        };
+        let bytes_left = plan.bytes_left.saturating_sub(now.copied(&plan.undo).bytes);
+        let mut progress = Progress { bytes_left, ..Progress::default() };
         for group in now.state.groups().filter(|group| now.leader(*group).is_some()) {
             let Some(reported) = now.cluster_view.transfers(group) else { continue };
             for report in &reported.reports {

@@ -1,7 +1,6 @@
 //! Says what is stalled, why, and what to do. The words have no durations, so that a status changes only with the cause.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use flin_meta::Handover;
 use flin_proto::admin::Transfer;
@@ -13,7 +12,8 @@ use super::moment::Moment;
 const DESCRIBED_MAX: usize = 3;
 
 /// A transfer, move, split or merge that makes no progress.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{subject} makes no progress: {cause} ({remedy})")]
 pub struct Stall {
     subject: String,
     cause: String,
@@ -91,12 +91,6 @@ impl Stall {
             false => format!("bring {} back", names(&down)),
         };
         Stall { subject, cause, remedy }
-    }
-}
-
-impl fmt::Display for Stall {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} makes no progress: {} ({})", self.subject, self.cause, self.remedy)
     }
 }
 

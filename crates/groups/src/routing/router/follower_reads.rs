@@ -16,7 +16,7 @@ use flin_proto::peer::PositionsQuestion;
 use flin_storage::ids::{NodeId, PartitionId};
 use flin_storage::mutex::lock;
 
-use super::{Attempt, Destination, Forwardable, REPLICA_TIME, Router};
+use super::{Attempt, Destination, Encoded, REPLICA_TIME, Router};
 use crate::clock::{within, yield_now};
 use crate::job::{Job, JobProgress};
 use crate::read::jobs::{ReadAccess, ReadsDone};
@@ -99,11 +99,9 @@ impl Router {
         let (asked_before, last) = {
             let (mut shared, now_ms) = (lock(&self.follower_reads), self.clock.monotonic_ms());
             let is_worth_asking = |partition: &PartitionId| {
+                let history = shared.partitions.get(partition);
                 self.groups.partitions.may_have_position(*partition)
-                    && shared
-                        .partitions
-                        .get(partition)
-                        .is_none_or(|it| it.forwards_until_ms <= now_ms)
+                    && history.is_none_or(|it| it.forwards_until_ms <= now_ms)
             };
             if !wanted.iter().all(is_worth_asking) {
                 return None;
@@ -128,16 +126,15 @@ impl Router {
     async fn ask(&self, leader: NodeId) -> Answer {
         let (number, partitions, question) = lock(&self.follower_reads).next_question(leader);
         let to = Destination::Partition(partitions.first().copied().unwrap_or(PartitionId(0)));
-        let replies =
-            match within(&*self.clock, REPLICA_TIME, self.on_peer(leader, to, &question)).await {
-                Some(Attempt::Done(Ok(replies))) => replies,
-                Some(Attempt::Done(Err(_)) | Attempt::Retry(_)) | None => Vec::new(),
-            };
+        let request = Encoded { to, run: Run::Positions(question), is_idempotent: true };
+        let attempt = within(&*self.clock, REPLICA_TIME, self.on_peer(leader, request));
+        let replies = match attempt.await {
+            Some(Attempt::Done(Ok(replies))) => replies,
+            Some(Attempt::Done(Err(_)) | Attempt::Retry(_)) | None => Vec::new(),
+        };
         let known = |(partition, reply)| Some((partition, Position::from_reply(reply)?));
-        Answer {
-            number,
-            positions: partitions.into_iter().zip(&replies).filter_map(known).collect(),
-        }
+        let positions = partitions.into_iter().zip(&replies).filter_map(known).collect();
+        Answer { number, positions }
     }
 }
 
@@ -155,15 +152,5 @@ impl FollowerReads {
             reads: partitions.iter().map(unreported).collect(),
         };
         (questions.asked, partitions, question)
-    }
-}
-
-impl Forwardable for PositionsQuestion {
-    fn is_idempotent(&self) -> bool {
-        true
-    }
-
-    fn encode(&self) -> Run {
-        Run::Positions(self.clone())
     }
 }

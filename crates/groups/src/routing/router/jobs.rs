@@ -7,7 +7,7 @@ use flin_storage::mutex::lock;
 use futures::future::join_all;
 use tokio::sync::oneshot;
 
-use super::{Attempt, Destination, Forwardable, OUTCOME_TIME, Router, TOO_LATE, lost};
+use super::{Attempt, Destination, Encoded, OUTCOME_TIME, Router, TOO_LATE, lost};
 use crate::clock::within;
 use crate::executor::job::{JobOutcome, SubmittedJob};
 use crate::executor::task::Request;
@@ -18,23 +18,6 @@ use crate::routing::requests::{RequestError, Requests};
 
 /// How many reads of other groups a request gets before it counts as declined.
 const FETCHES_MAX: usize = 5;
-
-/// A job as it is sent to another node.
-#[derive(Clone)]
-struct EncodedJob {
-    run: Run,
-    only_reads: bool,
-}
-
-impl Forwardable for EncodedJob {
-    fn is_idempotent(&self) -> bool {
-        self.only_reads
-    }
-
-    fn encode(&self) -> Run {
-        self.run.clone()
-    }
-}
 
 impl Router {
     /// Runs the first requests of `job` in this node's executor. After [`RequestError::Unknown`]
@@ -87,8 +70,8 @@ impl Router {
         run: Run,
         only_reads: bool,
     ) -> Attempt {
-        let job = EncodedJob { run, only_reads };
-        self.forward(leader, Destination::Partition(partition), &job).await
+        let to = Destination::Partition(partition);
+        self.forward(leader, Encoded { to, run, is_idempotent: only_reads }).await
     }
 
     /// What lets a task of this node block its thread.

@@ -67,8 +67,8 @@ impl<'a> LeaderSearch<'a> {
             return Err(RequestError::NotLeader { leader: None });
         }
         if searched + self.pause > SEARCH_TIME {
-            let (name, seconds) = (name(to), SEARCH_TIME.as_secs());
-            let words = format!("{name} could not be reached within {seconds} s: {reason}");
+            let seconds = SEARCH_TIME.as_secs();
+            let words = format!("{to} could not be reached within {seconds} s: {reason}");
             return Err(RequestError::TryLater(words));
         }
 
@@ -79,12 +79,5 @@ impl<'a> LeaderSearch<'a> {
             self.pause = (self.pause * 2).min(PAUSE_MAX);
         }
         Ok(())
-    }
-}
-
-fn name(to: Destination) -> String {
-    match to {
-        Destination::Partition(partition) => format!("partition {partition}"),
-        Destination::Meta => "the meta group".into(),
     }
 }

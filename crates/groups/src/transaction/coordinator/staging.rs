@@ -7,7 +7,7 @@ use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Commit, Page, PagedCopy, Status, TransactionWrite};
 use flin_storage::ids::PartitionId;
 
-use super::{Attempt, Coordinator, Failure, not_done};
+use super::{Attempt, Coordinator, Failure, Result, not_done};
 use crate::routing::requests::Requests;
 use crate::transaction::participants::for_all;
 
@@ -18,11 +18,10 @@ impl<R: Requests> Coordinator<R> {
         attempt: &mut Attempt,
         keys: &BTreeSet<Bytes>,
         commit: &mut Commit,
-        deadline_ms: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<()> {
         // Earlier locks may have run out, or be of other keys. If these are refused, those still have to be released.
         let locked_first = attempt.locked.clone();
-        let locked = self.lock(attempt, keys, deadline_ms).await;
+        let locked = self.lock(attempt, keys).await;
         attempt.locked.extend(&locked_first);
         locked?;
         self.send_page(attempt, None).await?;
@@ -44,7 +43,7 @@ impl<R: Requests> Coordinator<R> {
     }
 
     /// Stages the elements of a copy, with one page in memory at a time.
-    async fn copy_pages(&self, attempt: &Attempt, mut copy: PagedCopy) -> Result<(), Failure> {
+    async fn copy_pages(&self, attempt: &Attempt, mut copy: PagedCopy) -> Result<()> {
         let replicas = self.replicas(attempt);
         while let Some(fetch) = copy.next_fetch() {
             let rows = replicas.rows(&copy.from, fetch).await;
@@ -56,11 +55,7 @@ impl<R: Requests> Coordinator<R> {
     }
 
     /// Stages a page of a key. The other partitions get an empty one, which keeps their locks.
-    async fn send_page(
-        &self,
-        attempt: &Attempt,
-        page: Option<(&Bytes, Page)>,
-    ) -> Result<(), Failure> {
+    async fn send_page(&self, attempt: &Attempt, page: Option<(&Bytes, Page)>) -> Result<()> {
         let locked = Vec::from_iter(attempt.locked.iter().copied());
         let mut steps = for_all(&locked, &TransactionWrite::Stage(Page::default()));
         let step = |(key, page): (&Bytes, _)| {
@@ -86,7 +81,7 @@ impl<R: Requests> Coordinator<R> {
         &self,
         locked_first: &BTreeSet<PartitionId>,
         commit: &mut Commit,
-    ) -> Result<(), Failure> {
+    ) -> Result<()> {
         let is_sure =
             |it: &PartitionId| locked_first.contains(it) || !commit.with_messages.contains(it);
         let partitions = Vec::from_iter(commit.prepares.keys().copied().filter(is_sure));
