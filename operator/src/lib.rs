@@ -38,7 +38,7 @@ pub mod http;
 mod leadership;
 pub mod metrics;
 pub mod nodes;
-mod not_ready;
+pub mod not_ready;
 mod object_parts;
 pub mod observe;
 pub mod plan;

@@ -126,6 +126,7 @@ impl Value {
                 length(b'*', pairs.len() * 2, out);
                 pairs.iter().for_each(|it| pair(it, protocol, out));
             }
+            // A map never gets here.
             Value::Map(pairs) | Value::Pairs(pairs) | Value::Named(pairs) => {
                 length(b'*', pairs.len(), out);
                 for it in pairs {

@@ -52,7 +52,7 @@ pub(super) fn plan(cluster: &ValidatedCluster, observed: &Observed, new_id: &New
     if !claims.iter().all(|claim| cluster.may_adopt(claim.cluster_id.as_deref())) {
         let message = format!(
             "found the volumes of an earlier cluster: {}. To use them with their data set \
-                 spec.adopt=true; to start without the data delete these PersistentVolumeClaims",
+             spec.adopt=true; to start without the data delete these PersistentVolumeClaims",
             claim_names(claims)
         );
         return Plan::blocked(Phase::FoundExistingData, reason::FOUND_EXISTING_DATA, message);

@@ -151,7 +151,7 @@ impl<'a> Planner<'a> {
         let mut commands = Vec::new();
         let mut obstacle = None;
         // The first obstacle is reported.
-        let mut passes = |check: Result<(), UnmetPrecondition>| {
+        let mut meets_or_notes = |check: Result<(), UnmetPrecondition>| {
             let is_met = check.is_ok();
             obstacle = obstacle.take().or(check.err());
             is_met
@@ -159,21 +159,22 @@ impl<'a> Planner<'a> {
 
         let factor = self.input.replication_factor;
         let changes_factor = self.report.replication_factor != factor
-            && passes(self.check_can_change_replication_factor());
+            && meets_or_notes(self.check_can_change_replication_factor());
         // The change is recorded before the command, because afterwards the report does not show
         // that it is in progress.
         if changes_factor && is_under_way(prior) {
             commands.push(AdminCommand::SetReplicationFactor(factor));
         }
 
-        let grows = spec_replicas > current && passes(self.check_can_begin());
+        let grows = spec_replicas > current && meets_or_notes(self.check_can_begin());
         let replicas = match grows {
             true => spec_replicas,
             false => current.min(spec_replicas).max(self.least_replicas(current)),
         };
 
         let may_leave = self.leaving_members().next().is_some()
-            && (self.to_drain().is_subset(&self.draining()) || passes(self.check_can_drain()));
+            && (self.to_drain().is_subset(&self.draining())
+                || meets_or_notes(self.check_can_drain()));
         commands.extend(self.drain_command(may_leave));
         let may_remove = may_leave && prior.phase == ScalePhase::Removing && commands.is_empty();
         if may_remove && self.leaving_members().all(|member| member.holds == 0) {

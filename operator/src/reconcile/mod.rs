@@ -178,9 +178,7 @@ impl Error {
     /// The words of the API server, if it has refused a write.
     fn refusal(&self) -> Option<String> {
         match self {
-            Self::Apply(error) | Self::Job(crate::backup::job::Error::Apply(error)) => {
-                error.refusal()
-            }
+            Self::Apply(error) | Self::Job(restore::Error::Apply(error)) => error.refusal(),
             Self::Secret(crate::secrets::Error::Request(_, error)) => requests::refusal(error),
             _ => None,
         }

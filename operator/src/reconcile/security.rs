@@ -15,7 +15,7 @@ use super::{Error, Pass, Result};
 use crate::desired::{metrics_service, own_metadata};
 use crate::error_chain::error_chain;
 use crate::not_ready::NotReady;
-use crate::observe::{self};
+use crate::observe;
 use crate::plan::DesiredState;
 use crate::requests::patch_params;
 use crate::secrets::{self, Data, ManagedSecret, random_password, text};

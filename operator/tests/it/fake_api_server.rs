@@ -112,7 +112,8 @@ impl FakeApiServer {
         self.0.lock().expect("no test panics while it holds this").forbidden = requests.to_vec();
     }
 
-    /// From now on admission refuses each write whose path and body contain a text, with these words.
+    /// From now on admission refuses each write whose path and body contain a text, with these words. It refuses a deletion only
+    /// if the text begins with `DELETE`.
     pub fn refuse(&self, text_and_words: Option<(&'static str, &'static str)>) {
         self.0.lock().expect("no test panics while it holds this").admission = text_and_words;
     }
@@ -133,10 +134,12 @@ impl FakeApiServer {
             return failure(StatusCode::FORBIDDEN, "Forbidden");
         }
         let request = format!("{method} {path} {}", String::from_utf8_lossy(body));
-        let is_checked =
-            matches!(*method, Method::POST | Method::PATCH) && !path.contains("/events");
+        let is_checked = |text: &str| match *method {
+            Method::POST | Method::PATCH => !path.contains("/events"),
+            _ => text.starts_with("DELETE"),
+        };
         if let Some((_, words)) =
-            state.admission.filter(|(text, _)| is_checked && request.contains(text))
+            state.admission.filter(|(text, _)| is_checked(text) && request.contains(text))
         {
             return refusal(words);
         }

@@ -96,10 +96,11 @@ impl Run<'_> {
     /// A place behind all that wait already. Clients that only read need none.
     fn new_waiter(&self, sources: &[Source]) -> Option<WaiterId> {
         static SEQUENCE: AtomicU64 = AtomicU64::new(0);
-        let takes = sources.iter().any(takes);
+        let is_taker = sources.iter().any(takes);
         let (since, node) = (self.clock().now(), self.context.topology.node);
         let several = sources.iter().any(takes_several);
-        takes.then(|| WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), several))
+        is_taker
+            .then(|| WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), several))
     }
 
     /// Leaves the wait queues. A leader that does not hear of it removes the waiter later.
@@ -149,8 +150,8 @@ impl Run<'_> {
     /// What all sources have. One whose partition cannot be reached does not hold up the others.
     async fn collect(&self, wait: &Wait) -> Result<Found, KeyError> {
         let sources = &wait.sources;
-        let takes = sources.iter().any(takes);
-        if takes && sources.len() > 1 {
+        let is_taker = sources.iter().any(takes);
+        if is_taker && sources.len() > 1 {
             // The reply has no room for an error beside what was taken, so nothing is taken before all can be reached.
             try_join_all(sources.iter().map(|source| self.has_something(source))).await?;
         }
@@ -160,7 +161,7 @@ impl Run<'_> {
         let (mut found, mut unreachable): (Found, _) = (None, None);
         loop {
             // What was taken has to be delivered, however long that takes.
-            let next = match takes || found.is_none() {
+            let next = match is_taker || found.is_none() {
                 true => replies.next().await,
                 false => within(self.clock(), GRACE, replies.next()).await.flatten(),
             };

@@ -169,3 +169,14 @@ async fn cluster_in_use_stays_available_with_a_standby_in_its_spec() {
     assert!(test.condition("Ready").message.contains("in use"));
     assert!(test.condition("Available").status == "True" && serves_clients(&test));
 }
+
+#[tokio::test]
+async fn refused_deletion_of_the_follower_is_in_the_status() {
+    let test = loading().await;
+    test.follows().await;
+    test.promote("Forced").await;
+    test.api.refuse(Some(("DELETE /apis/apps", "deployments are frozen")));
+    test.promotion_ends().await;
+    test.passes(2).await;
+    assert_eq!(test.condition("Progressing").message, "deployments are frozen");
+}
