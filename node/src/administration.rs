@@ -29,7 +29,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::UpgradeCoordinator;
-use crate::grpc::admin::{AdminError, Administration};
+use crate::grpc::admin::{AdminError, AdminResult, Administration};
 use crate::http::Health;
 use crate::recovery::RecoveryCoordinator;
 use overview::Overview;
@@ -54,8 +54,9 @@ pub(crate) struct AdminHandler {
     pub(crate) health: Arc<dyn Health>,
 }
 
+#[tonic::async_trait]
 impl Administration for AdminHandler {
-    async fn get_cluster(&self) -> Result<Cluster, AdminError> {
+    async fn get_cluster(&self) -> AdminResult<Cluster> {
         let state = self.state()?;
         Ok(Cluster {
             role: self.role(&state).into(),
@@ -63,12 +64,12 @@ impl Administration for AdminHandler {
         })
     }
 
-    async fn list_partitions(&self) -> Result<ListPartitionsResponse, AdminError> {
+    async fn list_partitions(&self) -> AdminResult<ListPartitionsResponse> {
         let state = self.state()?;
         Ok(ListPartitionsResponse { partitions: self.overview(&state).partitions() })
     }
 
-    async fn get_node(&self) -> Result<Node, AdminError> {
+    async fn get_node(&self) -> AdminResult<Node> {
         let ready = self.health.ready();
         Ok(Node {
             node_id: self.cluster_view.node().0,
@@ -82,7 +83,7 @@ impl Administration for AdminHandler {
         })
     }
 
-    async fn confirm_formed(&self, cluster_id: ClusterId) -> Result<(), AdminError> {
+    async fn confirm_formed(&self, cluster_id: ClusterId) -> AdminResult<()> {
         let state = self.state_of(cluster_id)?;
         if state.formed {
             return self.change(Change::ConfirmFormed { cluster_id }).await;
@@ -104,7 +105,7 @@ impl Administration for AdminHandler {
         Ok(())
     }
 
-    async fn apply(&self, cluster_id: ClusterId, changes: Vec<Change>) -> Result<(), AdminError> {
+    async fn apply(&self, cluster_id: ClusterId, changes: Vec<Change>) -> AdminResult<()> {
         let state = self.state_of(cluster_id)?;
         for change in changes {
             check_allows(&state, &change)?;
@@ -118,17 +119,17 @@ impl Administration for AdminHandler {
         cluster_id: ClusterId,
         lost: BTreeSet<NodeId>,
         accept: bool,
-    ) -> Result<RecoverResponse, AdminError> {
+    ) -> AdminResult<RecoverResponse> {
         let state = self.state_of(cluster_id)?;
         self.recovery.recover(&state, lost, accept).await
     }
 
-    async fn finalize_upgrade(&self, cluster_id: ClusterId) -> Result<FeatureLevel, AdminError> {
+    async fn finalize_upgrade(&self, cluster_id: ClusterId) -> AdminResult<FeatureLevel> {
         let state = self.state_of(cluster_id)?;
         self.upgrade.finalize(&state).await
     }
 
-    async fn reset_time(&self, cluster_id: ClusterId) -> Result<ResetTimeResponse, AdminError> {
+    async fn reset_time(&self, cluster_id: ClusterId) -> AdminResult<ResetTimeResponse> {
         let state = self.state_of(cluster_id)?;
         if !state.allows(FeatureLevel::FOURTH) {
             return Err(AdminError::Refused(format!(
@@ -155,7 +156,7 @@ impl Administration for AdminHandler {
         Ok(response)
     }
 
-    async fn step_down(&self, undo: bool) -> Result<u32, AdminError> {
+    async fn step_down(&self, undo: bool) -> AdminResult<u32> {
         if !self.groups.tell(Input::StepDown { undo }) {
             return Err(AdminError::TryLater("the node is overloaded or stopping".into()));
         }
@@ -174,14 +175,14 @@ impl AdminHandler {
         }
     }
 
-    fn state(&self) -> Result<Arc<ClusterState>, AdminError> {
+    fn state(&self) -> AdminResult<Arc<ClusterState>> {
         self.cluster_view.topology().cluster.clone().ok_or_else(|| {
             AdminError::TryLater("this node does not know the cluster's state yet".into())
         })
     }
 
     /// The cluster state, if `cluster_id` is that of this cluster.
-    fn state_of(&self, cluster_id: ClusterId) -> Result<Arc<ClusterState>, AdminError> {
+    fn state_of(&self, cluster_id: ClusterId) -> AdminResult<Arc<ClusterState>> {
         let state = self.state()?;
         if state.cluster_id != cluster_id {
             let actual = state.cluster_id;
@@ -194,7 +195,7 @@ impl AdminHandler {
         Overview { cluster_view: &self.cluster_view, state, now_ms: self.clock.monotonic_ms() }
     }
 
-    fn check_led(&self, state: &ClusterState) -> Result<(), AdminError> {
+    fn check_led(&self, state: &ClusterState) -> AdminResult<()> {
         match self.overview(state).leaderless() {
             0 => Ok(()),
             leaderless => Err(AdminError::TryLater(format!(
@@ -214,7 +215,7 @@ impl AdminHandler {
     }
 
     /// Commits a change of the cluster state, through the leader of the meta group.
-    async fn change(&self, change: Change) -> Result<(), AdminError> {
+    async fn change(&self, change: Change) -> AdminResult<()> {
         let changed = self.router.change(change).await;
         changed.map_err(|error| match self.state() {
             Ok(state) => AdminError::from(error).with_node_names(&state),
@@ -237,7 +238,7 @@ fn lacks_replicas_of_live_nodes(cluster: &Cluster) -> bool {
 
 /// Refuses the update of single settings while older nodes could not read it, and names the method
 /// to call instead.
-fn check_allows(state: &ClusterState, change: &Change) -> Result<(), AdminError> {
+fn check_allows(state: &ClusterState, change: &Change) -> AdminResult<()> {
     let instead = match change {
         _ if state.allows(FeatureLevel::FOURTH) => return Ok(()),
         Change::UpdateDraining { .. } => "SetDraining",

@@ -43,48 +43,19 @@ pub enum BootstrapError {
         "cannot read the bootstrap file {path}; check --bootstrap-file, and that the ConfigMap is \
          mounted"
     )]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
+    Unreadable { path: PathBuf, source: io::Error },
     /// It is far too large.
     #[error("the bootstrap file {path} has {bytes} bytes; the largest has {FILE_BYTES_MAX}")]
-    TooLarge {
-        /// The file.
-        path: PathBuf,
-        /// Its size.
-        bytes: u64,
-    },
+    TooLarge { path: PathBuf, bytes: u64 },
     /// It has another encoding, such as the UTF-16 that the shell of Windows writes.
     #[error("the bootstrap file {path} is not UTF-8 text; convert UTF-16 to UTF-8")]
-    NotUtf8 {
-        /// The file.
-        path: PathBuf,
-        /// Where the first wrong byte is.
-        #[source]
-        source: std::str::Utf8Error,
-    },
-    /// It is not the JSON that it should be.
+    NotUtf8 { path: PathBuf, source: std::str::Utf8Error },
+    /// It is not the JSON that it should be. The source says what is wrong, and in which line.
     #[error("the bootstrap file {path} is malformed; correct it where the cause says")]
-    Malformed {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong, and in which line.
-        #[source]
-        source: serde_json::Error,
-    },
+    Malformed { path: PathBuf, source: serde_json::Error },
     /// It describes a cluster that breaks a rule.
     #[error("the bootstrap file {path} does not describe a valid cluster; correct it")]
-    Impossible {
-        /// The file.
-        path: PathBuf,
-        /// The rule that is broken.
-        #[source]
-        source: BadGenesis,
-    },
+    Impossible { path: PathBuf, source: BadGenesis },
 }
 
 /// The file itself. Unknown fields are refused: a newer operator may mean something by them.

@@ -39,19 +39,12 @@ pub trait Health: Send + Sync + 'static {
     }
 }
 
-#[derive(Clone)]
-struct Shared {
-    health: Arc<dyn Health>,
-    registry: Arc<Registry>,
-}
-
 /// The routes `/healthz`, `/readyz` and `/metrics`.
 pub fn routes(health: Arc<dyn Health>, registry: Arc<Registry>) -> Router {
     Router::new()
         .route("/healthz", get(async || "ok\n"))
-        .route("/readyz", get(readyz))
-        .route("/metrics", get(metrics))
-        .with_state(Shared { health, registry })
+        .route("/readyz", get(readyz).with_state(health))
+        .route("/metrics", get(metrics).with_state(registry))
 }
 
 /// Adds headers that say which TLS files the node has loaded. The operator waits for them between the steps of a change.
@@ -109,9 +102,9 @@ async fn refuse_plain(origin: ConnectInfo<Origin>, request: Request, next: Next)
     next.run(request).await
 }
 
-async fn readyz(State(shared): State<Shared>) -> Response {
-    match shared.health.ready() {
-        Ok(()) => match shared.health.warning() {
+async fn readyz(State(health): State<Arc<dyn Health>>) -> Response {
+    match health.ready() {
+        Ok(()) => match health.warning() {
             Some(warning) => format!("ready, but {warning}\n").into_response(),
             None => "ready\n".into_response(),
         },
@@ -119,9 +112,9 @@ async fn readyz(State(shared): State<Shared>) -> Response {
     }
 }
 
-async fn metrics(State(shared): State<Shared>) -> Response {
+async fn metrics(State(registry): State<Arc<Registry>>) -> Response {
     let mut text = String::new();
-    match encode(&mut text, &shared.registry) {
+    match encode(&mut text, &registry) {
         Ok(()) => ([(header::CONTENT_TYPE, OPEN_METRICS)], text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
     }

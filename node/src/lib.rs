@@ -8,23 +8,25 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub(crate) mod administration;
+pub(crate) mod answer;
 pub mod auth;
 pub(crate) mod backup;
-pub mod bootstrap;
-pub mod clock;
+pub(crate) mod bootstrap;
+pub(crate) mod clock;
 pub(crate) mod cluster;
 pub mod command;
 pub(crate) mod console;
-pub mod dev;
+pub(crate) mod dev;
 pub(crate) mod error_chain;
 pub mod grpc;
 pub mod http;
 pub mod listener;
 pub mod metrics;
+pub(crate) mod procfs;
 pub mod pubsub;
 pub(crate) mod recovery;
 pub mod resp;
 pub(crate) mod self_repair;
-pub mod server;
+pub(crate) mod server;
 pub mod settings;
 pub(crate) mod transport;

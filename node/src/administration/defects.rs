@@ -7,36 +7,30 @@ use flin_proto::peer::Defects;
 pub(super) fn describe(name: &str, defects: &Defects) -> Vec<Defect> {
     let Defects { damage, differs, clock_skew_ms, time_ahead_ms } = defects;
     let mut described = Vec::new();
-    let mut add = |reason: &str, message| described.push(Defect { reason: reason.into(), message });
+    let mut add = |reason: &str, problem: String, remedy: &str| {
+        described.push(Defect { reason: reason.into(), message: format!("{problem}: {remedy}") });
+    };
 
     if *differs {
+        let problem = format!("{name} has computed another result than its leader");
         let remedy = "replace its volume, or first that of the leader if all followers say so";
-        add(
-            "ReplicaDiffers",
-            format!("{name} has computed another result than its leader: {remedy}"),
-        );
+        add("ReplicaDiffers", problem, remedy);
     }
     if !damage.is_empty() {
         let remedy = "it repairs itself once the other replicas are a majority that is up to date";
-        add("DataDamaged", format!("{name} cannot read a file ({damage}): {remedy}"));
+        add("DataDamaged", format!("{name} cannot read a file ({damage})"), remedy);
     }
     if *time_ahead_ms > 0 {
         let ahead = roughly(*time_ahead_ms);
-        let remedy = "correct the clocks, then run `flin cluster reset-time`";
-        add(
-            "TimeAhead",
-            format!(
-                "partitions that {name} leads are {ahead} ahead, and nothing expires in them: {remedy}"
-            ),
-        );
+        let problem =
+            format!("partitions that {name} leads are {ahead} ahead, and nothing expires in them");
+        add("TimeAhead", problem, "correct the clocks, then run `flin cluster reset-time`");
     }
     if *clock_skew_ms != 0 {
         let off = roughly(clock_skew_ms.unsigned_abs());
         let side = if *clock_skew_ms > 0 { "ahead of" } else { "behind" };
-        add(
-            "ClockSkew",
-            format!("the clock of {name} is {off} {side} those of the other nodes: correct it"),
-        );
+        let problem = format!("the clock of {name} is {off} {side} those of the other nodes");
+        add("ClockSkew", problem, "correct it");
     }
     described
 }

@@ -174,11 +174,7 @@ impl Overview<'_> {
             replicas_moved: state.moved.replicas,
             bytes_moved: state.moved.bytes,
             seconds_left: progress.seconds_left,
-            blocked: plan
-                .blocked
-                .as_deref()
-                .map(|why| state.with_node_names(why))
-                .unwrap_or_default(),
+            blocked: plan.blocked.as_ref().map_or(String::new(), |why| state.with_node_names(why)),
             handovers_left: plan.handovers_left,
             balanced: plan.balanced,
             stalled: describe_stalls(&progress.stalls),
@@ -188,12 +184,8 @@ impl Overview<'_> {
 
     /// How many partitions the groups have for which `counts` holds.
     fn count_partitions(&self, counts: impl Fn(GroupId) -> bool) -> u32 {
-        count(
-            self.state
-                .data_groups()
-                .filter(|group| counts(*group))
-                .flat_map(|group| self.state.partitions_of(group)),
-        )
+        let groups = self.state.data_groups().filter(|group| counts(*group));
+        count(groups.flat_map(|group| self.state.partitions_of(group)))
     }
 
     fn is_led(&self, known: &Leadership) -> bool {

@@ -1,6 +1,5 @@
 //! What all ports of a node share about users.
 
-use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -135,11 +134,5 @@ impl Auth {
     pub(super) fn count_refusal(&self, refusal: Refusal, client: Client) {
         self.metrics.refusals(refusal.reason).inc();
         self.refusals.record(refusal, client);
-    }
-}
-
-impl fmt::Debug for Auth {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Auth").field("revision", &self.revision).finish_non_exhaustive()
     }
 }

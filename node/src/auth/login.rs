@@ -16,7 +16,7 @@ use super::refusals::{Refusal, RequestContext};
 /// A client's user, with the rights that it had at the last [`Login::renew`].
 #[derive(Clone)]
 pub(crate) struct Login {
-    pub(super) auth: Arc<Auth>,
+    pub(crate) auth: Arc<Auth>,
     accounts: watch::Receiver<Accounts>,
     account: Arc<Account>,
     /// The login ends when the user does not accept this any more.

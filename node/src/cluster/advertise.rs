@@ -98,27 +98,23 @@ impl AdvertisedMember {
             zone: wanted.zone,
         })
     }
-}
 
-/// Keeps the cluster state up to date, once there is one.
-pub(crate) async fn advertise(
-    description: AdvertisedMember,
-    cluster_view: Arc<ClusterView>,
-    router: Router,
-) {
-    let mut states = cluster_view.cluster();
-    let mut last_error = None;
-    loop {
-        let Ok(Some(state)) = states.wait_for(Option::is_some).await.map(|state| state.clone())
-        else {
-            return;
-        };
-        let error = description.update(&state, cluster_view.node(), &router).await.err();
-        if let Some(error) = error.as_ref().filter(|_| error != last_error) {
-            warn!(%error, "cannot update the addresses of this node in the cluster state");
+    /// Keeps the cluster state up to date, once there is one.
+    pub(crate) async fn advertise(self, cluster_view: Arc<ClusterView>, router: Router) {
+        let mut states = cluster_view.cluster();
+        let mut last_error = None;
+        loop {
+            let Ok(Some(state)) = states.wait_for(Option::is_some).await.map(|state| state.clone())
+            else {
+                return;
+            };
+            let error = self.update(&state, cluster_view.node(), &router).await.err();
+            if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+                warn!(%error, "cannot update the addresses of this node in the cluster state");
+            }
+            last_error = error;
+            tokio::time::sleep(INTERVAL).await;
         }
-        last_error = error;
-        tokio::time::sleep(INTERVAL).await;
     }
 }
 

@@ -28,21 +28,17 @@ use crate::transport::peers::Peers;
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps the cluster state of this node up to date.
-pub(crate) async fn follow(
-    genesis: Genesis,
-    join_address: Option<String>,
-    cluster_view: Arc<ClusterView>,
-    peers: Arc<Peers>,
-) {
+pub(crate) async fn follow(genesis: Genesis, join_address: Option<String>, peers: Arc<Peers>) {
     tokio::join!(
-        watch_meta_nodes(&genesis, &cluster_view, &peers),
-        poll(&genesis, join_address.as_deref(), &cluster_view, &peers)
+        watch_meta_nodes(&genesis, &peers),
+        poll(&genesis, join_address.as_deref(), &peers)
     );
 }
 
 /// Watches any node that replicates the meta group, for as long as it does. A node with a replica of its own does so too, for
 /// that replica may have been removed without hearing of it. Only the leader of the group need not.
-async fn watch_meta_nodes(genesis: &Genesis, cluster_view: &ClusterView, peers: &Peers) {
+async fn watch_meta_nodes(genesis: &Genesis, peers: &Peers) {
+    let cluster_view = &*peers.cluster_view;
     let own = cluster_view.node();
     for turn in 0_usize.. {
         let known = cluster_view.topology().cluster.clone();
@@ -51,7 +47,7 @@ async fn watch_meta_nodes(genesis: &Genesis, cluster_view: &ClusterView, peers: 
         if !nodes.is_empty() && cluster_view.leadership(GroupId::META).leader != Some(own) {
             let node = nodes[turn % nodes.len()];
             tokio::select! {
-                watched = watch(node, cluster_view, peers) => if let Err(status) = watched {
+                watched = watch(node, peers) => if let Err(status) = watched {
                     debug!(%node, reason = %status.message(), "cannot follow the meta state here");
                 },
                 () = has_left_meta(node, genesis, cluster_view) => {}
@@ -70,7 +66,7 @@ async fn has_left_meta(node: NodeId, genesis: &Genesis, cluster_view: &ClusterVi
     }
 }
 
-async fn watch(node: NodeId, cluster_view: &ClusterView, peers: &Peers) -> Result<(), Status> {
+async fn watch(node: NodeId, peers: &Peers) -> Result<(), Status> {
     let request = peers.credentials.request(node, WatchClusterRequest {});
     let (peer, connection) = peers.connect(node).await?;
     let upgrade = peer.address.upgrade(connection.is_plain);
@@ -80,31 +76,25 @@ async fn watch(node: NodeId, cluster_view: &ClusterView, peers: &Peers) -> Resul
     while let Some(state) = states.next().await.transpose()? {
         let state = ClusterState::from_json(&state.json)
             .map_err(|error| Status::data_loss(format!("a malformed meta state: {error}")))?;
-        cluster_view.set_cluster(Arc::new(state));
+        peers.cluster_view.set_cluster(Arc::new(state));
     }
     Ok(())
 }
 
 /// Polls one address after the other for its state: in turn one of the known addresses and one of the join address, so that
 /// many dead addresses do not delay those that answer. This node may be among them, which does no harm.
-async fn poll(
-    genesis: &Genesis,
-    join_address: Option<&str>,
-    cluster_view: &ClusterView,
-    peers: &Peers,
-) {
+async fn poll(genesis: &Genesis, join_address: Option<&str>, peers: &Peers) {
+    let view = &peers.cluster_view;
     let lists = 1 + usize::from(join_address.is_some());
     for turn in 0_usize.. {
         let addresses = match join_address {
             Some(name) if turn % lists == 1 => found_at(name).await,
-            _ => {
-                addresses(genesis, cluster_view.topology().cluster.as_deref(), cluster_view.node())
-            }
+            _ => addresses(genesis, view.topology().cluster.as_deref(), view.node()),
         };
         if !addresses.is_empty() {
             let address = &addresses[turn / lists % addresses.len()];
             match state_at(&peers.credentials, address).await {
-                Ok(Some(state)) => drop(cluster_view.set_cluster(Arc::new(state))),
+                Ok(Some(state)) => drop(view.set_cluster(Arc::new(state))),
                 Ok(None) => {}
                 Err(status) => {
                     debug!(%address, reason = %status.message(), "cannot ask for the meta state here");

@@ -36,21 +36,13 @@ pub enum JoinError {
          the cluster; set advertised_peer_address and advertised_client_address to where others reach it, \
          or check node_name"
     )]
-    NoAddress {
-        /// The node's name.
-        name: String,
-        /// The names of the first members.
-        members: String,
-    },
+    NoAddress { name: String, members: String },
     /// It knows no node to ask.
     #[error(
         "{name} has an empty data directory, and neither the bootstrap file nor join_address names another \
          node; restore its volume, or set join_address if the cluster has other nodes"
     )]
-    NobodyToAsk {
-        /// The node's name.
-        name: String,
-    },
+    NobodyToAsk { name: String },
 }
 
 /// A node that asks to join the cluster.
@@ -168,7 +160,14 @@ async fn join_at(
         )));
     }
 
-    Joined::from_answer(ask(credentials, address, request, JOIN_TIMEOUT).await?)
+    let answer = ask(credentials, address, request, JOIN_TIMEOUT).await?;
+    let state = read_state(&answer)?
+        .ok_or_else(|| Status::data_loss("the answer carries no state of the cluster"))?;
+    let node = NodeId(answer.node_id);
+    if !state.members.contains_key(&node) {
+        return Err(Status::data_loss(format!("node {node} is no member of the state it got")));
+    }
+    Ok(Joined { node, state })
 }
 
 /// A probe that also asks whether every group has a healthy majority.
@@ -182,18 +181,6 @@ fn log_refusals(refusals: &[String], last: &mut Instant) {
         *last = Instant::now();
         let reasons = refusals.join("; ");
         warn!(reasons, "cannot join the cluster yet; trying again");
-    }
-}
-
-impl Joined {
-    fn from_answer(answer: JoinResponse) -> Result<Self, Status> {
-        let state = read_state(&answer)?
-            .ok_or_else(|| Status::data_loss("the answer carries no state of the cluster"))?;
-        let node = NodeId(answer.node_id);
-        if !state.members.contains_key(&node) {
-            return Err(Status::data_loss(format!("node {node} is no member of the state it got")));
-        }
-        Ok(Joined { node, state })
     }
 }
 

@@ -15,15 +15,15 @@ mod upgrade;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use flin_groups::routing::cluster_view::{ClusterView, Leadership};
-use flin_groups::{Groups, Input};
+use flin_groups::Input;
+use flin_groups::routing::cluster_view::Leadership;
 use flin_meta::{ClusterState, Genesis, RemovalReason};
 use flin_storage::ids::NodeId;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-pub(crate) use advertise::{AdvertisedMember, advertise};
+pub(crate) use advertise::AdvertisedMember;
 pub(crate) use cache::{load as load_cached, store as store_cached};
 pub(crate) use follow::follow;
 pub use join::JoinError;
@@ -48,13 +48,12 @@ pub(crate) fn meta_nodes(genesis: &Genesis, state: Option<&ClusterState>) -> Vec
 /// Passes each new cluster state to the parts of this node that need it, until one says that this node is not a member any
 /// more: the reason goes to `removal_reasons`.
 pub(crate) async fn distribute(
-    cluster_view: Arc<ClusterView>,
-    groups: Groups,
     peers: Arc<Peers>,
     cache: PathBuf,
     removal_reasons: mpsc::Sender<RemovalReason>,
     stop: CancellationToken,
 ) {
+    let Peers { cluster_view, groups, .. } = &*peers;
     let mut states = cluster_view.cluster();
     states.mark_changed();
     loop {

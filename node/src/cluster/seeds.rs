@@ -54,23 +54,14 @@ impl Seeds {
     /// Resolves the join address. The first members are there even if that fails.
     pub(super) async fn resolve(&self) -> ResolvedSeeds {
         let mut found = ResolvedSeeds { addresses: self.first_members.clone(), lookup_error: None };
+        let is_new = |address: &String| !self.first_members.contains(address);
         if let Some(name) = &self.join_address {
             match all_at(name).await {
-                Ok(addresses) => found.add(addresses),
+                Ok(addresses) => found.addresses.extend(addresses.into_iter().filter(is_new)),
                 Err(error) => found.lookup_error = Some(format!("{name}: {error}")),
             }
         }
         found
-    }
-}
-
-impl ResolvedSeeds {
-    fn add(&mut self, addresses: Vec<String>) {
-        for address in addresses {
-            if !self.addresses.contains(&address) {
-                self.addresses.push(address);
-            }
-        }
     }
 }
 

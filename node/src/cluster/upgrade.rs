@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tracing::{info, warn};
 
-use crate::grpc::admin::AdminError;
+use crate::grpc::admin::{AdminError, AdminResult};
 use crate::transport::peers::Peers;
 
 /// How long a node may take to mark its data directory.
@@ -46,7 +46,7 @@ impl UpgradeCoordinator {
     /// [`AdminError::Refused`] while a node runs an older version than others or does not respond,
     /// [`AdminError::TryLater`] if a node could not be prepared or has just joined. Nodes that are prepared already do not
     /// start with an older version any more.
-    pub(crate) async fn finalize(&self, state: &ClusterState) -> Result<FeatureLevel, AdminError> {
+    pub(crate) async fn finalize(&self, state: &ClusterState) -> AdminResult<FeatureLevel> {
         let raise = next_raise(&self.cluster_view, state, self.clock.monotonic_ms());
         let raise = raise.map_err(|error| AdminError::Refused(error.to_string()))?;
         let Some(Raise { level, members }) = raise else { return Ok(state.feature_level) };
@@ -68,10 +68,7 @@ impl UpgradeCoordinator {
     ///
     /// # Errors
     /// [`AdminError::TryLater`] while a first member does not respond, [`AdminError::Refused`] if their versions differ.
-    pub(crate) async fn finalize_new_cluster(
-        &self,
-        state: &ClusterState,
-    ) -> Result<(), AdminError> {
+    pub(crate) async fn finalize_new_cluster(&self, state: &ClusterState) -> AdminResult<()> {
         if state.allows(FeatureLevel::OLDEST_SERVED) {
             return Ok(());
         }

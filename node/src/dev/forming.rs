@@ -11,6 +11,7 @@ use tonic::{Code, Status};
 use super::DevError;
 use super::plan::{NodePlan, Plan};
 use crate::bootstrap::Phase;
+use crate::listener::PortKind;
 
 /// How often the nodes are asked.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -83,7 +84,7 @@ async fn not_ready_reason(plan: &Plan, node: &NodePlan) -> Option<String> {
 }
 
 fn client(plan: &Plan, node: &NodePlan) -> Result<AdminClient<Channel>, Status> {
-    let endpoint = grpc_endpoint(&node.grpc_address(), CALL_TIMEOUT)
+    let endpoint = grpc_endpoint(&node.address(PortKind::Grpc), CALL_TIMEOUT)
         .map_err(|error| Status::internal(error.to_string()))?
         .timeout(CALL_TIMEOUT);
     Ok(AdminClient::new(plan.connector.lazy_channel(&endpoint)))

@@ -60,76 +60,38 @@ pub enum DevError {
         "{nodes} nodes from port {base_port} on need ports up to {last}, and the last is 65535; \
          choose a lower --base-port"
     )]
-    Ports {
-        /// How many nodes.
-        nodes: u16,
-        /// The first port.
-        base_port: u16,
-        /// The last port.
-        last: u32,
-    },
+    Ports { nodes: u16, base_port: u16, last: u32 },
     /// Somebody listens where the nodes are to listen.
     #[error(
         "{} in use; stop what listens there, such as another `flin-node dev`, or choose another \
          --base-port",
         list(.ports)
     )]
-    PortsInUse {
-        /// The ports.
-        ports: Vec<u16>,
-    },
-    /// The directory holds a cluster with other options.
+    PortsInUse { ports: Vec<u16> },
+    /// The directory holds a cluster with other options. `path` is its bootstrap file.
     #[error(
         "{path} describes another cluster ({found}); start it with the same --nodes, --base-port and \
          --partitions, or choose another --data"
     )]
-    OtherCluster {
-        /// Its bootstrap file.
-        path: PathBuf,
-        /// What it describes.
-        found: String,
-    },
+    OtherCluster { path: PathBuf, found: String },
     /// The directory is in use.
     #[error("another `flin-node dev` runs in {path}; stop it, or choose another --data")]
-    InUse {
-        /// The directory.
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
     /// The bootstrap file that is there cannot be used.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
     /// Certificates cannot be made.
     #[error(transparent)]
     Tls(#[from] flin_tls::Error),
-    /// The machine refused something.
+    /// The machine refused the `act` that was attempted.
     #[error("{act}")]
-    Io {
-        /// What was attempted.
-        act: String,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
+    Io { act: String, source: io::Error },
     /// A node stopped without being told to.
     #[error("{name} ended by itself ({status}); {log} ends with:\n{tail}")]
-    NodeEnded {
-        /// The node.
-        name: String,
-        /// How it ended.
-        status: ExitStatus,
-        /// Its log.
-        log: PathBuf,
-        /// The last lines of its log.
-        tail: String,
-    },
+    NodeEnded { name: String, status: ExitStatus, log: PathBuf, tail: String },
     /// The nodes run and are not ready.
     #[error("not ready within {} s: {waiting_for}; the logs are in {logs}", START_TIME.as_secs())]
-    NotInTime {
-        /// What was still missing.
-        waiting_for: String,
-        /// Where the logs are.
-        logs: PathBuf,
-    },
+    NotInTime { waiting_for: String, logs: PathBuf },
 }
 
 impl DevError {

@@ -16,6 +16,8 @@ use rustix::io::Errno;
 
 use super::{DevError, DevOptions, PORTS_PER_NODE};
 use crate::bootstrap::{self, Phase};
+use crate::listener::PortKind;
+use crate::procfs::machine_bytes;
 
 /// The name of the bootstrap file, which lies beside the directories of the nodes.
 const BOOTSTRAP_FILE: &str = "cluster.json";
@@ -59,36 +61,16 @@ impl NodePlan {
         NodePlan { name: format!("node-{index}"), first_port }
     }
 
-    fn address(&self, offset: u16) -> String {
-        format!("127.0.0.1:{}", self.first_port + offset)
-    }
-
-    pub(super) fn resp_address(&self) -> String {
-        self.address(0)
-    }
-
-    pub(super) fn grpc_address(&self) -> String {
-        self.address(1)
-    }
-
-    fn http_address(&self) -> String {
-        self.address(2)
-    }
-
-    fn peer_address(&self) -> String {
-        self.address(3)
-    }
-
-    fn cluster_resp_address(&self) -> String {
-        self.address(4)
+    pub(super) fn address(&self, port: PortKind) -> String {
+        format!("127.0.0.1:{}", self.first_port + port as u16)
     }
 
     fn member(&self, node_id: u64) -> GenesisMember {
         GenesisMember {
             name: self.name.clone(),
             node_id: NodeId(node_id),
-            peer_address: self.peer_address(),
-            client_address: self.cluster_resp_address(),
+            peer_address: self.address(PortKind::Peer),
+            client_address: self.address(PortKind::ClusterResp),
             zone: String::new(),
         }
     }
@@ -152,8 +134,7 @@ impl Plan {
 
     /// The memory that each node may use: they share the machine with each other and with other programs.
     pub(super) fn memory_bytes(&self) -> u64 {
-        let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_bytes(&text));
-        let part = machine.unwrap_or_default() / 4 / self.nodes.len() as u64;
+        let part = machine_bytes().unwrap_or_default() / 4 / self.nodes.len() as u64;
         part.clamp(*MEMORY_BYTES.start(), *MEMORY_BYTES.end())
     }
 
@@ -177,11 +158,11 @@ impl Plan {
             ("peer-secret-file", String::new()),
             ("allow-no-auth", "true".to_owned()),
             ("shutdown-grace-ms", SHUTDOWN_GRACE_MS.to_string()),
-            ("resp-address", node.resp_address()),
-            ("grpc-address", node.grpc_address()),
-            ("http-address", node.http_address()),
-            ("peer-address", node.peer_address()),
-            ("cluster-resp-address", node.cluster_resp_address()),
+            ("resp-address", node.address(PortKind::Resp)),
+            ("grpc-address", node.address(PortKind::Grpc)),
+            ("http-address", node.address(PortKind::Http)),
+            ("peer-address", node.address(PortKind::Peer)),
+            ("cluster-resp-address", node.address(PortKind::ClusterResp)),
         ];
         // The user's flags take the place of these, such as a peer secret.
         let is_given = |flag: &str| {
@@ -208,13 +189,12 @@ impl Plan {
         let mut text =
             format!("Ready: {} in {}.\n\n", describe(&self.genesis), self.data.display());
         for node in &self.nodes {
+            let ports = [PortKind::Resp, PortKind::Grpc, PortKind::Http];
+            let [resp, grpc, http] = ports.map(|port| node.address(port));
+            let (name, log) = (&node.name, self.log(node));
             text += &format!(
-                "  {}  RESP {}  gRPC {}  HTTP {}  log {}\n",
-                node.name,
-                node.resp_address(),
-                node.grpc_address(),
-                node.http_address(),
-                self.log(node).display()
+                "  {name}  RESP {resp}  gRPC {grpc}  HTTP {http}  log {}\n",
+                log.display()
             );
         }
         let port = self.nodes[0].first_port;
@@ -227,16 +207,11 @@ impl Plan {
             port + 4
         );
         let scheme = if self.tls_dir.is_some() { "https" } else { "http" };
-        text += &format!("      {scheme}://{}   (the console)\n", self.nodes[0].http_address());
+        let console = self.nodes[0].address(PortKind::Http);
+        text += &format!("      {scheme}://{console}   (the console)\n");
         text += "Ctrl-C stops the nodes and keeps the data.";
         text
     }
-}
-
-/// The memory of the machine in `/proc/meminfo`.
-pub(super) fn total_bytes(meminfo: &str) -> Option<u64> {
-    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    total.trim().strip_suffix(" kB")?.parse::<u64>().ok().map(|kib| kib << 10)
 }
 
 /// Writes the TLS directory of all nodes, and returns a connector that trusts it. The key of the CA is not kept.

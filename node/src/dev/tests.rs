@@ -17,10 +17,10 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::plan::total_bytes;
 use super::*;
 use crate::bootstrap::{Phase, read_genesis};
 use crate::grpc::admin::{AdminError, AdminService, Administration};
+use crate::procfs::bytes_in;
 
 fn options(dir: &TempDir, nodes: u16, base_port: u16) -> DevOptions {
     let data = dir.path().join("data");
@@ -40,6 +40,7 @@ struct Led {
     confirmed: AtomicBool,
 }
 
+#[tonic::async_trait]
 impl Administration for Led {
     async fn get_cluster(&self) -> Result<Cluster, AdminError> {
         Err(AdminError::TryLater("not asked for".into()))
@@ -169,8 +170,11 @@ fn nodes_share_a_quarter_of_the_memory() {
     let dir = tempfile::tempdir().unwrap();
     let plan = Plan::make(&options(&dir, 3, 6380)).unwrap();
     assert!((512 << 20..=4 << 30).contains(&plan.memory_bytes()));
-    assert_eq!(total_bytes("MemFree: 7 kB\nMemTotal:       24577436 kB\n"), Some(24_577_436 << 10));
-    assert_eq!(total_bytes("nothing"), None);
+    assert_eq!(
+        bytes_in("MemFree: 7 kB\nMemTotal:       24577436 kB\n", "MemTotal:"),
+        Some(24_577_436 << 10)
+    );
+    assert_eq!(bytes_in("nothing", "MemTotal:"), None);
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Administration: what the operator and people ask of a node.
 
 use std::collections::BTreeSet;
-use std::future::Future;
 use std::sync::Arc;
 
 use flin_groups::routing::requests::RequestError;
@@ -19,6 +18,11 @@ use flin_proto::admin::{
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{BadClusterId, ClusterId, NodeId};
 use tonic::{Request, Response, Status};
+
+use crate::answer::Answer;
+
+/// The result of an administrative request.
+pub type AdminResult<T> = Result<T, AdminError>;
 
 /// Why an administrative request was not done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,42 +56,34 @@ impl From<RequestError> for AdminError {
 
 /// What a node answers about itself and its cluster. The answers are the messages of `admin.proto`, whose
 /// comments are the contract.
+#[tonic::async_trait]
 pub trait Administration: Send + Sync + 'static {
     /// The cluster as this node knows it.
-    fn get_cluster(&self) -> impl Future<Output = Result<Cluster, AdminError>> + Send;
+    async fn get_cluster(&self) -> AdminResult<Cluster>;
 
     /// Every partition, in order.
-    fn list_partitions(
-        &self,
-    ) -> impl Future<Output = Result<ListPartitionsResponse, AdminError>> + Send;
+    async fn list_partitions(&self) -> AdminResult<ListPartitionsResponse>;
 
     /// This node.
-    fn get_node(&self) -> impl Future<Output = Result<Node, AdminError>> + Send;
+    async fn get_node(&self) -> AdminResult<Node>;
 
     /// Declares the bootstrap recorded as done. Repeating it is no error.
     ///
     /// # Errors
     /// [`AdminError::Refused`] for another cluster's id, [`AdminError::TryLater`] while a partition has no
     /// leader, also in the groups that replace those of the genesis.
-    fn confirm_formed(
-        &self,
-        cluster_id: ClusterId,
-    ) -> impl Future<Output = Result<(), AdminError>> + Send;
+    async fn confirm_formed(&self, cluster_id: ClusterId) -> AdminResult<()>;
 
     /// Hands every leadership over and leads no more, or may lead again with `undo`. Answers how many
     /// leaderships are still here.
-    fn step_down(&self, undo: bool) -> impl Future<Output = Result<u32, AdminError>> + Send;
+    async fn step_down(&self, undo: bool) -> AdminResult<u32>;
 
     /// Commits `changes` of members and settings in their order, up to the first one that fails.
     ///
     /// # Errors
     /// [`AdminError::Refused`] for another cluster's id, for a change that the meta group rejects,
     /// and for an update of single settings below feature level 4.
-    fn apply(
-        &self,
-        cluster_id: ClusterId,
-        changes: Vec<Change>,
-    ) -> impl Future<Output = Result<(), AdminError>> + Send;
+    async fn apply(&self, cluster_id: ClusterId, changes: Vec<Change>) -> AdminResult<()>;
 
     /// Finds out what is left without `lost`, which never come back, and unless not `accept`ed does the next
     /// step of going on with that.
@@ -95,36 +91,38 @@ pub trait Administration: Send + Sync + 'static {
     /// # Errors
     /// [`AdminError::Refused`] for another cluster's id, for a node named as lost that answers, and for one that
     /// is not named and does not; [`AdminError::TryLater`] while something is still settling.
-    fn recover(
+    async fn recover(
         &self,
         cluster_id: ClusterId,
         lost: BTreeSet<NodeId>,
         accept: bool,
-    ) -> impl Future<Output = Result<RecoverResponse, AdminError>> + Send;
+    ) -> AdminResult<RecoverResponse>;
 
     /// Raises the feature level to the newest one that all nodes know, and returns it.
     ///
     /// # Errors
     /// [`AdminError::Refused`] for another cluster's id, and while a node runs an older version than others or does not
     /// respond; [`AdminError::TryLater`] if it failed on the way.
-    fn finalize_upgrade(
-        &self,
-        cluster_id: ClusterId,
-    ) -> impl Future<Output = Result<FeatureLevel, AdminError>> + Send;
+    async fn finalize_upgrade(&self, cluster_id: ClusterId) -> AdminResult<FeatureLevel>;
 
     /// Sets the time of the partitions back that are too far ahead of their leaders' clocks.
     ///
     /// # Errors
     /// [`AdminError::Refused`] for another cluster's id and below feature level 4; [`AdminError::TryLater`] if a partition has
     /// no leader.
-    fn reset_time(
-        &self,
-        cluster_id: ClusterId,
-    ) -> impl Future<Output = Result<ResetTimeResponse, AdminError>> + Send;
+    async fn reset_time(&self, cluster_id: ClusterId) -> AdminResult<ResetTimeResponse>;
 }
 
 /// `flin.admin.v1.Admin` over an [`Administration`].
-pub(crate) struct AdminService<A>(pub(crate) Arc<A>);
+pub(crate) struct AdminService(pub(crate) Arc<dyn Administration>);
+
+impl AdminService {
+    /// Commits `changes`, and answers with an empty message.
+    async fn apply<T: Default>(&self, cluster_id: ClusterId, changes: Vec<Change>) -> Answer<T> {
+        self.0.apply(cluster_id, changes).await?;
+        Ok(Response::new(T::default()))
+    }
+}
 
 impl From<AdminError> for Status {
     fn from(error: AdminError) -> Status {
@@ -136,38 +134,32 @@ impl From<AdminError> for Status {
 }
 
 #[tonic::async_trait]
-impl<A: Administration> Admin for AdminService<A> {
-    async fn get_cluster(
-        &self,
-        _: Request<GetClusterRequest>,
-    ) -> Result<Response<Cluster>, Status> {
+impl Admin for AdminService {
+    async fn get_cluster(&self, _: Request<GetClusterRequest>) -> Answer<Cluster> {
         Ok(Response::new(self.0.get_cluster().await?))
     }
 
     async fn list_partitions(
         &self,
         _: Request<ListPartitionsRequest>,
-    ) -> Result<Response<ListPartitionsResponse>, Status> {
+    ) -> Answer<ListPartitionsResponse> {
         Ok(Response::new(self.0.list_partitions().await?))
     }
 
-    async fn get_node(&self, _: Request<GetNodeRequest>) -> Result<Response<Node>, Status> {
+    async fn get_node(&self, _: Request<GetNodeRequest>) -> Answer<Node> {
         Ok(Response::new(self.0.get_node().await?))
     }
 
     async fn confirm_formed(
         &self,
         request: Request<ConfirmFormedRequest>,
-    ) -> Result<Response<ConfirmFormedResponse>, Status> {
+    ) -> Answer<ConfirmFormedResponse> {
         let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
         self.0.confirm_formed(cluster_id).await?;
         Ok(Response::new(ConfirmFormedResponse {}))
     }
 
-    async fn step_down(
-        &self,
-        request: Request<StepDownRequest>,
-    ) -> Result<Response<StepDownResponse>, Status> {
+    async fn step_down(&self, request: Request<StepDownRequest>) -> Answer<StepDownResponse> {
         let remaining = self.0.step_down(request.get_ref().undo).await?;
         Ok(Response::new(StepDownResponse { remaining }))
     }
@@ -175,18 +167,17 @@ impl<A: Administration> Admin for AdminService<A> {
     async fn set_draining(
         &self,
         request: Request<SetDrainingRequest>,
-    ) -> Result<Response<SetDrainingResponse>, Status> {
+    ) -> Answer<SetDrainingResponse> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let nodes = parse_node_ids(request.node_ids)?;
-        self.0.apply(cluster_id, vec![Change::SetDraining { nodes }]).await?;
-        Ok(Response::new(SetDrainingResponse {}))
+        self.apply(cluster_id, vec![Change::SetDraining { nodes }]).await
     }
 
     async fn update_draining(
         &self,
         request: Request<UpdateDrainingRequest>,
-    ) -> Result<Response<UpdateDrainingResponse>, Status> {
+    ) -> Answer<UpdateDrainingResponse> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let drain = parse_node_ids(request.drain_node_ids)?;
@@ -194,35 +185,28 @@ impl<A: Administration> Admin for AdminService<A> {
         if let Some(node) = drain.intersection(&undo).next() {
             return Err(Status::invalid_argument(format!("node {node} is in both lists")));
         }
-        self.0.apply(cluster_id, vec![Change::UpdateDraining { drain, undo }]).await?;
-        Ok(Response::new(UpdateDrainingResponse {}))
+        self.apply(cluster_id, vec![Change::UpdateDraining { drain, undo }]).await
     }
 
     async fn remove_member(
         &self,
         request: Request<RemoveMemberRequest>,
-    ) -> Result<Response<RemoveMemberResponse>, Status> {
+    ) -> Answer<RemoveMemberResponse> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let node = parse_node_id(request.node_id)?;
-        self.0.apply(cluster_id, vec![Change::RemoveMember { node }]).await?;
-        Ok(Response::new(RemoveMemberResponse {}))
+        self.apply(cluster_id, vec![Change::RemoveMember { node }]).await
     }
 
-    async fn configure(
-        &self,
-        request: Request<ConfigureRequest>,
-    ) -> Result<Response<ConfigureResponse>, Status> {
+    async fn configure(&self, request: Request<ConfigureRequest>) -> Answer<ConfigureResponse> {
         let request = request.into_inner();
-        let cluster_id = parse_cluster_id(&request.cluster_id)?;
-        self.0.apply(cluster_id, parse_changes(&request)?).await?;
-        Ok(Response::new(ConfigureResponse {}))
+        self.apply(parse_cluster_id(&request.cluster_id)?, parse_changes(&request)?).await
     }
 
     async fn update_rebalance(
         &self,
         request: Request<UpdateRebalanceRequest>,
-    ) -> Result<Response<UpdateRebalanceResponse>, Status> {
+    ) -> Answer<UpdateRebalanceResponse> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         request.max_moves.map(check_max_moves).transpose()?;
@@ -232,14 +216,13 @@ impl<A: Administration> Admin for AdminService<A> {
             bytes_per_second: request.bytes_per_second,
             replace_after_seconds: request.replace_after_seconds,
         };
-        self.0.apply(cluster_id, vec![Change::UpdateRebalance { update }]).await?;
-        Ok(Response::new(UpdateRebalanceResponse {}))
+        self.apply(cluster_id, vec![Change::UpdateRebalance { update }]).await
     }
 
     async fn set_raft_groups(
         &self,
         request: Request<SetRaftGroupsRequest>,
-    ) -> Result<Response<SetRaftGroupsResponse>, Status> {
+    ) -> Answer<SetRaftGroupsResponse> {
         let SetRaftGroupsRequest { cluster_id, count } = request.into_inner();
         let too_many = |_| {
             Status::invalid_argument(format!("{count} Raft groups are more than the partitions"))
@@ -248,34 +231,26 @@ impl<A: Administration> Admin for AdminService<A> {
 
         // 0 lets the number follow the nodes.
         let change = Change::SetRaftGroups { count: (count > 0).then_some(count) };
-        self.0.apply(parse_cluster_id(&cluster_id)?, vec![change]).await?;
-        Ok(Response::new(SetRaftGroupsResponse {}))
+        self.apply(parse_cluster_id(&cluster_id)?, vec![change]).await
     }
 
-    async fn recover(
-        &self,
-        request: Request<RecoverRequest>,
-    ) -> Result<Response<RecoverResponse>, Status> {
+    async fn recover(&self, request: Request<RecoverRequest>) -> Answer<RecoverResponse> {
         let request = request.into_inner();
         let cluster_id = parse_cluster_id(&request.cluster_id)?;
         let lost = parse_node_ids(request.lost_node_ids)?;
-        let accept = request.accept_data_loss;
-        Ok(Response::new(self.0.recover(cluster_id, lost, accept).await?))
+        Ok(Response::new(self.0.recover(cluster_id, lost, request.accept_data_loss).await?))
     }
 
     async fn finalize_upgrade(
         &self,
         request: Request<FinalizeUpgradeRequest>,
-    ) -> Result<Response<FinalizeUpgradeResponse>, Status> {
+    ) -> Answer<FinalizeUpgradeResponse> {
         let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
         let FeatureLevel(feature_level) = self.0.finalize_upgrade(cluster_id).await?;
         Ok(Response::new(FinalizeUpgradeResponse { feature_level }))
     }
 
-    async fn reset_time(
-        &self,
-        request: Request<ResetTimeRequest>,
-    ) -> Result<Response<ResetTimeResponse>, Status> {
+    async fn reset_time(&self, request: Request<ResetTimeRequest>) -> Answer<ResetTimeResponse> {
         let cluster_id = parse_cluster_id(&request.get_ref().cluster_id)?;
         Ok(Response::new(self.0.reset_time(cluster_id).await?))
     }

@@ -6,13 +6,13 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, FutureExt as _};
-use http_body::Frame;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Code, Status};
-use tower::{Layer, Service};
+use tower::Service;
 
 use super::connections::ConnectionInfo;
+use super::memory_limit::NextFrame;
 use crate::auth::{Auth, Client, Login, RequestContext};
 
 /// An administrator is who may change users, and so can get every other right.
@@ -49,21 +49,9 @@ impl Policy {
 
 /// Guards all services of a server, and adds the [`Login`] to their requests.
 #[derive(Clone)]
-pub(super) struct AuthLayer(pub(super) Arc<Auth>);
-
-impl<S> Layer<S> for AuthLayer {
-    type Service = Guarded<S>;
-
-    fn layer(&self, inner: S) -> Guarded<S> {
-        Guarded { inner, auth: self.0.clone() }
-    }
-}
-
-/// The services behind an [`AuthLayer`].
-#[derive(Clone)]
 pub(super) struct Guarded<S> {
-    inner: S,
-    auth: Arc<Auth>,
+    pub(super) inner: S,
+    pub(super) auth: Arc<Auth>,
 }
 
 impl<S> Service<http::Request<Body>> for Guarded<S>
@@ -158,17 +146,13 @@ impl http_body::Body for Revocable {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<NextFrame> {
         self.revoked.take_if(|revoked| revoked.poll_unpin(cx).is_ready());
-        match self.revoked {
-            Some(_) => Pin::new(&mut self.body).poll_frame(cx),
-            None => {
-                Poll::Ready(Some(Err(Status::permission_denied("the user has lost its rights"))))
-            }
+        if self.revoked.is_none() {
+            let status = Status::permission_denied("the user has lost its rights");
+            return Poll::Ready(Some(Err(status)));
         }
+        Pin::new(&mut self.body).poll_frame(cx)
     }
 
     fn is_end_stream(&self) -> bool {

@@ -77,11 +77,8 @@ impl Connected for Admitted {
     type ConnectInfo = ConnectionInfo;
 
     fn connect_info(&self) -> ConnectionInfo {
-        ConnectionInfo {
-            origin: self.stream.origin().clone(),
-            user: Arc::default(),
-            unsent: self.unsent.clone(),
-        }
+        let origin = self.stream.origin().clone();
+        ConnectionInfo { origin, user: Arc::default(), unsent: self.unsent.clone() }
     }
 }
 

@@ -1,16 +1,17 @@
 //! The standard health service: what `/readyz` says, for gRPC's own probes and balancers.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::IntervalStream;
 use tonic::{Request, Response, Status};
-use tonic_health::pb;
 use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse, health_server};
 
+use crate::answer::Answer;
 use crate::http::Health;
 
 /// How often watchers are told of a change.
@@ -20,15 +21,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const SERVICES: [&str; 3] = ["", "flin.v1.Keys", "flin.admin.v1.Admin"];
 
 /// `grpc.health.v1.Health` over a node's [`Health`].
-pub(super) struct StandardHealth {
-    health: Arc<dyn Health>,
-}
-
-impl StandardHealth {
-    pub(super) fn new(health: Arc<dyn Health>) -> Self {
-        StandardHealth { health }
-    }
-}
+pub(super) struct StandardHealth(pub(super) Arc<dyn Health>);
 
 /// Administration is served while clients are not: it is what forms a cluster.
 fn status(health: &dyn Health, service: &str) -> ServingStatus {
@@ -41,34 +34,28 @@ fn status(health: &dyn Health, service: &str) -> ServingStatus {
 }
 
 #[tonic::async_trait]
-impl pb::health_server::Health for StandardHealth {
-    async fn check(
-        &self,
-        request: Request<pb::HealthCheckRequest>,
-    ) -> Result<Response<pb::HealthCheckResponse>, Status> {
+impl health_server::Health for StandardHealth {
+    async fn check(&self, request: Request<HealthCheckRequest>) -> Answer<HealthCheckResponse> {
         let service = request.into_inner().service;
-        match status(&*self.health, &service) {
+        match status(&*self.0, &service) {
             ServingStatus::ServiceUnknown => {
                 Err(Status::not_found(format!("no service {service:?} here")))
             }
-            status => Ok(Response::new(pb::HealthCheckResponse { status: status.into() })),
+            status => Ok(Response::new(HealthCheckResponse { status: status.into() })),
         }
     }
 
-    type WatchStream = Pin<Box<dyn Stream<Item = Result<pb::HealthCheckResponse, Status>> + Send>>;
+    type WatchStream = BoxStream<'static, Result<HealthCheckResponse, Status>>;
 
-    async fn watch(
-        &self,
-        request: Request<pb::HealthCheckRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
-        let (health, service) = (self.health.clone(), request.into_inner().service);
+    async fn watch(&self, request: Request<HealthCheckRequest>) -> Answer<Self::WatchStream> {
+        let (health, service) = (self.0.clone(), request.into_inner().service);
         let mut interval = tokio::time::interval(WATCH_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last = None;
         let changes = IntervalStream::new(interval).filter_map(move |_| {
             let now = status(&*health, &service);
             let news = (last.replace(now) != Some(now))
-                .then(|| Ok(pb::HealthCheckResponse { status: now.into() }));
+                .then(|| Ok(HealthCheckResponse { status: now.into() }));
             std::future::ready(news)
         });
         Ok(Response::new(Box::pin(changes)))

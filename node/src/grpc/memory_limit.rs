@@ -13,25 +13,22 @@ use bytes::Bytes;
 use flin_dispatch::client_memory::{ClientMemory, Exhausted, MemoryReservation, progress_timeout};
 use flin_groups::snapshot::ProgressTimeout;
 use http_body::Frame;
+use prost::Message;
 use tokio::time::{Instant, Sleep, sleep};
 use tonic::body::Body;
 use tonic::codegen::http;
-use tonic::{Request, Status};
-use tower::{Layer, Service};
+use tonic::{Request, Response, Status};
+use tower::Service;
 
 use super::connections::ConnectionInfo;
 use super::unsent_bytes::UnsentBytes;
+use crate::answer::Answer;
 
 /// Replies are handed to HTTP/2 in frames of this size, so that it shows when a client takes a part.
 const FRAME_BYTES: usize = 64 << 10;
 
-/// Reserves `memory` for every call of a server.
-#[derive(Clone, Debug)]
-pub(super) struct MemoryLimitLayer {
-    pub(super) memory: Arc<ClientMemory>,
-    /// How long a client may let the node wait for the rest of a request.
-    pub(super) stall: Duration,
-}
+/// What a body yields: a frame, an error, or its end.
+pub(super) type NextFrame = Option<Result<Frame<Bytes>, Status>>;
 
 /// Makes sure that there is memory for the reply to `request`, of so many bytes.
 ///
@@ -39,6 +36,14 @@ pub(super) struct MemoryLimitLayer {
 /// `UNAVAILABLE`: the reply has to be dropped, and asked for later.
 pub(super) fn reserve(reservation: Option<&MemoryReservation>, bytes: usize) -> Result<(), Status> {
     reservation.map_or(Ok(()), |reservation| reservation.try_resize(bytes as u64)).map_err(refusal)
+}
+
+/// Answers with `message`, if there is memory for it; see [`reserve`].
+pub(super) fn respond<T: Message>(
+    reservation: Option<&MemoryReservation>,
+    message: T,
+) -> Answer<T> {
+    reserve(reservation, message.encoded_len()).map(|()| Response::new(message))
 }
 
 /// The reservation for the reply to a call.
@@ -50,19 +55,13 @@ fn refusal(exhausted: Exhausted) -> Status {
     Status::unavailable(exhausted.to_string())
 }
 
-impl<S> Layer<S> for MemoryLimitLayer {
-    type Service = MemoryLimit<S>;
-
-    fn layer(&self, inner: S) -> MemoryLimit<S> {
-        MemoryLimit { inner, memory_limit: self.clone() }
-    }
-}
-
-/// A service whose calls reserve memory.
+/// Reserves `memory` for every call of a service.
 #[derive(Clone)]
 pub(super) struct MemoryLimit<S> {
-    inner: S,
-    memory_limit: MemoryLimitLayer,
+    pub(super) inner: S,
+    pub(super) memory: Arc<ClientMemory>,
+    /// How long a client may let the node wait for the rest of a request.
+    pub(super) stall: Duration,
 }
 
 impl<S> Service<http::Request<Body>> for MemoryLimit<S>
@@ -79,14 +78,13 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let MemoryLimitLayer { memory, stall } = &self.memory_limit;
-        let (request_memory, reply_memory) =
-            (Arc::new(memory.reservation()), Arc::new(memory.reservation()));
+        let request_memory = Arc::new(self.memory.reservation());
+        let reservation = Arc::new(self.memory.reservation());
         let unsent = request.extensions().get::<ConnectionInfo>().map(|info| info.unsent.clone());
-        request.extensions_mut().insert(reply_memory.clone());
+        request.extensions_mut().insert(reservation.clone());
         let request = request.map(|body| {
-            let (reservation, progress_timeout) =
-                (request_memory.clone(), progress_timeout(*stall));
+            let reservation = request_memory.clone();
+            let progress_timeout = progress_timeout(self.stall);
             Body::new(Incoming { body, reservation, bytes: 0, progress_timeout, waiting: None })
         });
         let answer = self.inner.call(request);
@@ -95,13 +93,7 @@ where
             // The request is done with, whether or not the client takes the reply.
             drop(request_memory);
             Ok(response.map(|body| {
-                Body::new(Outgoing {
-                    body,
-                    reservation: reply_memory,
-                    unsent,
-                    bytes: 0,
-                    frame: Bytes::new(),
-                })
+                Body::new(Outgoing { body, reservation, unsent, bytes: 0, frame: Bytes::new() })
             }))
         })
     }
@@ -121,10 +113,7 @@ impl http_body::Body for Incoming {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<NextFrame> {
         let Incoming { body, reservation, bytes, progress_timeout, waiting } = self.get_mut();
         let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) else {
             // A client that has sent nothing yet holds nothing.
@@ -170,10 +159,7 @@ impl http_body::Body for Outgoing {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<NextFrame> {
         if self.frame.is_empty() {
             let frame = std::task::ready!(Pin::new(&mut self.body).poll_frame(cx));
             match frame.map(|frame| frame.map(Frame::into_data)) {

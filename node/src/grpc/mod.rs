@@ -29,15 +29,16 @@ use tonic::service::InterceptorLayer;
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
+use tower::layer::layer_fn;
 
 use crate::auth::Auth;
 use crate::http::Health;
 use crate::listener::Listener;
 use admin::{AdminService, Administration};
-use auth::AuthLayer;
+use auth::Guarded;
 use health::StandardHealth;
 use keys::KeysService;
-use memory_limit::MemoryLimitLayer;
+use memory_limit::MemoryLimit;
 use queues::QueuesService;
 use streams::StreamsService;
 use users::UsersService;
@@ -76,10 +77,10 @@ pub struct GrpcOptions {
 ///
 /// # Errors
 /// Those of the transport and of the reflection service's descriptors.
-pub async fn serve<A: Administration>(
+pub async fn serve(
     listener: impl Into<Listener>,
     services: Arc<Services>,
-    administration: Arc<A>,
+    administration: Arc<dyn Administration>,
     health: Arc<dyn Health>,
     options: GrpcOptions,
     stop: CancellationToken,
@@ -110,8 +111,8 @@ pub async fn serve<A: Administration>(
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .layer(InterceptorLayer::new(connections::refuse_plain))
-        .layer(AuthLayer(auth.clone()))
-        .layer(MemoryLimitLayer { memory: memory.clone(), stall })
+        .layer(layer_fn(|inner| Guarded { inner, auth: auth.clone() }))
+        .layer(layer_fn(|inner| MemoryLimit { inner, memory: memory.clone(), stall }))
         .add_routes(routes)
         .add_service(keys)
         .add_service(queues)
@@ -119,10 +120,10 @@ pub async fn serve<A: Administration>(
         .add_service(admin)
         .add_service(reflection().build_v1()?)
         .add_service(reflection().build_v1alpha()?)
-        .add_service(UsersServer::new(UsersService(auth)))
-        .add_service(HealthServer::new(StandardHealth::new(health)))
+        .add_service(UsersServer::new(UsersService(auth.clone())))
+        .add_service(HealthServer::new(StandardHealth(health)))
         .serve_with_incoming_shutdown(
-            connections::accept(listener.into(), connections_max, stall, memory),
+            connections::accept(listener.into(), connections_max, stall, memory.clone()),
             stop.clone().cancelled_owned(),
         );
     let deadline = async {

@@ -22,12 +22,12 @@ use flin_proto::keys::{
     PushResponse, QueueRequest, QueueSettings, ReceiptsResponse, RedriveRequest, RedriveResponse,
     RemoveRequest, ReturnRequest, TakeRequest,
 };
-use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
-use super::memory_limit::{reservation_of, reserve};
+use super::memory_limit::{reservation_of, reserve, respond};
+use crate::answer::Answer;
 
 /// `flin.v1.Queues`.
 pub(super) struct QueuesService(pub(super) Arc<Services>);
@@ -43,7 +43,7 @@ impl QueuesService {
         queue: &Bytes,
         receipts: &[String],
         write: impl Fn(Vec<Receipt>) -> QueueWrite,
-    ) -> Result<Response<ReceiptsResponse>, Status> {
+    ) -> Answer<ReceiptsResponse> {
         let receipts = receipts.iter().map(String::as_str);
         let writes = receipts_by_shard(receipts, write).map_err(convert::refusal)?;
         let settled = self.queues()?.settle(queue, writes).await?;
@@ -108,7 +108,7 @@ fn settings(given: QueueSettings) -> Result<Vec<(QueueSetting, u64)>, Status> {
 
 #[tonic::async_trait]
 impl Queues for QueuesService {
-    async fn push(&self, request: Request<PushRequest>) -> Result<Response<PushResponse>, Status> {
+    async fn push(&self, request: Request<PushRequest>) -> Answer<PushResponse> {
         let PushRequest { queue, messages, priority, delay_ms, ttl_ms } =
             authorized(request, "q.push", |it| &it.queue)?;
         let messages = messages.into_iter().map(|message| Message {
@@ -128,10 +128,7 @@ impl Queues for QueuesService {
         Ok(Response::new(PushResponse { ids }))
     }
 
-    async fn take(
-        &self,
-        request: Request<TakeRequest>,
-    ) -> Result<Response<MessagesResponse>, Status> {
+    async fn take(&self, request: Request<TakeRequest>) -> Answer<MessagesResponse> {
         let reservation = reservation_of(&request);
         let mut caller = Caller::of(&request)?;
         let TakeRequest { queue, count, visible_ms, wait_ms } = request.into_inner();
@@ -145,22 +142,15 @@ impl Queues for QueuesService {
         if taken.messages.is_empty() {
             caller.check_request(&needed)?;
         }
-        reserve(reservation.as_deref(), taken.encoded_len())?;
-        Ok(Response::new(taken))
+        respond(reservation.as_deref(), taken)
     }
 
-    async fn acknowledge(
-        &self,
-        request: Request<AcknowledgeRequest>,
-    ) -> Result<Response<ReceiptsResponse>, Status> {
+    async fn acknowledge(&self, request: Request<AcknowledgeRequest>) -> Answer<ReceiptsResponse> {
         let AcknowledgeRequest { queue, receipts } = authorized(request, "q.ack", |it| &it.queue)?;
         self.settle(&queue, &receipts, |receipts| QueueWrite::Acknowledge { receipts }).await
     }
 
-    async fn r#return(
-        &self,
-        request: Request<ReturnRequest>,
-    ) -> Result<Response<ReceiptsResponse>, Status> {
+    async fn r#return(&self, request: Request<ReturnRequest>) -> Answer<ReceiptsResponse> {
         let ReturnRequest { queue, receipts, delay_ms, reason } =
             authorized(request, "q.nack", |it| &it.queue)?;
         let reason = Bytes::from(reason);
@@ -169,33 +159,23 @@ impl Queues for QueuesService {
         self.settle(&queue, &receipts, give_back).await
     }
 
-    async fn extend(
-        &self,
-        request: Request<ExtendRequest>,
-    ) -> Result<Response<ReceiptsResponse>, Status> {
+    async fn extend(&self, request: Request<ExtendRequest>) -> Answer<ReceiptsResponse> {
         let ExtendRequest { queue, receipts, visible_ms } =
             authorized(request, "q.extend", |it| &it.queue)?;
         self.settle(&queue, &receipts, |receipts| QueueWrite::Extend { receipts, visible_ms }).await
     }
 
-    async fn peek(
-        &self,
-        request: Request<PeekRequest>,
-    ) -> Result<Response<MessagesResponse>, Status> {
+    async fn peek(&self, request: Request<PeekRequest>) -> Answer<MessagesResponse> {
         let reservation = reservation_of(&request);
         let command = if request.get_ref().dead { "q.dead" } else { "q.peek" };
         let PeekRequest { queue, count, dead } = authorized(request, command, |it| &it.queue)?;
         let count = count.max(1);
         let read = if dead { QueueRead::Dead { count } } else { QueueRead::Peek { count } };
         let found = messages(self.queues()?.read(&queue, read).await?, dead)?;
-        reserve(reservation.as_deref(), found.encoded_len())?;
-        Ok(Response::new(found))
+        respond(reservation.as_deref(), found)
     }
 
-    async fn redrive(
-        &self,
-        request: Request<RedriveRequest>,
-    ) -> Result<Response<RedriveResponse>, Status> {
+    async fn redrive(&self, request: Request<RedriveRequest>) -> Answer<RedriveResponse> {
         let RedriveRequest { queue, count, reason, after, shard } =
             authorized(request, "q.redrive", |it| &it.queue)?;
         let count = if count == 0 { u32::MAX } else { count };
@@ -205,55 +185,37 @@ impl Queues for QueuesService {
         Ok(Response::new(RedriveResponse { count, next, shard }))
     }
 
-    async fn remove(
-        &self,
-        request: Request<RemoveRequest>,
-    ) -> Result<Response<CountResponse>, Status> {
+    async fn remove(&self, request: Request<RemoveRequest>) -> Answer<CountResponse> {
         let RemoveRequest { queue, ids } = authorized(request, "q.remove", |it| &it.queue)?;
         let removed = self.queues()?.write(&queue, QueueWrite::Remove { ids }).await?;
         Ok(Response::new(CountResponse { count: parse(removed)? }))
     }
 
-    async fn list(
-        &self,
-        request: Request<ListQueuesRequest>,
-    ) -> Result<Response<ListQueuesResponse>, Status> {
+    async fn list(&self, request: Request<ListQueuesRequest>) -> Answer<ListQueuesResponse> {
         let names = names(&self.0, request, "q.list", Kind::Queue).await?;
         Ok(Response::new(ListQueuesResponse { names }))
     }
 
-    async fn purge(
-        &self,
-        request: Request<QueueRequest>,
-    ) -> Result<Response<CountResponse>, Status> {
+    async fn purge(&self, request: Request<QueueRequest>) -> Answer<CountResponse> {
         let queue = authorized(request, "q.purge", |it| &it.queue)?.queue;
         let purged = self.queues()?.write(&queue, QueueWrite::Purge).await?;
         Ok(Response::new(CountResponse { count: parse(purged)? }))
     }
 
-    async fn delete(
-        &self,
-        request: Request<QueueRequest>,
-    ) -> Result<Response<CountResponse>, Status> {
+    async fn delete(&self, request: Request<QueueRequest>) -> Answer<CountResponse> {
         let queue = authorized(request, "q.delete", |it| &it.queue)?.queue;
         let count = u64::from(self.queues()?.delete(&queue).await?);
         Ok(Response::new(CountResponse { count }))
     }
 
-    async fn get_lengths(
-        &self,
-        request: Request<QueueRequest>,
-    ) -> Result<Response<Lengths>, Status> {
+    async fn get_lengths(&self, request: Request<QueueRequest>) -> Answer<Lengths> {
         let queue = authorized(request, "q.len", |it| &it.queue)?.queue;
         let reply = self.queues()?.read(&queue, QueueRead::Lengths).await?;
         let QueueLengths { ready, leased, delayed, dead } = parse(reply)?;
         Ok(Response::new(Lengths { ready, leased, delayed, dead }))
     }
 
-    async fn configure(
-        &self,
-        request: Request<ConfigureQueueRequest>,
-    ) -> Result<Response<QueueSettings>, Status> {
+    async fn configure(&self, request: Request<ConfigureQueueRequest>) -> Answer<QueueSettings> {
         let mut caller = Caller::of(&request)?;
         let ConfigureQueueRequest { queue, settings } = request.into_inner();
         let settings = self::settings(settings.unwrap_or_default())?;

@@ -26,13 +26,13 @@ use flin_proto::keys::{
     ListTopicsResponse, PublishRequest, PublishResponse, SeekGroupRequest, StreamSettings, Topic,
     TopicGroup, TopicRequest, topic_group,
 };
-use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::caller::{Caller, authorized};
 use super::keys::{convert, keyspace};
-use super::memory_limit::{reservation_of, reserve};
+use super::memory_limit::{reservation_of, respond};
 use super::queues::{names, text};
+use crate::answer::Answer;
 
 /// The most entries of one call.
 const ENTRIES_MAX: usize = 10_000;
@@ -50,7 +50,7 @@ impl StreamsService {
         name: &Bytes,
         batch: Bytes,
         producer: Option<Producer>,
-    ) -> Result<Response<PublishResponse>, Status> {
+    ) -> Answer<PublishResponse> {
         let batch = Batch::open(batch);
         let batch = batch.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let place = self.topics()?.publish_batch(name, batch, producer).await?;
@@ -60,7 +60,7 @@ impl StreamsService {
 }
 
 /// The response that describes a topic or a stream.
-fn topic(name: Bytes, topic: Option<topics::Topic>) -> Result<Response<Topic>, Status> {
+fn topic(name: Bytes, topic: Option<topics::Topic>) -> Answer<Topic> {
     let topic = topic.ok_or_else(|| Status::not_found("there is neither a topic nor a stream"))?;
     let [max_length, retention_ms, max_bytes, compact] = topic.limits.map(Some);
     let compact = compact.map(|compact| compact > 0);
@@ -70,12 +70,9 @@ fn topic(name: Bytes, topic: Option<topics::Topic>) -> Result<Response<Topic>, S
         bytes: summary.bytes,
         last_id: summary.last_id.to_string(),
     });
-    Ok(Response::new(Topic {
-        name,
-        settings: Some(StreamSettings { max_length, retention_ms, max_bytes, compact }),
-        shards: shards.collect(),
-        has_groups: topic.has_groups,
-    }))
+    let settings = Some(StreamSettings { max_length, retention_ms, max_bytes, compact });
+    let has_groups = topic.has_groups;
+    Ok(Response::new(Topic { name, settings, shards: shards.collect(), has_groups }))
 }
 
 /// Parses an id. The empty text stands for the id before all entries.
@@ -135,10 +132,7 @@ fn group(Group { description: group, lags }: Group) -> TopicGroup {
 
 #[tonic::async_trait]
 impl Streams for StreamsService {
-    async fn publish(
-        &self,
-        request: Request<PublishRequest>,
-    ) -> Result<Response<PublishResponse>, Status> {
+    async fn publish(&self, request: Request<PublishRequest>) -> Answer<PublishResponse> {
         let command = if request.get_ref().batch.is_empty() { "t.publish" } else { "t.batch" };
         let PublishRequest { name, entries, producer, batch } =
             authorized(request, command, |it| &it.name)?;
@@ -164,10 +158,7 @@ impl Streams for StreamsService {
         Ok(Response::new(PublishResponse { places: places.collect() }))
     }
 
-    async fn fetch(
-        &self,
-        request: Request<FetchRequest>,
-    ) -> Result<Response<FetchResponse>, Status> {
+    async fn fetch(&self, request: Request<FetchRequest>) -> Answer<FetchResponse> {
         let reservation = reservation_of(&request);
         let mut caller = Caller::of(&request)?;
         let FetchRequest { stream, after, count, wait_ms, batches } = request.into_inner();
@@ -196,14 +187,10 @@ impl Streams for StreamsService {
                 break FetchResponse::default();
             }
         };
-        reserve(reservation.as_deref(), found.encoded_len())?;
-        Ok(Response::new(found))
+        respond(reservation.as_deref(), found)
     }
 
-    async fn create_topic(
-        &self,
-        request: Request<CreateTopicRequest>,
-    ) -> Result<Response<Topic>, Status> {
+    async fn create_topic(&self, request: Request<CreateTopicRequest>) -> Answer<Topic> {
         let CreateTopicRequest { name, shards, settings } =
             authorized(request, "t.create", |it| &it.name)?;
         let topics = self.topics()?;
@@ -212,10 +199,7 @@ impl Streams for StreamsService {
         topic(name, there?)
     }
 
-    async fn configure(
-        &self,
-        request: Request<ConfigureStreamRequest>,
-    ) -> Result<Response<Topic>, Status> {
+    async fn configure(&self, request: Request<ConfigureStreamRequest>) -> Answer<Topic> {
         let ConfigureStreamRequest { name, settings } =
             authorized(request, "t.config", |it| &it.name)?;
         let topics = self.topics()?;
@@ -224,30 +208,24 @@ impl Streams for StreamsService {
         topic(name, there?)
     }
 
-    async fn get_topic(&self, request: Request<TopicRequest>) -> Result<Response<Topic>, Status> {
+    async fn get_topic(&self, request: Request<TopicRequest>) -> Answer<Topic> {
         let name = authorized(request, "t.info", |it| &it.name)?.name;
         let there = self.topics()?.describe(&name).await?;
         topic(name, there)
     }
 
-    async fn list_topics(
-        &self,
-        request: Request<ListTopicsRequest>,
-    ) -> Result<Response<ListTopicsResponse>, Status> {
+    async fn list_topics(&self, request: Request<ListTopicsRequest>) -> Answer<ListTopicsResponse> {
         let names = names(&self.0, request, "t.list", Kind::Topic).await?;
         Ok(Response::new(ListTopicsResponse { names }))
     }
 
-    async fn delete_topic(
-        &self,
-        request: Request<TopicRequest>,
-    ) -> Result<Response<DeleteTopicResponse>, Status> {
+    async fn delete_topic(&self, request: Request<TopicRequest>) -> Answer<DeleteTopicResponse> {
         let deleted =
             self.topics()?.delete(&authorized(request, "t.delete", |it| &it.name)?.name).await?;
         Ok(Response::new(DeleteTopicResponse { deleted }))
     }
 
-    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+    async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
         let JoinRequest { topic, group, member, session_ms, start } =
             authorized(request, "t.join", |it| &it.topic)?;
         let session_ms = if session_ms == 0 { SESSION_MS } else { session_ms };
@@ -257,10 +235,7 @@ impl Streams for StreamsService {
         Ok(Response::new(JoinResponse { shares: shares.into_iter().map(share).collect() }))
     }
 
-    async fn commit(
-        &self,
-        request: Request<CommitRequest>,
-    ) -> Result<Response<CommitResponse>, Status> {
+    async fn commit(&self, request: Request<CommitRequest>) -> Answer<CommitResponse> {
         let releases = request.get_ref().positions.iter().any(|position| position.release);
         let command = if releases { "t.release" } else { "t.commit" };
         let CommitRequest { topic, group, positions } =
@@ -274,29 +249,20 @@ impl Streams for StreamsService {
         Ok(Response::new(CommitResponse { good }))
     }
 
-    async fn leave(
-        &self,
-        request: Request<LeaveRequest>,
-    ) -> Result<Response<LeaveResponse>, Status> {
+    async fn leave(&self, request: Request<LeaveRequest>) -> Answer<LeaveResponse> {
         let LeaveRequest { topic, group, member } = authorized(request, "t.leave", |it| &it.topic)?;
         let write = TopicGroupWrite::Leave { member: member.into() };
         let left = parse(self.topics()?.change(&topic, &group.into(), write).await?)?;
         Ok(Response::new(LeaveResponse { left }))
     }
 
-    async fn list_groups(
-        &self,
-        request: Request<TopicRequest>,
-    ) -> Result<Response<ListGroupsResponse>, Status> {
+    async fn list_groups(&self, request: Request<TopicRequest>) -> Answer<ListGroupsResponse> {
         let name = authorized(request, "t.groups", |it| &it.name)?.name;
         let groups = self.topics()?.groups(&name, None).await?.into_iter().map(group).collect();
         Ok(Response::new(ListGroupsResponse { groups }))
     }
 
-    async fn seek_group(
-        &self,
-        request: Request<SeekGroupRequest>,
-    ) -> Result<Response<TopicGroup>, Status> {
+    async fn seek_group(&self, request: Request<SeekGroupRequest>) -> Answer<TopicGroup> {
         let SeekGroupRequest { topic, group, start } =
             authorized(request, "t.seek", |it| &it.topic)?;
         let (topics, group) = (self.topics()?, group.into());
@@ -309,7 +275,7 @@ impl Streams for StreamsService {
     async fn delete_group(
         &self,
         request: Request<DeleteGroupRequest>,
-    ) -> Result<Response<DeleteGroupResponse>, Status> {
+    ) -> Answer<DeleteGroupResponse> {
         let DeleteGroupRequest { topic, group } = authorized(request, "t.forget", |it| &it.topic)?;
         let deleted = self.topics()?.change(&topic, &group.into(), TopicGroupWrite::Delete).await?;
         Ok(Response::new(DeleteGroupResponse { deleted: parse(deleted)? }))

@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status};
 
 use super::admin::AdminError;
 use super::caller::Caller;
+use crate::answer::Answer;
 use crate::auth::{Account, Auth, Edit, EditError};
 
 const MANAGER_BYTES_MAX: usize = 512;
@@ -22,25 +23,19 @@ pub(super) struct UsersService(pub(super) Arc<Auth>);
 
 #[tonic::async_trait]
 impl Users for UsersService {
-    async fn list_users(
-        &self,
-        _: Request<ListUsersRequest>,
-    ) -> Result<Response<ListUsersResponse>, Status> {
+    async fn list_users(&self, _: Request<ListUsersRequest>) -> Answer<ListUsersResponse> {
         let users = self.0.list().iter().map(|account| describe(account)).collect();
         Ok(Response::new(ListUsersResponse { users }))
     }
 
-    async fn put_user(&self, request: Request<PutUserRequest>) -> Result<Response<User>, Status> {
+    async fn put_user(&self, request: Request<PutUserRequest>) -> Answer<User> {
         let (Caller(login), request) = (Caller::of(&request)?, request.into_inner());
         let edit = edit_of(&request)?;
         let edited = login.edit_user(request.name.as_bytes(), &request.managed_by, &edit).await?;
         Ok(Response::new(edited.account.as_ref().map(describe).unwrap_or_default()))
     }
 
-    async fn delete_user(
-        &self,
-        request: Request<DeleteUserRequest>,
-    ) -> Result<Response<DeleteUserResponse>, Status> {
+    async fn delete_user(&self, request: Request<DeleteUserRequest>) -> Answer<DeleteUserResponse> {
         let Caller(login) = Caller::of(&request)?;
         let DeleteUserRequest { name, managed_by } = request.into_inner();
         let edited = login.edit_user(name.as_bytes(), &managed_by, &Edit::Delete).await?;

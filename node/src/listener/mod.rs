@@ -103,7 +103,7 @@ impl Incoming {
     pub(crate) async fn establish(self) -> Option<Socket> {
         let wants_tls = self.wants_tls().await?;
         let Incoming { tcp, address, port } = self;
-        let origin = Origin::new(address, !wants_tls, port.clone());
+        let origin = Origin { address, is_plain: !wants_tls, port: port.clone() };
         let stream = if wants_tls {
             port.acceptor.accept(tcp).await.inspect_err(|refusal| origin.record(*refusal)).ok()?
         } else {

@@ -17,8 +17,9 @@ use super::metrics::PortMetrics;
 /// How often a port logs refusals for the same reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Which port of a node it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Which port of a node it is, in the order of their default numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub(crate) enum PortKind {
     Resp,
     Grpc,
@@ -28,20 +29,9 @@ pub(crate) enum PortKind {
 }
 
 impl PortKind {
-    /// The setting with its address.
-    pub(crate) fn setting(self) -> &'static str {
-        match self {
-            PortKind::Resp => "resp_address",
-            PortKind::Grpc => "grpc_address",
-            PortKind::Http => "http_address",
-            PortKind::Peer => "peer_address",
-            PortKind::ClusterResp => "cluster_resp_address",
-        }
-    }
-
-    /// Its name in metrics and in the log.
+    /// Its name in metrics, in the log, and in the setting with its address.
     pub(crate) fn name(self) -> &'static str {
-        self.setting().trim_end_matches("_address")
+        self.into()
     }
 
     pub(super) fn is_resp(self) -> bool {
@@ -100,14 +90,10 @@ pub(crate) struct Origin {
     pub(crate) address: SocketAddr,
     /// Whether the connection has no TLS.
     pub(crate) is_plain: bool,
-    port: Arc<Port>,
+    pub(super) port: Arc<Port>,
 }
 
 impl Origin {
-    pub(super) fn new(address: SocketAddr, is_plain: bool, port: Arc<Port>) -> Origin {
-        Origin { address, is_plain, port }
-    }
-
     /// Refuses a request on a plain connection while TLS is required.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         if self.lacks_tls() {
@@ -125,10 +111,6 @@ impl Origin {
     /// Whether the connection is plain while TLS is required.
     pub(super) fn lacks_tls(&self) -> bool {
         self.is_plain && self.port.tls.mode() == Mode::Required
-    }
-
-    pub(super) fn kind(&self) -> PortKind {
-        self.port.kind
     }
 
     /// The gauge that counts the connection.

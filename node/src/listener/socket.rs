@@ -1,11 +1,11 @@
 //! An established connection of a port.
 
 use std::io::{self, ErrorKind, IoSlice};
-use std::ops::{Deref, DerefMut};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use derive_more::{Deref, DerefMut};
 use flin_dispatch::client_memory::ConnectionMemory;
 use flin_tls::{Refusal, Stream, is_handshake};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -19,7 +19,10 @@ use super::port::{Origin, PortKind, resp_error};
 const PLAIN_DRAIN_TIME: Duration = Duration::from_secs(10);
 
 /// An established connection, counted for as long as it is open.
+#[derive(Deref, DerefMut)]
 pub(crate) struct Socket {
+    #[deref]
+    #[deref_mut]
     stream: Stream,
     origin: Origin,
     /// A plain connection of which nothing was read yet. While TLS is off, it may still turn out to want it.
@@ -35,7 +38,7 @@ impl Socket {
     pub(super) fn new(stream: Stream, origin: Origin, memory: Option<ConnectionMemory>) -> Socket {
         origin.gauge().inc();
         let is_unread = stream.is_plain();
-        let may_be_cut = is_unread && matches!(origin.kind(), PortKind::Grpc | PortKind::Peer);
+        let may_be_cut = is_unread && matches!(origin.port.kind, PortKind::Grpc | PortKind::Peer);
         Socket {
             stream,
             origin,
@@ -86,20 +89,6 @@ impl Socket {
 impl Drop for Socket {
     fn drop(&mut self) {
         self.origin.gauge().dec();
-    }
-}
-
-impl Deref for Socket {
-    type Target = Stream;
-
-    fn deref(&self) -> &Stream {
-        &self.stream
-    }
-}
-
-impl DerefMut for Socket {
-    fn deref_mut(&mut self) -> &mut Stream {
-        &mut self.stream
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use flin_dispatch::client_memory::ClientMemory;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, NoLabelSet};
-use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::MetricType::{Counter, Gauge, Histogram};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
@@ -21,54 +21,38 @@ pub(super) struct RespCollector {
 
 impl Collector for RespCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        for (name, help, value) in [
-            (
-                "front_connections",
-                "Connections of RESP clients that are open",
-                self.stats.connections(),
-            ),
-            (
-                "client_memory_bytes",
-                "Memory of requests and replies of clients",
-                self.memory.reserved_bytes(),
-            ),
+        let RespCollector { stats, memory } = self;
+        let mut gauge = |name, help, value: u64| {
+            let family = encoder.encode_descriptor(name, help, None, Gauge)?;
+            ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX)).encode(family)
+        };
+        let (connections, reserved) = (stats.connections(), memory.reserved_bytes());
+        gauge("front_connections", "Connections of RESP clients that are open", connections)?;
+        gauge("client_memory_bytes", "Memory of requests and replies of clients", reserved)?;
+
+        let mut counter = |name, help, count: u64| {
+            ConstCounter::new(count).encode(encoder.encode_descriptor(name, help, None, Counter)?)
+        };
+        for (name, help, count) in [
+            ("front_connections_accepted", "Connections accepted", &stats.connections_accepted),
+            ("front_connections_refused", "Connections too many", &stats.connections_refused),
+            ("front_unknown_commands", "Requests with no such command", &stats.unknown_commands),
+            ("front_protocol_errors", "Connections ended for bad RESP", &stats.protocol_errors),
+            ("front_wrong_passwords", "Failed authentications", &stats.wrong_passwords),
+            ("front_input_bytes", "Bytes received", &stats.input_bytes),
+            ("front_output_bytes", "Bytes sent", &stats.output_bytes),
         ] {
-            let family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX)).encode(family)?;
+            counter(name, help, count.get())?;
         }
-        for (name, help, count) in self.totals() {
-            let family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            ConstCounter::new(count).encode(family)?;
-        }
+        let (refusals, slow_clients) = (memory.refusals(), memory.slow_clients());
+        counter("client_memory_refusals", "Requests refused for lack of client memory", refusals)?;
+        counter("clients_let_go", "Clients disconnected for making no progress", slow_clients)?;
         self.encode_commands(&mut encoder)?;
         self.encode_latency(&mut encoder)
     }
 }
 
 impl RespCollector {
-    fn totals(&self) -> [(&'static str, &'static str, u64); 9] {
-        let (stats, memory) = (&self.stats, &self.memory);
-        [
-            ("front_connections_accepted", "Connections accepted", stats.connections_accepted()),
-            ("front_connections_refused", "Connections too many", stats.connections_refused()),
-            ("front_unknown_commands", "Requests with no such command", stats.unknown_commands()),
-            ("front_protocol_errors", "Connections ended for bad RESP", stats.protocol_errors()),
-            ("front_wrong_passwords", "Failed authentications", stats.wrong_passwords()),
-            ("front_input_bytes", "Bytes received", stats.input_bytes()),
-            ("front_output_bytes", "Bytes sent", stats.output_bytes()),
-            (
-                "client_memory_refusals",
-                "Requests refused for lack of client memory",
-                memory.refusals(),
-            ),
-            (
-                "clients_let_go",
-                "Clients disconnected for making no progress",
-                memory.slow_clients(),
-            ),
-        ]
-    }
-
     fn encode_commands(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
         type Count = fn(&crate::resp::CommandCounts) -> u64;
         let families: [(&str, &str, Count); 2] = [
@@ -76,7 +60,7 @@ impl RespCollector {
             ("front_command_errors", "Calls answered with an error", |counts| counts.errors),
         ];
         for (name, help, count) in families {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+            let mut family = encoder.encode_descriptor(name, help, None, Counter)?;
             for counts in self.stats.commands() {
                 let label = [("command", counts.name)];
                 ConstCounter::new(count(&counts)).encode(family.encode_family(&label)?)?;
@@ -87,20 +71,12 @@ impl RespCollector {
 
     fn encode_latency(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
         let help = "Seconds from a decoded pipeline to its answers";
-        let pipelines = encoder.encode_descriptor(
-            "front_pipeline_seconds",
-            help,
-            None,
-            MetricType::Histogram,
-        )?;
+        let pipelines =
+            encoder.encode_descriptor("front_pipeline_seconds", help, None, Histogram)?;
         encode_histogram(pipelines, &self.stats.latency())?;
         let help = "Seconds until the reply to a command is ready";
-        let mut family = encoder.encode_descriptor(
-            "front_command_seconds",
-            help,
-            None,
-            MetricType::Histogram,
-        )?;
+        let mut family =
+            encoder.encode_descriptor("front_command_seconds", help, None, Histogram)?;
         for counts in self.stats.commands().filter(|counts| counts.calls > 0) {
             let label = [("command", counts.name)];
             encode_histogram(family.encode_family(&label)?, &counts.latency)?;

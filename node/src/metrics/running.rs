@@ -12,7 +12,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use crate::pubsub::Broker;
 
 /// Its metrics have no values until [`RunningCollector::attach`]: a zero would look like a full disk.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("RunningCollector")]
 pub(crate) struct RunningCollector(Arc<OnceLock<(Arc<ClusterView>, Arc<Broker>)>>);
 
 impl RunningCollector {
@@ -25,12 +26,6 @@ impl RunningCollector {
     }
 }
 
-impl fmt::Debug for RunningCollector {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("RunningCollector")
-    }
-}
-
 impl Collector for RunningCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let (disk, broker) = (self.disk(), self.0.get().map(|(_, broker)| broker));
@@ -38,11 +33,7 @@ impl Collector for RunningCollector {
         for (name, help, value) in [
             ("disk_size_bytes", "Size of the data volume", disk.map(|disk| disk.total)),
             ("disk_free_bytes", "Its free space", disk.map(|disk| disk.free)),
-            (
-                "disk_full",
-                "Whether only the reserve is free",
-                disk.map(|disk| disk.is_short.into()),
-            ),
+            ("disk_full", "Whether only the reserve is free", disk.map(|it| it.is_short.into())),
             ("pubsub_subscriptions", "Subscriptions to channels and patterns", subscriptions),
         ] {
             let family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;

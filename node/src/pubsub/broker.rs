@@ -78,13 +78,9 @@ impl Broker {
         }
         (*sender, *sequence) = (batch.sender, batch.sequence);
         let peers = self.links.lock().expect(POISON).len();
-        let lacks_subscribers = !self
-            .peer_subscribers
-            .lock()
-            .expect(POISON)
-            .entry(from)
-            .or_default()
-            .update(batch, peers);
+        let mut subscribers = self.peer_subscribers.lock().expect(POISON);
+        let lacks_subscribers = !subscribers.entry(from).or_default().update(batch, peers);
+        drop(subscribers);
         let responses = batch.requests.iter().map(|request| self.execute(request));
         BrokerResponses { responses: responses.collect(), lacks_subscribers }
     }
@@ -97,20 +93,15 @@ impl Broker {
     pub(super) fn count_subscribers(&self, publication: &Publication) -> u64 {
         let own = self.subscriptions().count(publication);
         let (links, peers) = (self.open_links(), self.peer_subscribers.lock().expect(POISON));
-        let others = links
-            .iter()
-            .filter(|link| link.is_responsive())
-            .filter_map(|link| peers.get(&link.node));
+        let responsive = links.iter().filter(|link| link.is_responsive());
+        let others = responsive.filter_map(|link| peers.get(&link.node));
         own + others.map(|peer| peer.count(publication)).sum::<u64>()
     }
 
     /// The nodes that are left out of all counts, because they are down or slow.
     pub(crate) fn unresponsive_nodes(&self) -> Vec<NodeId> {
-        self.open_links()
-            .iter()
-            .filter(|link| !link.is_responsive())
-            .map(|link| link.node)
-            .collect()
+        let links = self.open_links();
+        links.iter().filter(|link| !link.is_responsive()).map(|link| link.node).collect()
     }
 
     /// The reply of each other node, if it comes in time. An unresponsive node is not asked: it would act much later.

@@ -73,10 +73,7 @@ impl Link {
     /// Queues a request, and returns the response unless the node is down or slow.
     pub(super) async fn call(&self, request: &BrokerRequest) -> Option<BrokerResponse> {
         let response = self.send(request).filter(|_| self.is_responsive())?;
-        timeout(RESPONSE_TIME, response)
-            .await
-            .inspect_err(|_| self.set_responsive(false))
-            .ok()?
-            .ok()
+        let in_time = timeout(RESPONSE_TIME, response).await;
+        in_time.inspect_err(|_| self.set_responsive(false)).ok()?.ok()
     }
 }

@@ -94,11 +94,7 @@ impl Subscriptions {
 
     /// The number of all subscriptions.
     pub(crate) fn total(&self) -> u64 {
-        self.by_kind
-            .iter()
-            .flat_map(HashMap::values)
-            .map(|subscribers| subscribers.len() as u64)
-            .sum()
+        self.by_kind.iter().flat_map(HashMap::values).map(Subscribers::len).sum::<usize>() as u64
     }
 
     /// How many would receive a message.

@@ -20,7 +20,7 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use super::{ForcedReplica, Order, store, survey};
-use crate::grpc::admin::AdminError;
+use crate::grpc::admin::{AdminError, AdminResult};
 use crate::transport::peers::Peers;
 
 /// How long a node may take to answer a survey.
@@ -80,7 +80,7 @@ impl RecoveryCoordinator {
         state: &ClusterState,
         lost: BTreeSet<NodeId>,
         accept: bool,
-    ) -> Result<RecoverResponse, AdminError> {
+    ) -> AdminResult<RecoverResponse> {
         self.check_lost(state, &lost).await?;
         let is_gone = |(node, member): &(&NodeId, &Member)| {
             lost.contains(node) || member.state == MemberState::Replaced
@@ -105,11 +105,7 @@ impl RecoveryCoordinator {
 
     /// Checks that every node in `lost` is or was a member, and does not answer. One that is not a member any more was removed,
     /// perhaps by a recovery that this call repeats.
-    async fn check_lost(
-        &self,
-        state: &ClusterState,
-        lost: &BTreeSet<NodeId>,
-    ) -> Result<(), AdminError> {
+    async fn check_lost(&self, state: &ClusterState, lost: &BTreeSet<NodeId>) -> AdminResult<()> {
         if lost.is_empty() {
             return Err(AdminError::Refused("name the nodes that are lost for good".into()));
         }
@@ -141,7 +137,7 @@ impl RecoveryCoordinator {
         &self,
         state: &ClusterState,
         gone: &BTreeSet<NodeId>,
-    ) -> Result<(Seen, ClusterState), AdminError> {
+    ) -> AdminResult<(Seen, ClusterState)> {
         let left: Vec<NodeId> =
             state.members.keys().copied().filter(|node| !gone.contains(node)).collect();
         let asked = left.iter().map(|node| async move {
@@ -216,7 +212,7 @@ impl RecoveryCoordinator {
         &self,
         state: &ClusterState,
         mut orders: BTreeMap<NodeId, Order>,
-    ) -> Result<(), AdminError> {
+    ) -> AdminResult<()> {
         let own = orders.remove(&self.cluster_view.node());
         let given = orders.iter().map(|(node, order)| async move {
             let giving = async {
@@ -249,7 +245,7 @@ impl RecoveryCoordinator {
         newest: &ClusterState,
         gone: BTreeSet<NodeId>,
         verdicts: &BTreeMap<GroupId, Verdict>,
-    ) -> Result<(), AdminError> {
+    ) -> AdminResult<()> {
         let serving: Vec<NodeId> = (newest.members.keys().copied())
             .filter(|node| newest.serves(*node) && !gone.contains(node))
             .collect();
@@ -313,7 +309,7 @@ fn has_missed_handovers(state: &ClusterState, group: GroupId, one: &Sighting) ->
 
 /// Refuses while a group to be recovered has a leader: it takes a moment to notice the loss of its followers, and may append
 /// until then.
-fn refuse_led(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> Result<(), AdminError> {
+fn refuse_led(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> AdminResult<()> {
     let led = verdicts.iter().find(|(group, verdict)| {
         matches!(verdict, Verdict::Alone { .. })
             && seen.get(group).is_some_and(|seen| seen.iter().any(|one| one.leads))

@@ -215,7 +215,8 @@ fn reset_log_after(
     log.sync()
 }
 
-fn hosted(log: &dyn Log, group: GroupId) -> Option<ReplicaId> {
+/// The replica of `group` that this node has.
+pub(crate) fn hosted(log: &dyn Log, group: GroupId) -> Option<ReplicaId> {
     log.groups().into_iter().find(|(id, _)| *id == group).and_then(|(_, record)| match record {
         GroupRecord::Hosted(replica) => Some(replica),
         GroupRecord::Removed(_) => None,

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use coordinator::RecoveryCoordinator;
 pub use force_recover::ForceRecoverError;
-pub(crate) use force_recover::force_recover;
+pub(crate) use force_recover::{force_recover, hosted};
 
 /// The groups that one node has to recover at its next start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

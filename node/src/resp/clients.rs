@@ -1,7 +1,6 @@
 //! Who is connected to a port, for CLIENT LIST and CLIENT KILL.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -138,14 +137,10 @@ impl ConnectionInfo {
         self.last_command.store(command.unwrap_or(usize::MAX), Relaxed);
     }
 
-    fn age_ms(&self) -> u64 {
-        u64::try_from(self.opened.elapsed().as_millis()).unwrap_or(u64::MAX)
-    }
-
     /// The line that CLIENT LIST and CLIENT INFO answer, without a line break.
     pub(super) fn line(&self) -> String {
         let labels = self.labels().clone();
-        let age_ms = self.age_ms();
+        let age_ms = self.opened.elapsed().as_millis() as u64;
         let idle_ms = age_ms.saturating_sub(self.last_request_ms.load(Relaxed));
         let command = Command::all()
             .get(self.last_command.load(Relaxed))
@@ -159,9 +154,7 @@ impl ConnectionInfo {
             _ if sub + psub + ssub > 0 => 'P',
             _ => 'N',
         };
-        let mut line = String::new();
-        write!(
-            line,
+        format!(
             "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={database} \
              sub={sub} psub={psub} ssub={ssub} multi={multi} cmd={command} user={} \
              lib-name={} lib-ver={} resp={}",
@@ -176,7 +169,5 @@ impl ConnectionInfo {
             labels.library_version,
             self.protocol.load(Relaxed),
         )
-        .expect("writing to a string cannot fail");
-        line
     }
 }

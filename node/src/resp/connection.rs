@@ -15,7 +15,6 @@ mod pubsub;
 mod tracking;
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,13 +64,8 @@ const PARTING_TIME: Duration = Duration::from_secs(1);
 const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
 
 /// Serves one client until it leaves, breaks the protocol, or `close` is cancelled.
-pub(super) async fn run(
-    port: Arc<Port>,
-    stream: Socket,
-    peer: SocketAddr,
-    close: CancellationToken,
-) {
-    let stats = port.options.stats.clone();
+pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToken) {
+    let (stats, peer) = (port.options.stats.clone(), stream.origin().address);
     let id = connection_id(port.services.router().topology().node, stats.connection_opened());
     let local = stream.tcp().local_addr().unwrap_or(port.address);
     let info = Arc::new(ConnectionInfo::new(id, peer, local, close));
@@ -171,7 +165,7 @@ impl Connection<'_> {
                     if received == 0 {
                         return Ok(());
                     }
-                    self.port.options.stats.received(received);
+                    self.port.options.stats.input_bytes.inc_by(received as u64);
                     if let Some(since) = waiting_since {
                         self.progress_timeout.waited(since.elapsed());
                         self.progress_timeout.sent(received as u64);
@@ -279,7 +273,7 @@ impl Connection<'_> {
                     }
                 }
                 Err(error) => {
-                    options.stats.protocol_error();
+                    options.stats.protocol_errors.inc();
                     tracing::info!(peer = %self.session.info.peer, %error, "a client broke the protocol");
                     pipeline.push_reply(None, self.session.protocol, errors::protocol(&error));
                     return (pipeline, Flow::Close);
@@ -308,11 +302,8 @@ impl Connection<'_> {
         let mut receivers = self.publish().await.into_iter().peekable();
         self.session.stale_reads.note_replies();
         let elapsed = began.elapsed();
-        self.sampler.finish(
-            &self.port.options,
-            &self.session.info,
-            (!may_block).then_some(elapsed),
-        );
+        let duration = (!may_block).then_some(elapsed);
+        self.sampler.finish(&self.port.options, &self.session.info, duration);
         let latency = Latency::new(elapsed);
         let (mut sent, mut has_failed) = (0, false);
         for (place, mut reply) in replies.enumerate() {

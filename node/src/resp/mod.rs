@@ -85,6 +85,13 @@ pub struct RespOptions {
     pub handshakes: Handle,
 }
 
+impl RespOptions {
+    /// How HELLO and INFO name the mode.
+    fn redis_mode(&self) -> &'static str {
+        if self.mode == Mode::Redirect { "cluster" } else { "standalone" }
+    }
+}
+
 /// What all connections of a port share.
 struct Port {
     options: RespOptions,
@@ -177,7 +184,7 @@ async fn accept(listener: Listener, port: Arc<Port>) {
         if connections.len() < port.options.connections_max {
             connections.spawn(serve_client(port.clone(), incoming, close_plain.clone()));
         } else {
-            port.options.stats.connection_refused();
+            port.options.stats.connections_refused.inc();
             if refusals.len() < REFUSALS_MAX {
                 let refusal = tokio::time::timeout(REFUSAL_TIME, turn_away(incoming));
                 refusals.spawn_on(refusal, &port.options.handshakes);
@@ -203,7 +210,7 @@ async fn serve_client(port: Arc<Port>, incoming: Incoming, close_plain: Cancella
     let Some(socket) = established else { return };
     debug!(%peer, address = %port.address, "client connected");
     let close = if socket.is_plain() { &close_plain } else { &port.shutdown }.child_token();
-    connection::run(port, socket, peer, close).await;
+    connection::run(port, socket, close).await;
 }
 
 /// Lets the system notice a peer that vanished without a word: an idle client may

@@ -18,17 +18,14 @@ impl Rates {
 
     /// Measures for ever.
     pub(super) async fn measure(&self, stats: &Stats) {
-        let totals = || {
-            [stats.commands().map(|it| it.calls).sum(), stats.input_bytes(), stats.output_bytes()]
-        };
+        let calls = || stats.commands().map(|it| it.calls).sum();
+        let totals = || [calls(), stats.input_bytes.get(), stats.output_bytes.get()];
         loop {
             let (before, since) = (totals(), Instant::now());
             sleep(Duration::from_secs(1)).await;
             for ((rate, before), now) in self.0.iter().zip(before).zip(totals()) {
-                rate.store(
-                    ((now - before) as f64 / since.elapsed().as_secs_f64()).round() as u64,
-                    Relaxed,
-                );
+                let per_second = (now - before) as f64 / since.elapsed().as_secs_f64();
+                rate.store(per_second.round() as u64, Relaxed);
             }
         }
     }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use flin_commands::Flag;
 use flin_commands::errors::{self, WRONGPASS};
-use flin_commands::{Flag, Mode};
 use flin_data::database::Database;
 use flin_resp::{Limits, Protocol, Value};
 
@@ -109,11 +109,8 @@ impl Session {
 
     /// The limits of the next request.
     pub(super) fn limits(&self, options: &RespOptions) -> Limits {
-        if self.login.is_some() {
-            options.limits
-        } else {
-            options.limits.min(Limits::UNAUTHENTICATED)
-        }
+        let limits = options.limits;
+        if self.login.is_some() { limits } else { limits.min(Limits::UNAUTHENTICATED) }
     }
 
     /// Whether a command with these flags may be done now.
@@ -123,18 +120,17 @@ impl Session {
 
     /// `AUTH [username] password`
     pub(super) fn auth(&mut self, arguments: &[Bytes], options: &RespOptions) -> Value {
-        match arguments {
-            [_] if self.anonymous(options).is_some() => errors::constant(
-                "ERR AUTH <password> called without any password configured for the default user. \
-                 Are you sure your configuration is correct?",
-            ),
-            [password] => self.authenticate(DEFAULT_USER.as_bytes(), password, options),
-            [user, password] => self.authenticate(user, password, options),
-            _ => errors::SYNTAX,
-        }
-    }
-
-    fn authenticate(&mut self, user: &[u8], password: &[u8], options: &RespOptions) -> Value {
+        let (user, password) = match arguments {
+            [_] if self.anonymous(options).is_some() => {
+                return errors::constant(
+                    "ERR AUTH <password> called without any password configured for the default user. \
+                     Are you sure your configuration is correct?",
+                );
+            }
+            [password] => (DEFAULT_USER.as_bytes(), password),
+            [user, password] => (&user[..], password),
+            _ => return errors::SYNTAX,
+        };
         match Login::new(&options.auth, user, password, self.client()) {
             Ok(login) => {
                 login.record_login();
@@ -142,7 +138,7 @@ impl Session {
                 Value::OK
             }
             Err(LoginError::Refused) => {
-                options.stats.wrong_password();
+                options.stats.wrong_passwords.inc();
                 WRONGPASS
             }
             Err(error @ LoginError::Stale) => Value::error(format!("TRYAGAIN {error}")),
@@ -210,9 +206,9 @@ impl Session {
         loop {
             rest = match rest {
                 [] => break,
-                [auth, user, password, rest @ ..] if auth.eq_ignore_ascii_case(b"auth") => {
-                    credentials = Some((user, password));
-                    rest
+                [auth, _, _, others @ ..] if auth.eq_ignore_ascii_case(b"auth") => {
+                    credentials = Some(&rest[1..3]);
+                    others
                 }
                 [setname, label, rest @ ..] if setname.eq_ignore_ascii_case(b"setname") => {
                     name = Some(label);
@@ -224,16 +220,15 @@ impl Session {
                 }
             };
         }
-        if let Some(name) = name
-            && let Err(error) = label(name)
+        let name = match name.map(label).transpose() {
+            Ok(name) => name,
+            Err(error) => return error,
+        };
+        if let Some(credentials) = credentials
+            && let answer = self.auth(credentials, options)
+            && answer.is_error()
         {
-            return error;
-        }
-        if let Some((user, password)) = credentials {
-            let answer = self.authenticate(user, password, options);
-            if answer.is_error() {
-                return answer;
-            }
+            return answer;
         }
         if self.login.is_none() {
             return errors::constant(
@@ -242,7 +237,7 @@ impl Session {
                  select the RESP protocol version at the same time",
             );
         }
-        if let Some(Ok(name)) = name.map(label) {
+        if let Some(name) = name {
             self.info.labels().name = name;
         }
         self.speak(protocol);
@@ -252,7 +247,7 @@ impl Session {
     /// `RESET`
     pub(super) fn reset(&mut self, options: &RespOptions) -> Value {
         self.speak(Protocol::Resp2);
-        self.stale_reads.allow(false);
+        self.stale_reads.is_allowed = false;
         self.transaction.end();
         self.subscriber = None;
         self.monitor = None;
@@ -275,16 +270,12 @@ impl Session {
 
 fn greeting(id: u64, protocol: Protocol, options: &RespOptions) -> Value {
     let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
-    let mode = match options.mode {
-        Mode::Proxy => "standalone",
-        Mode::Redirect => "cluster",
-    };
     Value::map([
         ("server", Value::text(options.server_name)),
         ("version", Value::text(REDIS_VERSION)),
         ("proto", Value::Integer(version)),
         ("id", Value::Integer(i64::try_from(id).unwrap_or(i64::MAX))),
-        ("mode", Value::text(mode)),
+        ("mode", Value::text(options.redis_mode())),
         ("role", Value::text("master")),
         ("modules", Value::Array(Vec::new())),
     ])

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 /// What a connection has said and done so far.
 #[derive(Debug, Default)]
 pub(super) struct StaleReads {
-    allowed: bool,
+    /// Whether the connection said READONLY. A change holds from the next request on.
+    pub(super) is_allowed: bool,
     /// Whether the pipeline that is being gathered writes through other nodes.
     writing: bool,
     /// When the last one that did was answered.
@@ -19,23 +20,13 @@ pub(super) struct StaleReads {
 }
 
 impl StaleReads {
-    /// Allows it or not from the next request on.
-    pub(super) fn allow(&mut self, allowed: bool) {
-        self.allowed = allowed;
-    }
-
-    /// Whether the connection said READONLY.
-    pub(super) fn is_allowed(&self) -> bool {
-        self.allowed
-    }
-
     /// Whether a replica may answer `command`, the next request on a port of this `mode`.
     pub(super) fn admits(&mut self, command: &Command, mode: Mode) -> bool {
         if command.has(Flag::Write) {
             self.writing |= mode == Mode::Proxy || command.scope == Scope::Cluster;
         }
         let is_settled = || self.wrote.is_none_or(|moment| moment.elapsed() > STALENESS_MAX);
-        self.allowed && command.has(Flag::ReadOnly) && !self.writing && is_settled()
+        self.is_allowed && command.has(Flag::ReadOnly) && !self.writing && is_settled()
     }
 
     /// Every request so far has been answered.
@@ -60,7 +51,7 @@ mod tests {
         });
         let mut stale_reads = StaleReads::default();
         assert!(!stale_reads.admits(get, Mode::Proxy), "nobody has asked for it");
-        stale_reads.allow(true);
+        stale_reads.is_allowed = true;
         assert!(stale_reads.admits(get, Mode::Proxy));
         assert!(!stale_reads.admits(set, Mode::Redirect));
         assert!(stale_reads.admits(get, Mode::Redirect), "what is written here is applied here");

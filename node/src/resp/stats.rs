@@ -8,6 +8,7 @@ use std::time::Duration;
 use flin_commands::Command;
 use flin_dispatch::transaction::TransactionMetrics;
 use flin_storage::mutex::lock;
+use prometheus_client::metrics::counter::Counter;
 
 use super::clients::{ConnectionInfo, Connections};
 use super::diagnostics::hot_keys::HotKeys;
@@ -39,18 +40,24 @@ pub(crate) fn percentile_us(buckets: &[u64], permille: u64) -> u64 {
 }
 
 /// The counters of a node's RESP ports.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Stats {
     connections: AtomicU64,
-    accepted: AtomicU64,
-    refused: AtomicU64,
-    /// By position in the command table.
-    commands: Vec<Counts>,
-    unknown_commands: AtomicU64,
-    protocol_errors: AtomicU64,
-    wrong_passwords: AtomicU64,
-    input_bytes: AtomicU64,
-    output_bytes: AtomicU64,
+    /// Connections ever accepted.
+    pub connections_accepted: Counter,
+    /// Connections turned away because there were too many.
+    pub connections_refused: Counter,
+    commands: CountsByCommand,
+    /// Requests whose command does not exist.
+    pub unknown_commands: Counter,
+    /// Connections ended because what they sent was not RESP, or too much.
+    pub protocol_errors: Counter,
+    /// Attempts to authenticate that failed.
+    pub wrong_passwords: Counter,
+    /// Bytes received.
+    pub input_bytes: Counter,
+    /// Bytes sent.
+    pub output_bytes: Counter,
     latency: Histogram,
     pub(crate) transactions: TransactionMetrics,
     pub(crate) slow_log: SlowLog,
@@ -60,6 +67,16 @@ pub struct Stats {
     error_codes: Mutex<BTreeMap<String, u64>>,
     /// The clients of each port.
     ports: Mutex<Vec<Weak<Connections>>>,
+}
+
+/// By position in the command table.
+#[derive(Debug)]
+struct CountsByCommand(Vec<Counts>);
+
+impl Default for CountsByCommand {
+    fn default() -> Self {
+        CountsByCommand(Command::all().iter().map(|_| Counts::default()).collect())
+    }
 }
 
 #[derive(Debug, Default)]
@@ -126,81 +143,19 @@ pub struct LatencyCounts {
     pub sum_us: u64,
 }
 
-impl Default for Stats {
-    fn default() -> Self {
-        Stats {
-            connections: AtomicU64::new(0),
-            accepted: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
-            commands: Command::all().iter().map(|_| Counts::default()).collect(),
-            unknown_commands: AtomicU64::new(0),
-            protocol_errors: AtomicU64::new(0),
-            wrong_passwords: AtomicU64::new(0),
-            input_bytes: AtomicU64::new(0),
-            output_bytes: AtomicU64::new(0),
-            latency: Histogram::default(),
-            transactions: TransactionMetrics::default(),
-            slow_log: SlowLog::default(),
-            hot_keys: HotKeys::default(),
-            pause: Pause::default(),
-            error_codes: Mutex::default(),
-            ports: Mutex::default(),
-        }
-    }
-}
-
 impl Stats {
     /// Connections that are open now.
     pub fn connections(&self) -> u64 {
         self.connections.load(Relaxed)
     }
 
-    /// Connections ever accepted.
-    pub fn connections_accepted(&self) -> u64 {
-        self.accepted.load(Relaxed)
-    }
-
-    /// Connections turned away because there were too many.
-    pub fn connections_refused(&self) -> u64 {
-        self.refused.load(Relaxed)
-    }
-
     /// Every command of the table, called or not, ordered by name.
     pub fn commands(&self) -> impl Iterator<Item = CommandCounts> + '_ {
-        Command::all().iter().zip(&self.commands).map(|(command, counts)| {
+        Command::all().iter().zip(&self.commands.0).map(|(command, counts)| {
             let latency = counts.latency.counts();
-            CommandCounts {
-                name: command.name,
-                calls: latency.buckets.iter().sum(),
-                errors: counts.errors.load(Relaxed),
-                latency,
-            }
+            let (calls, errors) = (latency.buckets.iter().sum(), counts.errors.load(Relaxed));
+            CommandCounts { name: command.name, calls, errors, latency }
         })
-    }
-
-    /// Requests whose command does not exist.
-    pub fn unknown_commands(&self) -> u64 {
-        self.unknown_commands.load(Relaxed)
-    }
-
-    /// Connections ended because what they sent was not RESP, or too much.
-    pub fn protocol_errors(&self) -> u64 {
-        self.protocol_errors.load(Relaxed)
-    }
-
-    /// Attempts to authenticate that failed.
-    pub fn wrong_passwords(&self) -> u64 {
-        self.wrong_passwords.load(Relaxed)
-    }
-
-    /// Bytes received.
-    pub fn input_bytes(&self) -> u64 {
-        self.input_bytes.load(Relaxed)
-    }
-
-    /// Bytes sent.
-    pub fn output_bytes(&self) -> u64 {
-        self.output_bytes.load(Relaxed)
     }
 
     /// How long pipelines took from decoded to answered, encoding included.
@@ -224,20 +179,16 @@ impl Stats {
     /// Counts an accepted connection and answers its id, never used before.
     pub(super) fn connection_opened(&self) -> u64 {
         self.connections.fetch_add(1, Relaxed);
-        self.accepted.fetch_add(1, Relaxed) + 1
+        self.connections_accepted.inc() + 1
     }
 
     pub(super) fn connection_closed(&self) {
         self.connections.fetch_sub(1, Relaxed);
     }
 
-    pub(super) fn connection_refused(&self) {
-        self.refused.fetch_add(1, Relaxed);
-    }
-
     /// Counts a request; `position` is that of its command in the table.
     pub(super) fn called(&self, position: usize, failed: bool, latency: Latency) {
-        let counts = &self.commands[position];
+        let counts = &self.commands.0[position];
         counts.latency.observe(latency);
         if failed {
             counts.errors.fetch_add(1, Relaxed);
@@ -258,26 +209,6 @@ impl Stats {
 
     pub(super) fn error_codes(&self) -> BTreeMap<String, u64> {
         lock(&self.error_codes).clone()
-    }
-
-    pub(super) fn unknown_command(&self) {
-        self.unknown_commands.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn protocol_error(&self) {
-        self.protocol_errors.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn wrong_password(&self) {
-        self.wrong_passwords.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn received(&self, bytes: usize) {
-        self.input_bytes.fetch_add(bytes as u64, Relaxed);
-    }
-
-    pub(super) fn sent(&self, bytes: usize) {
-        self.output_bytes.fetch_add(bytes as u64, Relaxed);
     }
 
     pub(super) fn took(&self, time: Duration) {

@@ -9,14 +9,12 @@ use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
 use tracing::{error, warn};
 
-use super::error::ServerError;
 use super::identity::run_blocking;
-use super::readiness::Readiness;
-use crate::bootstrap::Bootstrap;
+use super::readiness::{Readiness, Stage};
+use super::{NodeContext, ServerError};
 use crate::cluster::{JoiningNode, load_cached, random_nonce};
 use crate::error_chain::error_chain;
 use crate::self_repair::{Repair, save_mark};
-use crate::settings::Settings;
 use crate::transport::handshake::Credentials;
 
 /// How long a node that can run waits for a majority of the others. They may need its vote.
@@ -33,12 +31,8 @@ pub(super) struct DamageHandler {
 }
 
 impl DamageHandler {
-    pub(super) fn new(
-        directory: Arc<DataDir>,
-        settings: &Settings,
-        bootstrap: &Bootstrap,
-        readiness: &Arc<Readiness>,
-    ) -> Self {
+    pub(super) fn new(directory: Arc<DataDir>, context: &NodeContext) -> Self {
+        let NodeContext { settings, bootstrap, readiness, .. } = context;
         let credentials = Credentials::unjoined(bootstrap.genesis.cluster_id, settings);
         let repair = JoiningNode::new(settings, bootstrap)
             .map(|joining| Repair::new(joining, credentials))
@@ -96,7 +90,7 @@ impl DamageHandler {
 
     async fn until_spared(&self, patience: Duration) -> Result<(), String> {
         let repair = self.possible_repair()?;
-        self.readiness.set_damaged();
+        self.readiness.set_stage(Stage::Damaged);
         repair.until_spared(patience).await
     }
 

@@ -22,13 +22,13 @@ use flin_meta::Birth;
 use flin_storage::engine::{Engine, EngineError};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, GroupId, NodeId};
-use flin_storage::log::{GroupRecord, Log, LogError};
+use flin_storage::log::{Log, LogError};
 use tracing::info;
 
 use super::{disk_space, open_files};
 use crate::bootstrap::Bootstrap;
 use crate::cluster::{Joined, load_cached, store_cached};
-use crate::recovery::{ForceRecoverError, force_recover};
+use crate::recovery::{ForceRecoverError, force_recover, hosted};
 use crate::settings::Settings;
 
 /// What flushes and compactions of the engine may write, and delete, in a second. More, or one burst, would delay the log, for which every
@@ -46,44 +46,22 @@ pub enum DataError {
         "{path} holds data of cluster {found}, but this node is told to serve cluster {wanted}; give it \
          the right volume, or an empty one"
     )]
-    OtherCluster {
-        /// The data directory.
-        path: PathBuf,
-        /// Whose data they are.
-        found: ClusterId,
-        /// Whose data they should be.
-        wanted: ClusterId,
-    },
+    OtherCluster { path: PathBuf, found: ClusterId, wanted: ClusterId },
     /// The data belong to another node.
     #[error(
         "{path} holds data of node {found}, which is {owner}, but this node is {name}; volumes were \
          swapped: give each node its own"
     )]
-    OtherNode {
-        /// The data directory.
-        path: PathBuf,
-        /// This node's name.
-        name: String,
-        /// Whose data they are.
-        found: NodeId,
-        /// That node's name.
-        owner: String,
-    },
+    OtherNode { path: PathBuf, name: String, found: NodeId, owner: String },
     /// There is an identity and no log.
     #[error(
         "{path} has an identity but no log: the log was removed. The node will not vote without it. \
          Restore the volume; if it is gone for good, empty the directory, and the node joins as a new one"
     )]
-    LogGone {
-        /// The data directory.
-        path: PathBuf,
-    },
-    /// An earlier process has learned that the log lacks entries.
+    LogGone { path: PathBuf },
+    /// An earlier process has learned that the log lacks entries, and has noted the `cause`.
     #[error("{cause}")]
-    LogLost {
-        /// What it has learned.
-        cause: String,
-    },
+    LogLost { cause: String },
     /// The log cannot be used.
     #[error("open the log")]
     Log(#[from] LogError),
@@ -98,13 +76,10 @@ pub enum DataError {
     Recovery(#[from] ForceRecoverError),
     /// The marker of an unfinished first start, or the state that the node got when it joined, could not be written.
     #[error("write {path}")]
-    Mark {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    Mark { path: PathBuf, source: io::Error },
 }
+
+type Result<T, E = DataError> = std::result::Result<T, E>;
 
 /// A node's data directory with log and engine opened. Dropping it releases the lock.
 pub(super) struct OpenData {
@@ -125,7 +100,7 @@ pub(super) struct LockedDataDir {
 
 impl LockedDataDir {
     /// Locks the directory of `settings`, unless it belongs to another node. The directory of a removed node is emptied.
-    pub(super) fn lock(settings: &Settings, bootstrap: &Bootstrap) -> Result<Self, DataError> {
+    pub(super) fn lock(settings: &Settings, bootstrap: &Bootstrap) -> Result<Self> {
         let path = &settings.data_dir;
         let is_of_cluster = || {
             let cached = load_cached(&path.join(CLUSTER_STATE_FILE));
@@ -158,7 +133,7 @@ impl LockedDataDir {
         self.directory.identity().map(|identity| identity.node_id)
     }
 
-    fn refuse_other_owner(&self, name: &str, bootstrap: &Bootstrap) -> Result<(), DataError> {
+    fn refuse_other_owner(&self, name: &str, bootstrap: &Bootstrap) -> Result<()> {
         let Some(identity) = self.directory.identity() else { return Ok(()) };
         let (path, found) = (self.directory.path().to_owned(), identity.node_id);
         let wanted = bootstrap.genesis.cluster_id;
@@ -178,31 +153,23 @@ impl LockedDataDir {
     }
 
     /// Writes the identity of a first member.
-    pub(super) fn form_cluster(
-        &mut self,
-        cluster: ClusterId,
-        node: NodeId,
-    ) -> Result<(), DataError> {
+    pub(super) fn form_cluster(&mut self, cluster: ClusterId, node: NodeId) -> Result<()> {
         self.write_identity(cluster, node, FeatureLevel::FIRST)?;
         info!(%cluster, %node, "created the data of a first member");
         Ok(())
     }
 
     /// The nonce to join with: the one on disk, or `fresh` once that is written.
-    pub(super) fn save_nonce(&mut self, fresh: String) -> Result<String, DataError> {
-        match &self.nonce {
-            Some(nonce) => Ok(nonce.clone()),
-            None => {
-                self.directory.save_nonce(&fresh)?;
-                self.nonce = Some(fresh.clone());
-                Ok(fresh)
-            }
+    pub(super) fn save_nonce(&mut self, fresh: String) -> Result<String> {
+        if self.nonce.is_none() {
+            self.directory.save_nonce(&fresh)?;
         }
+        Ok(self.nonce.get_or_insert(fresh).clone())
     }
 
     /// Writes the identity that the cluster assigned to the nonce. A crash before that leaves the nonce, and the next request
     /// with it gets the same identity.
-    pub(super) fn join(&mut self, cluster: ClusterId, joined: &Joined) -> Result<(), DataError> {
+    pub(super) fn join(&mut self, cluster: ClusterId, joined: &Joined) -> Result<()> {
         self.write_identity(cluster, joined.node, joined.state.feature_level)?;
         let cache = self.directory.path().join(CLUSTER_STATE_FILE);
         store_cached(&cache, &joined.state)
@@ -219,7 +186,7 @@ impl LockedDataDir {
         cluster: ClusterId,
         node: NodeId,
         format: FeatureLevel,
-    ) -> Result<(), DataError> {
+    ) -> Result<()> {
         mark(&self.directory.path().join(BOOTSTRAP_MARKER_FILE))?;
         Ok(self.directory.write_identity(cluster, node, format)?)
     }
@@ -237,7 +204,7 @@ impl OpenData {
         node: NodeId,
         settings: &Settings,
         bootstrap: &Bootstrap,
-    ) -> Result<OpenData, DataError> {
+    ) -> Result<OpenData> {
         let path = directory.path();
         if let Some(cause) = directory.marked(Mark::LogLost) {
             return Err(DataError::LogLost { cause });
@@ -295,23 +262,12 @@ fn create_meta_replica(
     node: NodeId,
 ) -> Result<(), HostError> {
     let group = GroupId::META;
-    let hosted = log
-        .groups()
-        .iter()
-        .any(|(id, record)| *id == group && matches!(record, GroupRecord::Hosted(_)));
     let first = bootstrap.genesis.begin().expect("a bootstrap file is checked when it is read");
     let configuration = first.first_configuration(group);
     let replica = configuration.replica_on(node);
-    if let Some(replica) = replica.filter(|_| !hosted) {
-        create_replicas(
-            engine,
-            log,
-            &[NewReplica {
-                group,
-                replica,
-                birth: Some(Birth { configuration, partitions: Default::default() }),
-            }],
-        )?;
+    if let Some(replica) = replica.filter(|_| hosted(log, group).is_none()) {
+        let birth = Some(Birth { configuration, partitions: Default::default() });
+        create_replicas(engine, log, &[NewReplica { group, replica, birth }])?;
     }
     Ok(())
 }
@@ -324,13 +280,13 @@ fn is_empty(directory: &Path) -> bool {
     fs::read_dir(directory).map_or(true, |mut entries| entries.next().is_none())
 }
 
-fn mark(path: &Path) -> Result<(), DataError> {
+fn mark(path: &Path) -> Result<()> {
     let failed = |source| DataError::Mark { path: path.to_owned(), source };
     fs::File::create(path).and_then(|file| file.sync_all()).map_err(failed)?;
     sync_parent(path).map_err(failed)
 }
 
-fn unmark(path: &Path) -> Result<(), DataError> {
+fn unmark(path: &Path) -> Result<()> {
     let failed = |source| DataError::Mark { path: path.to_owned(), source };
     fs::remove_file(path).and_then(|()| sync_parent(path)).map_err(failed)
 }

@@ -113,13 +113,9 @@ fn is_held(engine: &dyn Engine, partition: PartitionId) -> bool {
 
 /// The size and the free space of a volume. Blocks reserved for root do not count as free.
 pub(super) fn measure(path: &Path) -> io::Result<DiskSpace> {
-    let disk_space = rustix::fs::statvfs(path)?;
-    let bytes = |blocks: u64| blocks.saturating_mul(disk_space.f_frsize);
-    Ok(DiskSpace {
-        total: bytes(disk_space.f_blocks),
-        free: bytes(disk_space.f_bavail),
-        is_short: false,
-    })
+    let volume = rustix::fs::statvfs(path)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(volume.f_frsize);
+    Ok(DiskSpace { total: bytes(volume.f_blocks), free: bytes(volume.f_bavail), is_short: false })
 }
 
 /// Decides whether `disk` is short of space. Once it is, a quarter more than the reserve has to be free again: otherwise writes
@@ -141,11 +137,8 @@ pub(super) fn free_for_snapshots(path: &Path, reserve_bytes: Option<u64>, is_sho
 fn free_beside_reserve(disk: DiskSpace, reserve_bytes: Option<u64>) -> u64 {
     let reserve = reserve_of(disk, reserve_bytes);
     let margin = (reserve / 32).max(STAGING_MARGIN_BYTES_MIN);
-    disk.free.saturating_sub(if disk.is_short {
-        reserve / 2
-    } else {
-        reserve.saturating_add(margin)
-    })
+    let kept = if disk.is_short { reserve / 2 } else { reserve.saturating_add(margin) };
+    disk.free.saturating_sub(kept)
 }
 
 fn reserve_of(disk: DiskSpace, setting: Option<u64>) -> u64 {

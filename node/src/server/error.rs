@@ -39,24 +39,12 @@ pub enum ServerError {
     /// The data are damaged. The next start empties them, or asks the other nodes whether it may.
     #[error("restarting to repair the data")]
     Repairing,
-    /// The data are too damaged to be opened, and the other nodes cannot replace them.
+    /// The data are too damaged to be opened, and the other nodes cannot replace them. `lacking` says what those lack.
     #[error("the data are damaged, and stay as they are because {lacking}")]
-    Damaged {
-        /// What the other nodes lack.
-        lacking: String,
-        /// The damage.
-        source: Box<ServerError>,
-    },
+    Damaged { lacking: String, source: Box<ServerError> },
     /// A port cannot be served.
-    #[error("listen on {address} ({setting})")]
-    Listen {
-        /// The setting that names the address.
-        setting: &'static str,
-        /// The address.
-        address: std::net::SocketAddr,
-        /// Why.
-        source: std::io::Error,
-    },
+    #[error("listen on {address} ({port}_address)")]
+    Listen { port: &'static str, address: std::net::SocketAddr, source: std::io::Error },
     /// The replicas failed.
     #[error(transparent)]
     Fatal(#[from] Fatal),

@@ -3,12 +3,11 @@
 use flin_storage::ids::NodeId;
 use tracing::warn;
 
-use super::ServerError;
 use super::data::{DataError, LockedDataDir};
-use super::readiness::Readiness;
-use crate::bootstrap::{Bootstrap, Phase};
+use super::readiness::Stage;
+use super::{NodeContext, ServerError};
+use crate::bootstrap::Phase;
 use crate::cluster::{JoiningNode, Seeds, is_formed, random_nonce};
-use crate::settings::Settings;
 use crate::transport::handshake::Credentials;
 
 /// How a node starts.
@@ -40,10 +39,9 @@ fn start_mode(
 /// Determines the identity and writes it to disk. Joining the cluster is tried until it succeeds.
 pub(super) async fn determine_identity(
     mut data_dir: LockedDataDir,
-    settings: &Settings,
-    bootstrap: &Bootstrap,
-    readiness: &Readiness,
+    context: &NodeContext,
 ) -> Result<(LockedDataDir, NodeId), ServerError> {
+    let NodeContext { settings, bootstrap, readiness, .. } = context;
     let cluster = bootstrap.genesis.cluster_id;
     let unjoined = Credentials::unjoined(cluster, settings);
     match start_mode(data_dir.node(), data_dir.nonce.is_some(), bootstrap.phase, bootstrap.node_id)
@@ -51,10 +49,8 @@ pub(super) async fn determine_identity(
         StartMode::Existing(node) => return Ok((data_dir, node)),
         StartMode::FormCluster(node) => {
             if !is_formed(&unjoined, &Seeds::new(settings, bootstrap)).await {
-                data_dir =
-                    run_blocking(move || data_dir.form_cluster(cluster, node).map(|()| data_dir))
-                        .await?;
-                return Ok((data_dir, node));
+                let form = move || data_dir.form_cluster(cluster, node).map(|()| (data_dir, node));
+                return run_blocking(form).await;
             }
             warn!(
                 "the bootstrap file is old: the cluster is formed already, so this node joins it"
@@ -63,13 +59,11 @@ pub(super) async fn determine_identity(
         StartMode::JoinCluster => {}
     }
     let joining_node = JoiningNode::new(settings, bootstrap)?;
-    readiness.set_joining();
+    readiness.set_stage(Stage::Joining);
     let keep = move || data_dir.save_nonce(random_nonce()).map(|nonce| (data_dir, nonce));
     let (mut data_dir, nonce) = run_blocking(keep).await?;
     let joined = joining_node.join(&unjoined, &nonce).await;
-    let node = joined.node;
-    let data_dir = run_blocking(move || data_dir.join(cluster, &joined).map(|()| data_dir)).await?;
-    Ok((data_dir, node))
+    run_blocking(move || data_dir.join(cluster, &joined).map(|()| (data_dir, joined.node))).await
 }
 
 /// Runs `work` on a thread that may block.

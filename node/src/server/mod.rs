@@ -9,7 +9,6 @@ mod idle_garbage;
 mod leaders;
 mod log_budget;
 mod open_files;
-mod outbox;
 mod ports;
 mod readiness;
 mod reload;
@@ -34,7 +33,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info};
 
-pub use data::DataError;
 pub use error::ServerError;
 pub(crate) use open_files::fit_open_files;
 
@@ -47,15 +45,15 @@ use crate::recovery::RecoveryCoordinator;
 use crate::self_repair;
 use crate::settings::Settings;
 use crate::transport::handshake::Credentials;
+use crate::transport::outbox::PeerOutbox;
 use crate::transport::peers::Peers;
-use crate::transport::snapshot::{Limits, SnapshotSender};
+use crate::transport::snapshot::SnapshotSender;
 use damage_handler::DamageHandler;
 use data::{LockedDataDir, OpenData};
 use identity::run_blocking;
 use log_budget::{enforce_log_budget, fit_log_budget};
-use outbox::PeerOutbox;
 use ports::Ports;
-use readiness::Readiness;
+use readiness::{Readiness, Stage};
 use shutdown::Signals;
 use threads::{EventLoops, Threads};
 
@@ -72,8 +70,8 @@ pub async fn run(mut settings: Settings) -> Result<(), ServerError> {
     let (known, told) = (settings.clone(), bootstrap.clone());
     let data_dir = run_blocking(move || LockedDataDir::lock(&known, &told)).await?;
     fit_log_budget(&mut settings);
-    let context = NodeContext::new(&settings);
-    let ended = run_within(&context, settings, bootstrap, data_dir).await;
+    let context = NodeContext::new(settings, bootstrap);
+    let ended = run_within(&context, data_dir).await;
     // A node that was started has drained its tasks already, before its threads ended.
     if !context.stop.is_cancelled() {
         shutdown::drain(&context.tasks, &context.stop).await;
@@ -82,17 +80,15 @@ pub async fn run(mut settings: Settings) -> Result<(), ServerError> {
 }
 
 async fn run_within(
-    context: &NodeContext,
-    settings: Settings,
-    bootstrap: Bootstrap,
+    context: &Arc<NodeContext>,
     data_dir: LockedDataDir,
 ) -> Result<(), ServerError> {
     let mut signals = Signals::listen().map_err(ServerError::Start)?;
-    let has_identity = reload::start(&settings, &context.metrics, &context.tasks, &context.stop);
+    let has_identity = reload::start(context);
     context.tasks.spawn(context.auth.clone().write_audit_log(context.stop.clone()));
-    let console_slot = ports::open_http(&settings, context)?;
+    let console_slot = ports::open_http(context)?;
     let prepared = tokio::select! {
-        prepared = prepare(context, &settings, &bootstrap, data_dir) => prepared?,
+        prepared = prepare(context, data_dir) => prepared?,
         signal = signals.received() => {
             info!(signal, "stopping before the node has joined the cluster");
             return Ok(());
@@ -100,10 +96,11 @@ async fn run_within(
     };
 
     let (directory, id, damage) = prepared;
-    let (known, told) = (settings.clone(), bootstrap.clone());
-    let data = run_blocking(move || OpenData::open(directory, id, &known, &told)).await;
+    let known = context.clone();
+    let open = move || OpenData::open(directory, id, &known.settings, &known.bootstrap);
+    let data = run_blocking(open).await;
     has_identity.send_replace(true);
-    let mut node = match data.and_then(|data| Node::start(context, settings, bootstrap, id, data)) {
+    let mut node = match data.and_then(|data| Node::start(context, id, data)) {
         Err(error) if error.is_damage() => {
             return tokio::select! {
                 ended = damage.after_failed_start(error) => Err(ended),
@@ -136,25 +133,23 @@ async fn run_within(
 /// Determines which node this is, unless its data are known to be damaged and the cluster can replace them.
 async fn prepare(
     context: &NodeContext,
-    settings: &Settings,
-    bootstrap: &Bootstrap,
     mut data_dir: LockedDataDir,
 ) -> Result<(Arc<DataDir>, NodeId, DamageHandler), ServerError> {
-    let handler =
-        |directory| DamageHandler::new(directory, settings, bootstrap, &context.readiness);
     if let Some(error) = data_dir.damage.take() {
-        return Err(handler(data_dir.share()).after_failed_start(error.into()).await);
+        let damage = DamageHandler::new(data_dir.share(), context);
+        return Err(damage.after_failed_start(error.into()).await);
     }
-    let (data_dir, id) =
-        identity::determine_identity(data_dir, settings, bootstrap, &context.readiness).await?;
+    let (data_dir, id) = identity::determine_identity(data_dir, context).await?;
     let directory = data_dir.share();
-    let damage = handler(directory.clone());
+    let damage = DamageHandler::new(directory.clone(), context);
     damage.before_start().await?;
     Ok((directory, id, damage))
 }
 
-/// What is there before the node itself: clock, metrics, readiness, and the tasks to stop.
+/// What is there before the node itself: settings, clock, metrics, readiness, and the tasks to stop.
 struct NodeContext {
+    settings: Settings,
+    bootstrap: Bootstrap,
     auth: Arc<Auth>,
     clock: Arc<AgreedClock>,
     metrics: Arc<Metrics>,
@@ -165,52 +160,41 @@ struct NodeContext {
 }
 
 impl NodeContext {
-    fn new(settings: &Settings) -> Self {
+    fn new(settings: Settings, bootstrap: Bootstrap) -> Arc<Self> {
         let metrics = Metrics::new(settings.memory().client_bytes);
-        NodeContext {
+        Arc::new(NodeContext {
             auth: Auth::new(settings.secrets.clone(), &settings.audit_log, metrics.auth.clone()),
             clock: AgreedClock::new(Arc::new(SystemClock::start())),
             metrics,
             readiness: Arc::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
-        }
+            settings,
+            bootstrap,
+        })
     }
 }
 
-/// A running node.
+/// A running node. The fields of its context can be used as its own.
+#[derive(derive_more::Deref)]
 struct Node {
-    auth: Arc<Auth>,
-    settings: Settings,
-    bootstrap: Bootstrap,
+    #[deref]
+    context: Arc<NodeContext>,
     cluster_view: Arc<ClusterView>,
     groups: Groups,
     peers: Arc<Peers>,
     router: Router,
     recovery: Arc<RecoveryCoordinator>,
     upgrade: Arc<UpgradeCoordinator>,
-    clock: Arc<AgreedClock>,
-    metrics: Arc<Metrics>,
-    readiness: Arc<Readiness>,
     data: OpenData,
     threads: Threads,
-    tasks: TaskTracker,
     /// Stops the servers for clients.
     stop_clients: CancellationToken,
-    /// That of the [`NodeContext`].
-    stop: CancellationToken,
 }
 
 impl Node {
-    fn start(
-        context: &NodeContext,
-        settings: Settings,
-        bootstrap: Bootstrap,
-        id: NodeId,
-        data: OpenData,
-    ) -> Result<Self, ServerError> {
-        let (clock, metrics) = (context.clock.clone(), context.metrics.clone());
-        let (tasks, stop) = (context.tasks.clone(), context.stop.clone());
+    fn start(context: &Arc<NodeContext>, id: NodeId, data: OpenData) -> Result<Self, ServerError> {
+        let NodeContext { settings, bootstrap, clock, metrics, tasks, stop, .. } = &**context;
         let timing = Timing {
             tick: Duration::from_millis(settings.tick_ms),
             election_ticks: settings.election_ticks,
@@ -218,12 +202,12 @@ impl Node {
         };
         let cluster_view = ClusterView::new(id);
         self_repair::load_marks(&data.directory, &cluster_view);
-        context.readiness.set_running(cluster_view.clone(), context.auth.clone());
+        context.readiness.set_stage(Stage::Running(cluster_view.clone(), context.auth.clone()));
         let loop_count = threads::loop_count(settings.event_loops);
         let loops = EventLoops::start(loop_count).map_err(ServerError::Start)?;
         let mailbox = Mailbox::new(threads::executor_count(loop_count));
         let groups = mailbox.groups.clone();
-        let credentials = Arc::new(Credentials::new(bootstrap.genesis.cluster_id, id, &settings));
+        let credentials = Arc::new(Credentials::new(bootstrap.genesis.cluster_id, id, settings));
         let memory = settings.memory();
         let peers = Peers::new(
             credentials,
@@ -237,24 +221,13 @@ impl Node {
         metrics.running.attach(cluster_view.clone(), peers.broker.clone());
         metrics.resp.slow_log.set_threshold_ms(settings.slowlog_threshold_ms);
         groups.set_event_sink(peers.broker.clone());
+        let snapshots =
+            SnapshotSender::new(data.engine.clone(), peers.clone(), metrics.core.clone());
         let deps = Dependencies {
             log: data.log.clone(),
             engine: data.engine.clone(),
             clock: clock.clone(),
-            outbox: Box::new(PeerOutbox {
-                peers: peers.clone(),
-                snapshots: SnapshotSender::new(
-                    data.engine.clone(),
-                    peers.clone(),
-                    groups.clone(),
-                    cluster_view.clone(),
-                    metrics.core.clone(),
-                    Limits::default(),
-                ),
-                tasks: tasks.clone(),
-                runtime: tokio::runtime::Handle::current(),
-                stop: stop.clone(),
-            }),
+            outbox: Box::new(PeerOutbox { peers: peers.clone(), snapshots: Arc::new(snapshots) }),
             cluster_view: cluster_view.clone(),
             metrics: metrics.core.clone(),
             timing,
@@ -280,15 +253,12 @@ impl Node {
         for state in [cluster, cluster::load_cached(&data.cluster_cache)].into_iter().flatten() {
             cluster_view.set_cluster(Arc::new(state));
         }
+        let members = bootstrap.genesis.members.iter();
         match &cluster_view.topology().cluster {
             Some(state) => peers.update_members(state),
-            None => {
-                let members = bootstrap.genesis.members.iter();
-                peers.update_addresses(
-                    members.map(|member| (member.node_id, member.peer_address.clone())),
-                );
-            }
+            None => peers.update_addresses(members.map(|it| (it.node_id, it.peer_address.clone()))),
         }
+
         let router =
             Router::new(groups.clone(), cluster_view.clone(), peers.clone(), clock.clone());
         let recovery = Arc::new(RecoveryCoordinator {
@@ -307,25 +277,17 @@ impl Node {
             clock: clock.clone(),
             directory: data.directory.clone(),
         });
-        let stop_clients = CancellationToken::new();
         Ok(Node {
-            auth: context.auth.clone(),
-            settings,
-            bootstrap,
+            context: context.clone(),
             cluster_view,
             groups,
             peers,
             router,
             recovery,
             upgrade,
-            clock,
-            metrics,
-            readiness: context.readiness.clone(),
             data,
             threads,
-            tasks,
-            stop_clients,
-            stop,
+            stop_clients: CancellationToken::new(),
         })
     }
 
@@ -361,7 +323,7 @@ impl Node {
             }
             Some(removal_reason) = removal_reason.recv() => Err(self.retire(removal_reason).await),
             () = self.recovery.restart.cancelled() => Err(ServerError::Recovering),
-            () = damage.until_repair_is_due(&self.cluster_view, &*self.clock) => Err(ServerError::Repairing),
+            () = damage.until_repair_is_due(&self.cluster_view, &*self.context.clock) => Err(ServerError::Repairing),
             unsupported = self.upgrade.upgrade_old_cluster() => Err(unsupported.into()),
             Some(fatal) = self.threads.fatal.recv() => Err(fatal.into()),
             failed = log_budget => failed.map_err(ServerError::from),

@@ -14,7 +14,6 @@ use flin_proto::peer::peer_server::PeerServer;
 use flin_resp::Limits;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
 use tonic::service::InterceptorLayer;
 use tonic::transport::Server;
 use tonic::{Request, Status};
@@ -28,9 +27,8 @@ use crate::console::{self, Console, ConsoleSlot};
 use crate::grpc::{self, GrpcOptions};
 use crate::http;
 use crate::listener::{CONNECTIONS_MAX, Listener, Origin, PortKind};
-use crate::metrics::{self, Metrics};
+use crate::metrics;
 use crate::resp::{self, RespOptions};
-use crate::settings::Settings;
 use crate::transport::inbox::Inbox;
 use crate::transport::link::LINK_BYTE;
 use crate::transport::server::PeerService;
@@ -69,11 +67,9 @@ impl Ports {
 }
 
 /// Opens the HTTP port; it answers until the process ends. The console has data once [`open`] has filled its slot.
-pub(super) fn open_http(
-    settings: &Settings,
-    context: &NodeContext,
-) -> Result<ConsoleSlot, ServerError> {
-    let listener = listen(PortKind::Http, settings, &context.metrics)?;
+pub(super) fn open_http(context: &NodeContext) -> Result<ConsoleSlot, ServerError> {
+    let settings = &context.settings;
+    let listener = listen(PortKind::Http, context)?;
     let routes = http::routes(context.readiness.clone(), context.metrics.registry.clone());
     let routes =
         if settings.http_auth { auth::guard(routes, context.auth.clone()) } else { routes };
@@ -88,10 +84,10 @@ pub(super) fn open_http(
 /// Opens every other port of `node`. Peers are served until the process ends, clients until `stop_clients`.
 pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, ServerError> {
     let settings = &node.settings;
-    let peer = listen(PortKind::Peer, settings, &node.metrics)?;
-    let rpc = listen(PortKind::Grpc, settings, &node.metrics)?;
-    let resp = listen(PortKind::Resp, settings, &node.metrics)?;
-    let cluster = listen(PortKind::ClusterResp, settings, &node.metrics)?;
+    let peer = listen(PortKind::Peer, node)?;
+    let rpc = listen(PortKind::Grpc, node)?;
+    let resp = listen(PortKind::Resp, node)?;
+    let cluster = listen(PortKind::ClusterResp, node)?;
 
     let (engine, log) = (node.data.engine.clone(), node.data.log.clone());
     let replicas =
@@ -175,7 +171,8 @@ fn follow_users(node: &Node) {
     node.spawn(auth::follow(node.auth.clone(), store));
 }
 
-fn listen(kind: PortKind, settings: &Settings, metrics: &Metrics) -> Result<Listener, ServerError> {
+fn listen(kind: PortKind, context: &NodeContext) -> Result<Listener, ServerError> {
+    let NodeContext { settings, metrics, .. } = context;
     let address = match kind {
         PortKind::Resp => settings.resp_address,
         PortKind::Grpc => settings.grpc_address,
@@ -183,7 +180,7 @@ fn listen(kind: PortKind, settings: &Settings, metrics: &Metrics) -> Result<List
         PortKind::Peer => settings.peer_address,
         PortKind::ClusterResp => settings.cluster_resp_address,
     };
-    let failed = |source| ServerError::Listen { setting: kind.setting(), address, source };
+    let failed = |source| ServerError::Listen { port: kind.name(), address, source };
     let tcp = bind(address).map_err(failed)?;
     Ok(Listener::new(tcp, kind, settings.tls.clone(), &metrics.tls, metrics.client_memory.clone()))
 }
@@ -258,35 +255,31 @@ fn serve_peers(
     };
     let unread = InFlightBytes::new(node.metrics.client_memory.bytes_max() / 2);
     let (inbox, links) = (Inbox { groups: node.groups.clone(), unread }, node.peers.links.clone());
+    let groups = node.groups.clone();
+    let snapshots = SnapshotReceiver::new(
+        node.data.engine.clone(),
+        Arc::new(move |input| groups.tell_blocking(input)),
+        Arc::new(free_bytes),
+        snapshot::Limits::default(),
+        node.tasks.clone(),
+        node.stop.clone(),
+    );
     let service = PeerService {
-        credentials: node.peers.credentials.clone(),
-        groups: node.groups.clone(),
-        broker: node.peers.broker.clone(),
+        peers: node.peers.clone(),
         stats: node.metrics.resp.clone(),
         services,
         inbox: inbox.clone(),
-        links: links.clone(),
-        cluster_view: node.cluster_view.clone(),
         router: node.router.clone(),
-        snapshots: Arc::new(SnapshotReceiver::new(
-            node.data.engine.clone(),
-            node.groups.clone(),
-            Arc::new(free_bytes),
-            snapshot::Limits::default(),
-            node.tasks.clone(),
-            node.stop.clone(),
-        )),
+        snapshots: Arc::new(snapshots),
         clock: node.clock.clone(),
         recovery: node.recovery.clone(),
         upgrade: node.upgrade.clone(),
-        stop: node.stop.clone(),
-        tasks: node.tasks.clone(),
     };
     let service = PeerServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let replicas = replicas.for_peers(node.peers.credentials.clone());
-    let stop: CancellationToken = node.stop.clone();
+    let stop = node.stop.clone();
     async move {
         let server = Server::builder()
             .initial_stream_window_size(STREAM_WINDOW_BYTES)

@@ -22,11 +22,12 @@ pub(super) struct Readiness {
 }
 
 #[derive(Default)]
-enum Stage {
+pub(super) enum Stage {
     #[default]
     Opening,
     Joining,
     Damaged,
+    /// The view knows whether the replicas of the node are ready.
     Running(Arc<ClusterView>, Arc<Auth>),
 }
 
@@ -38,17 +39,8 @@ struct Leaderless {
 }
 
 impl Readiness {
-    pub(super) fn set_joining(&self) {
-        *self.stage.write().expect(POISON) = Stage::Joining;
-    }
-
-    pub(super) fn set_damaged(&self) {
-        *self.stage.write().expect(POISON) = Stage::Damaged;
-    }
-
-    /// From now on `cluster_view` knows whether the replicas of the node are ready.
-    pub(super) fn set_running(&self, cluster_view: Arc<ClusterView>, auth: Arc<Auth>) {
-        *self.stage.write().expect(POISON) = Stage::Running(cluster_view, auth);
+    pub(super) fn set_stage(&self, stage: Stage) {
+        *self.stage.write().expect(POISON) = stage;
     }
 
     fn has_users(&self, are_stale: bool, now: Instant) -> Result<(), String> {

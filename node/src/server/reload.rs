@@ -12,11 +12,10 @@ use flin_engine::disk::{if_exists, replace_file_with_mode, sync_dir};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
+use super::NodeContext;
 use crate::listener::TlsMetrics;
-use crate::metrics::Metrics;
 use crate::settings::{Rotation, Settings};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,12 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 type Rotations = BTreeMap<String, Rotation>;
 
 /// Starts to follow the files. The caller sends `true` once the data directory has an identity: nothing may be stored before.
-pub(super) fn start(
-    settings: &Settings,
-    metrics: &Metrics,
-    tasks: &TaskTracker,
-    stop: &CancellationToken,
-) -> watch::Sender<bool> {
+pub(super) fn start(context: &NodeContext) -> watch::Sender<bool> {
+    let NodeContext { settings, metrics, tasks, stop, .. } = context;
     let (sender, has_identity) = watch::channel(false);
     let reloader = Reloader::new(settings.clone(), metrics.tls.clone(), has_identity);
     tasks.spawn(reloader.run(stop.clone()));
@@ -49,11 +44,7 @@ struct Reloader {
 
 impl Reloader {
     /// Continues the rotations that were in progress when the node stopped.
-    fn new(
-        settings: Settings,
-        metrics: TlsMetrics,
-        has_identity: watch::Receiver<bool>,
-    ) -> Reloader {
+    fn new(settings: Settings, metrics: TlsMetrics, has_identity: watch::Receiver<bool>) -> Self {
         let stored = load(&settings.data_dir.join(ROTATIONS_FILE)).unwrap_or_else(|error| {
             warn!(%error, file = ROTATIONS_FILE, "only the current secrets are valid");
             Rotations::new()

@@ -21,33 +21,18 @@ impl Node {
     pub(super) fn spawn_cluster_tasks(&self, removal_reasons: mpsc::Sender<RemovalReason>) {
         let genesis = || self.bootstrap.genesis.clone();
         let (cluster_view, stop) = (|| self.cluster_view.clone(), || self.stop.clone());
-        let cache = self.data.cluster_cache.clone();
-        let (groups, peers) = (self.groups.clone(), self.peers.clone());
-        self.tasks.spawn(cluster::distribute(
-            cluster_view(),
-            groups,
-            peers,
-            cache,
-            removal_reasons,
-            stop(),
-        ));
-        let (join_address, peers) = (self.settings.join_address.clone(), self.peers.clone());
-        self.spawn(cluster::follow(genesis(), join_address, cluster_view(), peers));
+        let (peers, cache) = (|| self.peers.clone(), self.data.cluster_cache.clone());
+        self.tasks.spawn(cluster::distribute(peers(), cache, removal_reasons, stop()));
+        self.spawn(cluster::follow(genesis(), self.settings.join_address.clone(), peers()));
         let clock = || self.clock.clone();
         self.tasks.spawn(form(genesis(), self.groups.clone(), cluster_view(), clock(), stop()));
         let description = AdvertisedMember::of(&self.settings);
-        self.spawn(cluster::advertise(description, cluster_view(), self.router.clone()));
-        self.tasks.spawn(rebalance(
-            cluster_view(),
-            self.router.clone(),
-            clock(),
-            self.metrics.rebalance.clone(),
-            stop(),
-        ));
+        self.spawn(description.advertise(cluster_view(), self.router.clone()));
+        let metrics = self.metrics.rebalance.clone();
+        self.tasks.spawn(rebalance(cluster_view(), self.router.clone(), clock(), metrics, stop()));
         self.tasks.spawn(resolve_abandoned(self.router.clone(), clock(), stop()));
         let (readiness, gauge) = (self.readiness.clone(), self.metrics.leaderless.clone());
-        let peers = self.peers.clone();
-        self.spawn(leaders::watch(cluster_view(), peers, clock(), readiness, gauge));
+        self.spawn(leaders::watch(cluster_view(), peers(), clock(), readiness, gauge));
     }
 
     /// Starts the tasks that look after the data volume and its files.

@@ -95,7 +95,7 @@ impl Threads {
         }
 
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        peers.links.set_runtime(runtime.handle().clone());
+        peers.links.runtime.get_or_init(|| runtime.handle().clone());
         let run_raft = move || {
             // As a task it is woken by other tasks without a system call.
             let ended = runtime.block_on(runtime.spawn(run_raft(raft)));

@@ -17,16 +17,18 @@ use std::path::PathBuf;
 use flin_settings::{flag_name, variable_name};
 use flin_tls::NodeTls;
 
-pub use document::effective;
-pub use flin_settings::markdown;
-pub use memory::Memory;
+pub(crate) use document::effective;
+pub(crate) use flin_settings::markdown;
 pub(crate) use rotation::Rotation;
-pub use secret::{SECRET_BYTES_MAX, Secret, SecretError, Secrets};
-pub use sources::{Given, Source, flags};
+pub use secret::Secret;
+pub(crate) use secret::{SecretError, Secrets};
+// Public because only tests and the fuzz target call `Given::flag`.
+pub use sources::Given;
+pub(crate) use sources::{Source, flags};
 
 /// The settings in effect, with the content of the secret files.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     values: flin_settings::Settings,
     /// The content of the secret files.
     pub secrets: Secrets,
@@ -51,55 +53,25 @@ impl DerefMut for Settings {
 
 /// Why a node cannot start with its settings. Every message names the setting and says what to do.
 #[derive(Debug, thiserror::Error)]
-pub enum SettingsError {
-    /// An unknown setting.
+pub(crate) enum SettingsError {
+    /// An unknown setting, as it was written, with the most similar known name.
     #[error("unknown setting {name} in {place}{}; `flin-node config --markdown` lists all", hint(.nearest.as_deref()))]
-    Unknown {
-        /// The name as it was written.
-        name: String,
-        /// Where it was written.
-        place: String,
-        /// The most similar known name.
-        nearest: Option<String>,
-    },
-    /// A value that is not allowed.
+    Unknown { name: String, place: String, nearest: Option<String> },
+    /// A value that is not allowed. `reason` names the allowed ones.
     #[error("{key} = {value:?} ({place}): {reason}")]
-    Invalid {
-        /// The setting.
-        key: &'static str,
-        /// Its value.
-        value: String,
-        /// Where it was set.
-        place: Source,
-        /// The allowed values.
-        reason: String,
-    },
+    Invalid { key: &'static str, value: String, place: Source, reason: String },
     /// A setting without a default is not set.
     #[error("{key} is not set: give --{}, {} or `{key}` in the file", flag_name(.key), variable_name(.key))]
-    Missing {
-        /// The setting.
-        key: &'static str,
-    },
+    Missing { key: &'static str },
     /// A rule between settings is broken.
     #[error("{0}")]
     Rule(String),
     /// The configuration file cannot be used.
     #[error("configuration file {path}: {reason}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it, and where.
-        reason: String,
-    },
+    File { path: PathBuf, reason: String },
     /// A secret file cannot be used.
     #[error("{key}")]
-    Secret {
-        /// The setting that names the file.
-        key: &'static str,
-        /// What is wrong with it.
-        #[source]
-        source: SecretError,
-    },
+    Secret { key: &'static str, source: SecretError },
     /// The TLS directory cannot be used.
     #[error("tls_dir")]
     Tls(#[from] flin_tls::Error),
@@ -108,12 +80,7 @@ pub enum SettingsError {
         "{key}: {path} does not exist; mount the secret there, or set allow_no_auth = true if \
          everyone who can reach this node may use it"
     )]
-    NoSecret {
-        /// The setting that names the file.
-        key: &'static str,
-        /// The file.
-        path: String,
-    },
+    NoSecret { key: &'static str, path: PathBuf },
 }
 
 fn hint(nearest: Option<&str>) -> String {

@@ -32,36 +32,19 @@ struct Values {
 
 /// Why a file has no valid secret. The message never contains the content.
 #[derive(Debug, thiserror::Error)]
-pub enum SecretError {
+pub(crate) enum SecretError {
     /// The file cannot be read.
     #[error("cannot read {path}; check that it is mounted and readable by this user")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: std::io::Error,
-    },
+    Unreadable { path: PathBuf, source: std::io::Error },
     /// The file is empty.
     #[error("{path} is empty; write the secret into it, or name no file")]
-    Empty {
-        /// The file.
-        path: PathBuf,
-    },
+    Empty { path: PathBuf },
     /// The secret is longer than [`SECRET_BYTES_MAX`].
     #[error("{path} holds {bytes} bytes; a secret has at most {SECRET_BYTES_MAX}")]
-    TooLong {
-        /// The file.
-        path: PathBuf,
-        /// Its size.
-        bytes: usize,
-    },
+    TooLong { path: PathBuf, bytes: usize },
     /// It has a character that is not allowed in a header.
     #[error("{path} holds a character that is not visible ASCII; use letters, digits and signs")]
-    NotVisibleAscii {
-        /// The file.
-        path: PathBuf,
-    },
+    NotVisibleAscii { path: PathBuf },
 }
 
 impl Secret {
@@ -76,7 +59,7 @@ impl Secret {
     ///
     /// # Errors
     /// [`SecretError`], which names the file and says what to do.
-    pub fn read(path: &Path) -> Result<Self, SecretError> {
+    pub(crate) fn read(path: &Path) -> Result<Self, SecretError> {
         Ok(Secret { path: Some(path.to_owned()), ..Secret::new(read_text(path)?) })
     }
 
@@ -179,14 +162,6 @@ impl fmt::Debug for Secret {
     }
 }
 
-impl PartialEq for Secret {
-    fn eq(&self, other: &Self) -> bool {
-        self.digests() == other.digests()
-    }
-}
-
-impl Eq for Secret {}
-
 /// The content of the secret files. `None` only where `allow_no_auth` permits it.
 #[derive(Clone, Debug, Default)]
 pub struct Secrets {
@@ -226,11 +201,9 @@ impl Secrets {
                     Err(source) => Err(SettingsError::Secret { key, source }),
                 },
                 _ if settings.allow_no_auth => Ok(None),
-                Some(path) => {
-                    Err(SettingsError::NoSecret { key, path: path.display().to_string() })
-                }
-                None => {
-                    Err(SettingsError::NoSecret { key, path: "a file that is not named".into() })
+                _ => {
+                    let path = path.as_deref().unwrap_or("a file that is not named".as_ref());
+                    Err(SettingsError::NoSecret { key, path: path.to_owned() })
                 }
             }
         };

@@ -73,7 +73,7 @@ impl Given {
     /// # Errors
     /// [`SettingsError::Unknown`] for an unknown setting, [`SettingsError::File`] for a file
     /// that cannot be used. Values are not checked yet.
-    pub fn gather(
+    pub(crate) fn gather(
         flags: &ArgMatches,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Given, SettingsError> {

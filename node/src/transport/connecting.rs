@@ -158,17 +158,16 @@ impl PeerAddress {
 /// # Errors
 /// The name is unknown, has no address, or DNS does not answer in time.
 pub(crate) async fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
-    let looking = tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host(name));
-    let found: Vec<SocketAddr> = looking.await.map_err(|_| no_answer())??.collect();
+    let Ok(found) = tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host(name)).await
+    else {
+        let what = format!("no answer within {} ms", RESOLVE_TIMEOUT.as_millis());
+        return Err(io::Error::new(io::ErrorKind::TimedOut, what));
+    };
+    let found: Vec<SocketAddr> = found?.collect();
     match found.is_empty() {
         true => Err(io::Error::new(io::ErrorKind::NotFound, "it has no address")),
         false => Ok(found),
     }
-}
-
-fn no_answer() -> io::Error {
-    let what = format!("no answer within {} ms", RESOLVE_TIMEOUT.as_millis());
-    io::Error::new(io::ErrorKind::TimedOut, what)
 }
 
 /// The innermost cause of an error: only it says whether a port is closed or a certificate is refused.

@@ -58,15 +58,11 @@ impl Dialer {
         to: SocketAddr,
         timeout: Duration,
     ) -> Result<PeerConnection, Error> {
-        let endpoint = endpoint(to, timeout);
-        let endpoint = &endpoint;
+        let endpoint = &endpoint(to, timeout);
         let connect = |connector: Connector, is_plain| async move {
             let channel = connector.channel(endpoint).await?;
-            Ok(PeerConnection {
-                channel,
-                is_plain,
-                destination: Destination { address: to, connector },
-            })
+            let destination = Destination { address: to, connector };
+            Ok(PeerConnection { channel, is_plain, destination })
         };
         if mode != Mode::Off {
             let connector = Connector::from_node(self.tls.clone());

@@ -36,20 +36,19 @@ const DRAIN_TIME: Duration = Duration::from_secs(10);
 
 /// Sends requests to the peer of `context` until told to stop, and reconnects whenever necessary.
 pub(crate) async fn send_loop(context: PeerContext, mut requests: mpsc::Receiver<Forwarded>) {
-    while !context.stop.is_cancelled() {
-        match reject_during(context.peer.address.connect(), &context.stop, &mut requests).await {
+    let (peer, stop) = (&context.peer, &context.peer.stop);
+    while !stop.is_cancelled() {
+        match reject_during(peer.address.connect(), stop, &mut requests).await {
             Some(Ok(connection)) => {
                 if let Some((secure, plain)) = exchange(&context, connection, &mut requests).await {
-                    let plain =
-                        context.stop.run_until_cancelled(timeout(DRAIN_TIME, plain.drain()));
+                    let plain = stop.run_until_cancelled(timeout(DRAIN_TIME, plain.drain()));
                     tokio::join!(plain, exchange(&context, secure, &mut requests));
                 }
             }
-            Some(Err(error)) => debug!(peer = %context.peer.node, %error, "cannot forward to peer"),
+            Some(Err(error)) => debug!(peer = %peer.node, %error, "cannot forward to peer"),
             None => return,
         }
-        let pause = tokio::time::sleep(RECONNECT_DELAY);
-        reject_during(pause, &context.stop, &mut requests).await;
+        reject_during(tokio::time::sleep(RECONNECT_DELAY), stop, &mut requests).await;
     }
 }
 
@@ -79,12 +78,12 @@ async fn exchange(
 ) -> Option<(PeerConnection, Call)> {
     let mut upgrade = pin!(context.peer.address.upgrade(connection.is_plain));
     let opening = Call::open(context, connection);
-    let mut call = reject_during(opening, &context.stop, requests).await??;
+    let mut call = reject_during(opening, &context.peer.stop, requests).await??;
     context.peer.is_forwarding.store(true, Ordering::Relaxed);
     let mut waiting = Vec::with_capacity(BATCH_REQUESTS_MAX);
     let secure = loop {
         tokio::select! {
-            () = context.stop.cancelled() => break None,
+            () = context.peer.stop.cancelled() => break None,
             secure = &mut upgrade => break Some(secure),
             message = call.results.message() => match message {
                 Ok(Some(results)) => call.sent.answer(results),
@@ -123,11 +122,8 @@ impl Call {
         let response = open(connection.client().forward(request)).await.inspect_err(|status| {
             debug!(peer = %context.peer.node, reason = %status.message(), "peer refuses forwarding");
         });
-        Some(Call {
-            batches,
-            results: response.ok()?.into_inner(),
-            sent: PendingRequests::default(),
-        })
+        let results = response.ok()?.into_inner();
+        Some(Call { batches, results, sent: PendingRequests::default() })
     }
 
     /// Waits for the results of all requests that were sent.

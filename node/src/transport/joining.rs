@@ -84,12 +84,8 @@ pub(super) async fn admit(
         ));
     };
     info!(%node, name, "a node joined");
-    Ok(JoinResponse {
-        formed: true,
-        node_id: node.0,
-        state: Some(wire_state(&state)),
-        lacking_quorum: None,
-    })
+    let state = Some(wire_state(&state));
+    Ok(JoinResponse { formed: true, node_id: node.0, state, lacking_quorum: None })
 }
 
 /// A meta state as it is sent between nodes.

@@ -55,7 +55,7 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 /// The links of a node.
 pub(crate) struct Links {
     /// That of the raft thread.
-    runtime: OnceLock<Handle>,
+    pub(crate) runtime: OnceLock<Handle>,
     /// The tokens of the calls that this node receives, each with the end of its call.
     expected: Mutex<BTreeMap<u128, CancellationToken>>,
     handshakes: Arc<Semaphore>,
@@ -87,14 +87,6 @@ impl Default for Links {
 }
 
 impl Links {
-    pub(crate) fn set_runtime(&self, runtime: Handle) {
-        let _ = self.runtime.set(runtime);
-    }
-
-    pub(super) fn runtime(&self) -> Option<&Handle> {
-        self.runtime.get()
-    }
-
     pub(super) fn expect(&self, token: u128) -> Expectation<'_> {
         lock(&self.expected).insert(token, CancellationToken::new());
         Expectation { links: self, token }
@@ -103,7 +95,7 @@ impl Links {
     /// Serves a connection that has begun with [`LINK_BYTE`].
     pub(crate) fn accept(self: &Arc<Self>, incoming: Incoming, inbox: Inbox) {
         let links = self.clone();
-        if let Some(runtime) = self.runtime()
+        if let Some(runtime) = self.runtime.get()
             && let Ok(permit) = self.handshakes.clone().try_acquire_owned()
         {
             // It ends with its call, or with the raft thread.
@@ -203,11 +195,8 @@ impl LinkSender {
         poll_fn(|context| {
             let mut connection = lock(&self.0);
             if let Some(stream) = stream.take() {
-                *connection = Some(Connection {
-                    stream,
-                    unsent: BytesMut::new(),
-                    waker: context.waker().clone(),
-                });
+                let waker = context.waker().clone();
+                *connection = Some(Connection { stream, unsent: BytesMut::new(), waker });
             }
             let Some(connection) = &mut *connection else {
                 return Poll::Ready(ErrorKind::NotConnected.into());

@@ -15,6 +15,7 @@ pub(crate) mod inbox;
 pub(crate) mod joining;
 pub(crate) mod link;
 pub(crate) mod opening;
+pub(crate) mod outbox;
 mod peer;
 pub(crate) mod peers;
 mod pubsub;

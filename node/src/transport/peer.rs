@@ -45,5 +45,4 @@ pub(crate) struct PeerContext {
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) groups: Groups,
     pub(crate) links: Arc<Links>,
-    pub(crate) stop: CancellationToken,
 }

@@ -23,7 +23,7 @@ use super::connecting::PeerAddress;
 use super::dialer::PeerConnection;
 use super::forward;
 use super::handshake::Credentials;
-use super::link::{LinkSender, Links};
+use super::link::Links;
 use super::peer::{Peer, PeerContext, Round};
 use super::{pubsub, raft};
 use crate::pubsub::Broker;
@@ -41,14 +41,14 @@ pub(crate) struct Peers {
     /// The most bytes of raft messages that may wait for one peer. A larger round counts as half of that, so that it can be
     /// queued beside small ones.
     outbox_bytes_max: usize,
-    cluster_view: Arc<ClusterView>,
-    groups: Groups,
+    pub(crate) cluster_view: Arc<ClusterView>,
+    pub(crate) groups: Groups,
     known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     runtime: Handle,
     /// Requests are forwarded from the event loops of their clients, without a change of thread.
     loops: Handle,
     tasks: TaskTracker,
-    stop: CancellationToken,
+    pub(super) stop: CancellationToken,
 }
 
 impl Peers {
@@ -92,18 +92,9 @@ impl Peers {
             let stop = self.stop.child_token();
             let address = PeerAddress::new(address, self.credentials.dialer.clone());
             let room = Arc::new(Semaphore::new(self.outbox_bytes_max));
-            let link = LinkSender::default();
-            let peer = Peer {
-                node,
-                address,
-                link,
-                outbox,
-                room,
-                forward,
-                is_forwarding: false.into(),
-                stop: stop.clone(),
-            };
-            let peer = Arc::new(peer);
+            let (link, is_forwarding) = Default::default();
+            let peer =
+                Arc::new(Peer { node, address, link, outbox, room, forward, is_forwarding, stop });
             known.insert(node, peer.clone());
             let context = PeerContext {
                 peer,
@@ -111,7 +102,6 @@ impl Peers {
                 cluster_view: self.cluster_view.clone(),
                 groups: self.groups.clone(),
                 links: self.links.clone(),
-                stop,
             };
             self.tasks.spawn_on(raft::send_loop(context.clone(), messages), &self.runtime);
             self.tasks
@@ -136,6 +126,11 @@ impl Peers {
         });
         let members = state.members.iter().filter(|(node, _)| stays(node));
         self.update_addresses(members.map(|(node, member)| (*node, member.peer_address.clone())));
+    }
+
+    /// Runs `task` on the general runtime until the node stops. Any thread may call this.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(task), &self.runtime);
     }
 
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Peer>> {
@@ -178,13 +173,8 @@ impl Peers {
 
 impl Forward for Peers {
     fn forward(&self, node: NodeId, request: Forwarded) -> Result<(), Forwarded> {
-        match self.get(node) {
-            Some(peer) => peer.forward.try_send(request).map_err(|error| match error {
-                mpsc::error::TrySendError::Full(request)
-                | mpsc::error::TrySendError::Closed(request) => request,
-            }),
-            None => Err(request),
-        }
+        let Some(peer) = self.get(node) else { return Err(request) };
+        peer.forward.try_send(request).map_err(mpsc::error::TrySendError::into_inner)
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) async fn send_loop(context: PeerContext, broker: Arc<Broker>) {
             sleep(RECONNECT_DELAY).await;
         }
     };
-    context.stop.run_until_cancelled(work).await;
+    context.peer.stop.run_until_cancelled(work).await;
 }
 
 /// Sends until the connection fails. One with TLS replaces a plain one between two batches.

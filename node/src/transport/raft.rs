@@ -7,6 +7,7 @@ use flin_proto::peer::{LeaderReport, RaftBatch};
 use flin_storage::feature_level::FeatureLevel;
 use futures::StreamExt;
 use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -33,7 +34,7 @@ const LINK_PAUSE_MAX: Duration = Duration::from_secs(30);
 pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<Round>) {
     let mut reports = context.cluster_view.reports();
     let mut logged_error = None;
-    while !context.stop.is_cancelled() {
+    while !context.peer.stop.is_cancelled() {
         let address = context.peer.address.host_port();
         match context.peer.address.connect().await {
             Ok(connection) => {
@@ -46,12 +47,8 @@ pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<R
                     // Raft sends again what is lost with the plain stream.
                     secure = upgrade => stream(&context, secure, &mut outbox, &mut reports).await,
                 };
-                match end {
-                    Some(status) => {
-                        info!(peer = %context.peer.node, reason = %status.message(), "lost the connection to peer")
-                    }
-                    None => return,
-                }
+                let Some(status) = end else { return };
+                info!(peer = %context.peer.node, reason = %status.message(), "lost the connection to peer");
             }
             Err(error) if logged_error != Some(error.to_string()) => {
                 info!(peer = %context.peer.node, %address, %error, "cannot reach peer");
@@ -60,20 +57,8 @@ pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<R
             Err(error) => debug!(peer = %context.peer.node, %address, %error, "cannot reach peer"),
         }
         context.groups.tell(Input::Unreachable(context.peer.node));
-        drain_for(&context, &mut outbox, RECONNECT_DELAY).await;
-    }
-}
-
-/// Drops messages for a peer that cannot be reached.
-async fn drain_for(context: &PeerContext, outbox: &mut mpsc::Receiver<Round>, delay: Duration) {
-    let end = tokio::time::sleep(delay);
-    tokio::pin!(end);
-    loop {
-        tokio::select! {
-            () = &mut end => return,
-            () = context.stop.cancelled() => return,
-            Some(_) = outbox.recv() => {}
-        }
+        let drop_messages = async { while outbox.recv().await.is_some() {} };
+        context.peer.stop.run_until_cancelled(timeout(RECONNECT_DELAY, drop_messages)).await;
     }
 }
 
@@ -87,7 +72,8 @@ async fn stream(
     let (batches, stream) = mpsc::channel(BATCHES_MAX);
     let token = rand::random::<u128>();
     let link = keep_link(context.clone(), connection.destination.clone(), token);
-    let _link = context.links.runtime().map(|runtime| AbortOnDropHandle::new(runtime.spawn(link)));
+    let raft_runtime = context.links.runtime.get();
+    let _link = raft_runtime.map(|runtime| AbortOnDropHandle::new(runtime.spawn(link)));
     let mut client = connection.client();
     let opened = CancellationToken::new();
     let taken = opened.clone();
@@ -106,7 +92,7 @@ async fn stream(
         // The first report precedes all messages: it says how long a lease their answers allow.
         tokio::select! {
             biased;
-            () = context.stop.cancelled() => return None,
+            () = context.peer.stop.cancelled() => return None,
             end = &mut call => return Some(ended(end.err())),
             Ok(()) = reports.changed() => report = Some(reports.borrow_and_update().clone()),
             _ = outbox.recv_many(&mut rounds, ROUNDS_PER_BATCH) => {}

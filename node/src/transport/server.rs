@@ -1,13 +1,11 @@
 //! The gRPC service for other nodes.
 
-use std::pin::Pin;
 use std::sync::Arc;
 
 use flin_dispatch::Services;
 use flin_dispatch::part::serve_part;
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::clock::Clock as _;
-use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_groups::{Groups, Input, routing::forward};
 use flin_proto::peer::peer_server::Peer;
@@ -20,22 +18,20 @@ use flin_proto::peer::{
 };
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
-use futures::stream::FuturesUnordered;
-use futures::{Stream, StreamExt};
+use futures::StreamExt;
+use futures::stream::{BoxStream, FuturesUnordered};
 use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, WatchStream};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::handshake::Credentials;
 use super::inbox::Inbox;
 use super::joining;
-use super::link::{self, Links};
+use super::link;
+use super::peers::Peers;
 use super::snapshot::{self, SnapshotReceiver};
+use crate::answer::Answer;
 use crate::cluster::UpgradeCoordinator;
-use crate::pubsub::Broker;
 use crate::recovery::RecoveryCoordinator;
 use crate::resp::{self, Stats};
 
@@ -48,27 +44,20 @@ const RESULTS_BYTES: usize = 1 << 20;
 /// Answers that may wait for the connection.
 const ANSWERS_MAX: usize = 8;
 
-/// The service behind the peer port.
+/// The service behind the peer port. Its streams end when the node stops, since a graceful shutdown would wait for them.
 pub(crate) struct PeerService {
-    pub(crate) credentials: Arc<Credentials>,
-    pub(crate) groups: Groups,
+    pub(crate) peers: Arc<Peers>,
     pub(crate) services: Arc<Services>,
     pub(crate) inbox: Inbox,
-    pub(crate) links: Arc<Links>,
-    pub(crate) cluster_view: Arc<ClusterView>,
-    pub(crate) broker: Arc<Broker>,
     pub(crate) stats: Arc<Stats>,
     pub(crate) router: Router,
     pub(crate) snapshots: Arc<SnapshotReceiver>,
     pub(crate) clock: Arc<AgreedClock>,
     pub(crate) recovery: Arc<RecoveryCoordinator>,
     pub(crate) upgrade: Arc<UpgradeCoordinator>,
-    /// Ends the streams, for which a graceful shutdown would wait.
-    pub(crate) stop: CancellationToken,
-    pub(crate) tasks: TaskTracker,
 }
 
-type RpcStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type RpcStream<T> = BoxStream<'static, Result<T, Status>>;
 
 #[tonic::async_trait]
 impl Peer for PeerService {
@@ -76,62 +65,52 @@ impl Peer for PeerService {
     type InstallSnapshotStream = snapshot::ResponseStream;
     type WatchClusterStream = RpcStream<WireState>;
 
-    async fn raft(
-        &self,
-        request: Request<Streaming<RaftBatch>>,
-    ) -> Result<Response<RaftEnd>, Status> {
-        let from = self.credentials.check(request.metadata())?;
+    async fn raft(&self, request: Request<Streaming<RaftBatch>>) -> Answer<RaftEnd> {
+        let from = self.peers.credentials.check(request.metadata())?;
         let token =
             request.metadata().get(link::TOKEN).and_then(|token| token.to_str().ok()?.parse().ok());
         let (mut stream, mut expected_link) = (request.into_inner(), None);
         loop {
             tokio::select! {
-                () = self.stop.cancelled() => return Err(Status::unavailable("the node is stopping")),
+                () = self.peers.stop.cancelled() => return Err(Status::unavailable("the node is stopping")),
                 batch = stream.message() => match batch? {
                     Some(batch) => self.take(from, batch),
                     None => return Ok(Response::new(RaftEnd {})),
                 }
             }
             // Only after the first report, which has to precede all messages.
-            expected_link = expected_link.or_else(|| token.map(|token| self.links.expect(token)));
+            expected_link =
+                expected_link.or_else(|| token.map(|token| self.peers.links.expect(token)));
         }
     }
 
     async fn forward(
         &self,
         request: Request<Streaming<ForwardBatch>>,
-    ) -> Result<Response<Self::ForwardStream>, Status> {
-        self.credentials.check(request.metadata())?;
+    ) -> Answer<Self::ForwardStream> {
+        self.peers.credentials.check(request.metadata())?;
         let (answers, stream) = mpsc::channel(ANSWERS_MAX);
-        let leader = Leader { groups: self.groups.clone(), services: self.services.clone() };
-        let work = serve_forwarded(leader, request.into_inner(), answers);
-        let stop = self.stop.clone();
+        let (groups, services) = (self.peers.groups.clone(), self.services.clone());
         // The task ends with either stream: the peer ends one of them, a stop of this node the other.
-        self.tasks.spawn(async move { stop.run_until_cancelled_owned(work).await });
+        self.peers.spawn(serve_forwarded(groups, services, request.into_inner(), answers));
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
-    async fn publish(
-        &self,
-        request: Request<BrokerBatch>,
-    ) -> Result<Response<BrokerResponses>, Status> {
-        let from = self.credentials.check(request.metadata())?;
-        Ok(Response::new(self.broker.receive(from, request.get_ref())))
+    async fn publish(&self, request: Request<BrokerBatch>) -> Answer<BrokerResponses> {
+        let from = self.peers.credentials.check(request.metadata())?;
+        Ok(Response::new(self.peers.broker.receive(from, request.get_ref())))
     }
 
-    async fn diagnose(
-        &self,
-        request: Request<DiagnoseRequest>,
-    ) -> Result<Response<Diagnostics>, Status> {
-        self.credentials.check(request.metadata())?;
+    async fn diagnose(&self, request: Request<DiagnoseRequest>) -> Answer<Diagnostics> {
+        self.peers.credentials.check(request.metadata())?;
         Ok(Response::new(resp::diagnose(&self.stats, request.get_ref(), self.clock.monotonic_ms())))
     }
 
     async fn install_snapshot(
         &self,
         request: Request<Streaming<SnapshotFrame>>,
-    ) -> Result<Response<Self::InstallSnapshotStream>, Status> {
-        let from = self.credentials.check(request.metadata())?;
+    ) -> Answer<Self::InstallSnapshotStream> {
+        let from = self.peers.credentials.check(request.metadata())?;
         let answers = self.snapshots.receive(from, request.into_inner()).await?;
         Ok(Response::new(answers))
     }
@@ -139,39 +118,36 @@ impl Peer for PeerService {
     async fn watch_cluster(
         &self,
         request: Request<WatchClusterRequest>,
-    ) -> Result<Response<Self::WatchClusterStream>, Status> {
-        self.credentials.check(request.metadata())?;
-        let states = WatchStream::new(self.cluster_view.cluster())
+    ) -> Answer<Self::WatchClusterStream> {
+        self.peers.credentials.check(request.metadata())?;
+        let states = WatchStream::new(self.peers.cluster_view.cluster())
             .filter_map(async |state| state.map(|state| Ok(joining::wire_state(&state))));
-        let stopped = self.stop.clone().cancelled_owned();
+        let stopped = self.peers.stop.clone().cancelled_owned();
         Ok(Response::new(Box::pin(states.take_until(stopped))))
     }
 
-    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        self.credentials.check_unjoined(request.metadata())?;
+    async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
+        self.peers.credentials.check_unjoined(request.metadata())?;
         let request = request.into_inner();
-        let now_ms = self.clock.monotonic_ms();
+        let (cluster_view, now_ms) = (&self.peers.cluster_view, self.clock.monotonic_ms());
         let answer = match (request.probe, request.checks_quorum) {
-            (true, true) => joining::probe_quorum(&self.cluster_view, now_ms),
-            (true, false) => joining::probe(&self.cluster_view),
-            (false, _) => joining::admit(&self.router, &self.cluster_view, request, now_ms).await?,
+            (true, true) => joining::probe_quorum(cluster_view, now_ms),
+            (true, false) => joining::probe(cluster_view),
+            (false, _) => joining::admit(&self.router, cluster_view, request, now_ms).await?,
         };
         Ok(Response::new(answer))
     }
 
-    async fn survey(
-        &self,
-        request: Request<SurveyRequest>,
-    ) -> Result<Response<SurveyResponse>, Status> {
-        self.credentials.check(request.metadata())?;
+    async fn survey(&self, request: Request<SurveyRequest>) -> Answer<SurveyResponse> {
+        self.peers.credentials.check(request.metadata())?;
         Ok(Response::new(self.recovery.survey().await?))
     }
 
     async fn go_on_alone(
         &self,
         request: Request<ForceRecoverRequest>,
-    ) -> Result<Response<ForceRecoverResponse>, Status> {
-        self.credentials.check(request.metadata())?;
+    ) -> Answer<ForceRecoverResponse> {
+        self.peers.credentials.check(request.metadata())?;
         self.recovery.take_order(&request.get_ref().order).await?;
         Ok(Response::new(ForceRecoverResponse {}))
     }
@@ -179,8 +155,8 @@ impl Peer for PeerService {
     async fn prepare_feature_level(
         &self,
         request: Request<PrepareFeatureLevelRequest>,
-    ) -> Result<Response<PrepareFeatureLevelResponse>, Status> {
-        self.credentials.check(request.metadata())?;
+    ) -> Answer<PrepareFeatureLevelResponse> {
+        self.peers.credentials.check(request.metadata())?;
         self.upgrade.prepare(FeatureLevel(request.get_ref().level)).await?;
         Ok(Response::new(PrepareFeatureLevelResponse {}))
     }
@@ -192,24 +168,24 @@ impl PeerService {
             && report.node_id == from.0
         {
             self.clock.observe(from, report.clock_ms);
-            self.cluster_view.apply_report(report, self.clock.monotonic_ms());
-            self.groups.tell(Input::Leaving { node: from, leaving: report.leaving });
+            self.peers.cluster_view.apply_report(report, self.clock.monotonic_ms());
+            self.peers.groups.tell(Input::Leaving { node: from, leaving: report.leaving });
         }
         self.inbox.take(batch.messages);
     }
 }
 
-/// What forwarded requests use of this node.
-struct Leader {
+async fn serve_forwarded(
     groups: Groups,
     services: Arc<Services>,
-}
-
-async fn serve_forwarded(
-    leader: Leader,
     mut requests: Streaming<ForwardBatch>,
     answers: mpsc::Sender<Result<ForwardResults, Status>>,
 ) {
+    let serve = async |ForwardRequest { id, group, request }| {
+        // Boxed, so that the futures of plain operations stay small.
+        let run_part = |message| Box::pin(serve_part(&services, message));
+        ForwardResult { id, result: Some(forward::serve(&groups, group, request, run_part).await) }
+    };
     let mut working = FuturesUnordered::new();
     let (mut results, mut bytes) = (Vec::new(), 0);
     loop {
@@ -225,16 +201,9 @@ async fn serve_forwarded(
                 bytes = 0;
             }
             batch = requests.message(), if working.len() < FORWARDED_MAX => match batch {
-                Ok(Some(batch)) => working.extend(batch.requests.into_iter().map(|r| serve(&leader, r))),
+                Ok(Some(batch)) => working.extend(batch.requests.into_iter().map(serve)),
                 Ok(None) | Err(_) => return,
             },
         }
     }
-}
-
-async fn serve(leader: &Leader, request: ForwardRequest) -> ForwardResult {
-    // Boxed, so that the futures of plain operations stay small.
-    let run_part = |message| Box::pin(serve_part(&leader.services, message));
-    let outcome = forward::serve(&leader.groups, request.group, request.request, run_part).await;
-    ForwardResult { id: request.id, result: Some(outcome) }
 }

@@ -17,12 +17,12 @@ use flin_proto::keys::{
     DeleteResponse, GetRequest, GetResponse, IncrementRequest, IncrementResponse, ScanRequest,
     ScanResponse, SetRequest, SetResponse, TransactionRequest, TransactionResponse,
 };
-use prost::Message;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use super::caller::{Caller, authorized};
-use super::memory_limit::{reservation_of, reserve};
+use super::memory_limit::{reservation_of, reserve, respond};
+use crate::answer::Answer;
 
 /// The most writes of a batch, the keys of its deletions counted one by one, and the most keys of a
 /// deletion.
@@ -48,48 +48,37 @@ impl KeysService {
         KeysService { services, scans: Semaphore::new(SCANS_MAX) }
     }
 
-    fn keyspace(&self) -> Result<Keyspace<'_>, Status> {
-        keyspace(&self.services)
-    }
-
     async fn write(&self, write: Write) -> Result<Reply, Status> {
-        Ok(self.keyspace()?.write(write).await?)
+        Ok(keyspace(&self.services)?.write(write).await?)
     }
 }
 
 #[tonic::async_trait]
 impl Keys for KeysService {
-    async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
+    async fn get(&self, request: Request<GetRequest>) -> Answer<GetResponse> {
         let reservation = reservation_of(&request);
         let GetRequest { key, consistency } = authorized(request, "get", |it| &it.key)?;
-        let keyspace = Keyspace { route: convert::route(consistency)?, ..self.keyspace()? };
+        let route = convert::route(consistency)?;
+        let keyspace = Keyspace { route, ..keyspace(&self.services)? };
         let reply = keyspace.read(Read::GetWithTtl { key }).await?;
-        let found = convert::found(reply)?;
-        reserve(reservation.as_deref(), found.encoded_len())?;
-        Ok(Response::new(found))
+        respond(reservation.as_deref(), convert::found(reply)?)
     }
 
-    async fn set(&self, request: Request<SetRequest>) -> Result<Response<SetResponse>, Status> {
+    async fn set(&self, request: Request<SetRequest>) -> Answer<SetResponse> {
         let request = authorized(request, "set", |it| &it.key)?;
         let reply = self.write(convert::set(request)?).await?;
         Ok(Response::new(SetResponse { applied: convert::applied(&reply)? }))
     }
 
-    async fn delete(
-        &self,
-        request: Request<DeleteRequest>,
-    ) -> Result<Response<DeleteResponse>, Status> {
+    async fn delete(&self, request: Request<DeleteRequest>) -> Answer<DeleteResponse> {
         let mut caller = Caller::of(&request)?;
         request.get_ref().keys.iter().try_for_each(|key| caller.check("del", key))?;
         let deletions = batch::deletions(request.into_inner().keys)?;
-        let deleted = batch::deleted(self.keyspace()?.write_all(deletions).await?)?;
+        let deleted = batch::deleted(keyspace(&self.services)?.write_all(deletions).await?)?;
         Ok(Response::new(DeleteResponse { deleted }))
     }
 
-    async fn increment(
-        &self,
-        request: Request<IncrementRequest>,
-    ) -> Result<Response<IncrementResponse>, Status> {
+    async fn increment(&self, request: Request<IncrementRequest>) -> Answer<IncrementResponse> {
         let IncrementRequest { key, by } = authorized(request, "incrby", |it| &it.key)?;
         let reply = self.write(Write::Increment { key, by }).await?;
         Ok(Response::new(IncrementResponse { value: convert::integer(&reply)? }))
@@ -98,7 +87,7 @@ impl Keys for KeysService {
     async fn compare_and_set(
         &self,
         request: Request<CompareAndSetRequest>,
-    ) -> Result<Response<CompareAndSetResponse>, Status> {
+    ) -> Answer<CompareAndSetResponse> {
         let reservation = reservation_of(&request);
         let mut caller = Caller::of(&request)?;
         let CompareAndSetRequest { key, expected, value } = request.into_inner();
@@ -117,20 +106,17 @@ impl Keys for KeysService {
         Ok(Response::new(CompareAndSetResponse { applied, current }))
     }
 
-    async fn batch(
-        &self,
-        request: Request<BatchRequest>,
-    ) -> Result<Response<BatchResponse>, Status> {
+    async fn batch(&self, request: Request<BatchRequest>) -> Answer<BatchResponse> {
         batch::authorize(Caller::of(&request)?, &request.get_ref().writes)?;
         let writes = request.into_inner().writes;
-        let replies = self.keyspace()?.write_all(batch::operations(&writes)?).await?;
+        let replies = keyspace(&self.services)?.write_all(batch::operations(&writes)?).await?;
         Ok(Response::new(BatchResponse { results: batch::results(&writes, replies)? }))
     }
 
     async fn transaction(
         &self,
         request: Request<TransactionRequest>,
-    ) -> Result<Response<TransactionResponse>, Status> {
+    ) -> Answer<TransactionResponse> {
         let mut caller = Caller::of(&request)?;
         request.get_ref().conditions.iter().try_for_each(|it| caller.check("get", &it.key))?;
         batch::authorize(caller, &request.get_ref().writes)?;
@@ -138,25 +124,22 @@ impl Keys for KeysService {
         let TransactionRequest { conditions, writes } = request.into_inner();
         let (conditions, operations) =
             (batch::conditions(conditions)?, batch::operations(&writes)?);
-        let replies = self.keyspace()?.write_if(conditions, operations).await?;
+        let replies = keyspace(&self.services)?.write_if(conditions, operations).await?;
         let results = replies.map(|replies| batch::results(&writes, replies)).transpose()?;
-        Ok(Response::new(TransactionResponse {
-            applied: results.is_some(),
-            results: results.unwrap_or_default(),
-        }))
+        let (applied, results) = (results.is_some(), results.unwrap_or_default());
+        Ok(Response::new(TransactionResponse { applied, results }))
     }
 
-    async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
+    async fn scan(&self, request: Request<ScanRequest>) -> Answer<ScanResponse> {
         let reservation = reservation_of(&request);
         let mut caller = Caller::of(&request)?;
         caller.check_request(&["scan".into()])?;
         let range = scan::Range::of(request.into_inner())?;
-        let keyspace = self.keyspace()?;
+        let keyspace = keyspace(&self.services)?;
         let _place = self.scans.try_acquire().map_err(|_| {
             Status::resource_exhausted(format!("{SCANS_MAX} scans are under way here, try later"))
         })?;
         let page = scan::readable_page(&keyspace, range, &caller.0).await?;
-        reserve(reservation.as_deref(), page.encoded_len())?;
-        Ok(Response::new(page))
+        respond(reservation.as_deref(), page)
     }
 }

@@ -96,8 +96,7 @@ async fn page(keyspace: &Keyspace<'_>, range: &Range) -> Result<ScanResponse, St
         let to = page.horizon.clone().or_else(|| range.to.clone());
         let read = range.read(to);
         let mut replies = futures::stream::iter(few.to_vec())
-            .map(|partition| (partition, read.clone()))
-            .map(|(partition, read)| keyspace.read_partition(partition, read))
+            .map(|partition| keyspace.read_partition(partition, read.clone()))
             .buffer_unordered(PARTITIONS_AT_ONCE);
         while let Some(reply) = replies.try_next().await? {
             match reply {

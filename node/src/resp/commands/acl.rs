@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_acl::{CATEGORIES, CommandInfo, Selector, User, shown};
 use flin_commands::Mode;
 use flin_commands::arguments::integer;
-use flin_commands::errors::{self, NOAUTH, SYNTAX, constant};
+use flin_commands::errors::{self, SYNTAX, constant};
 use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
@@ -21,12 +21,8 @@ const PASSWORD_BITS_MAX: i64 = 4_096;
 const LOG_ENTRIES: usize = 10;
 
 /// Answers a subcommand that changes no user; `arguments` follow its name.
-pub(super) fn answer(
-    auth: &Auth,
-    login: Option<&Login>,
-    name: &str,
-    arguments: &[Bytes],
-) -> Result<Value, Value> {
+pub(super) fn answer(login: &Login, name: &str, arguments: &[Bytes]) -> Result<Value, Value> {
+    let auth = &*login.auth;
     Ok(match (name, arguments) {
         ("cat", []) => strings(CATEGORIES),
         ("cat", [category]) => commands_of(category)?,
@@ -40,17 +36,15 @@ pub(super) fn answer(
         ("load", _) => {
             constant("ERR There is no ACL file: the cluster stores what ACL SETUSER sets")
         }
-        ("log", []) => log(auth, login.ok_or(NOAUTH)?, LOG_ENTRIES),
+        ("log", []) => log(login, LOG_ENTRIES),
         ("log", [reset]) if reset.eq_ignore_ascii_case(b"reset") => {
             auth.refusals.clear();
             Value::OK
         }
-        ("log", [count]) => {
-            log(auth, login.ok_or(NOAUTH)?, integer(count)?.try_into().unwrap_or(0))
-        }
+        ("log", [count]) => log(login, integer(count)?.try_into().unwrap_or(0)),
         ("save", _) => Value::OK,
         ("users", _) => strings(auth.list().iter().map(|account| account.name.clone())),
-        ("whoami", _) => Value::bulk(login.ok_or(NOAUTH)?.name().to_owned()),
+        ("whoami", _) => Value::bulk(login.name().to_owned()),
         _ => SYNTAX,
     })
 }
@@ -140,21 +134,19 @@ fn describe(user: &User) -> Value {
         .map(|(name, rules)| (name, Value::bulk(rules.join(" "))))
     };
     let (root, selectors) = user.selectors();
+    let selectors = selectors.iter().map(|it| Value::map(rights(it))).collect();
     let mut fields = vec![
         ("flags", Value::Set(user.flags().into_iter().map(Value::text).collect())),
         ("passwords", strings(user.passwords().iter().map(ToString::to_string))),
     ];
     fields.extend(rights(root));
-    fields.push((
-        "selectors",
-        Value::Array(selectors.iter().map(|it| Value::map(rights(it))).collect()),
-    ));
+    fields.push(("selectors", Value::Array(selectors)));
     Value::map(fields)
 }
 
-fn log(auth: &Auth, login: &Login, count: usize) -> Value {
+fn log(login: &Login, count: usize) -> Value {
     let now_ms = jiff::Timestamp::now().as_millisecond();
-    let entries = auth.refusals.latest(login.user(), count);
+    let entries = login.auth.refusals.latest(login.user(), count);
     Value::Array(entries.into_iter().map(|it| log_entry(it, now_ms)).collect())
 }
 

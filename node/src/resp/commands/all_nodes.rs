@@ -39,10 +39,10 @@ pub(super) fn reply(port: Arc<Port>, client_id: u64, rest: &[Bytes]) -> LaterRep
         let is_local = port.options.mode == Mode::Redirect && request.subcommand != "idletime";
         if !is_local && !has_found_its_client(&request, &replies) {
             for (node, reply) in port.options.broker.ask_ports(request.clone()).await {
-                missing.extend(
-                    reply.is_none().then(|| name_of(&port.services.router().topology(), node)),
-                );
-                replies.extend(reply);
+                match reply {
+                    Some(reply) => replies.push(reply),
+                    None => missing.push(name_of(&port.services.router().topology(), node)),
+                }
             }
         }
         merge(&request, replies, &missing)
@@ -108,12 +108,8 @@ fn merge(request: &PortRequest, replies: Vec<PortReply>, missing: &[String]) -> 
         ("slow-function", _) => {
             let oldest = replies.into_iter().max_by_key(|reply| reply.number).unwrap_or_default();
             let duration_ms = Value::Integer(oldest.number.cast_signed());
-            Value::Array(
-                [duration_ms]
-                    .into_iter()
-                    .chain(oldest.words.into_iter().map(Value::Bulk))
-                    .collect(),
-            )
+            let words = oldest.words.into_iter().map(Value::Bulk);
+            Value::Array([duration_ms].into_iter().chain(words).collect())
         }
         _ if !missing.is_empty() => Value::error(format!(
             "ERR no answer from node {}; the other nodes have executed the command",

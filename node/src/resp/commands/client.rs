@@ -9,54 +9,51 @@ use flin_commands::arguments::integer;
 use flin_commands::errors::{self, SYNTAX};
 use flin_resp::Value;
 
+use super::tracking;
 use crate::resp::Port;
 use crate::resp::clients::{Blocking, ConnectionInfo};
 use crate::resp::pause::Pause;
 use crate::resp::session::{ReplyMode, Session, label};
 
-/// Answers `CLIENT name`; `arguments` begin with the subcommand's name, their number is right.
-pub(super) fn answer(session: &mut Session, name: &str, arguments: &[Bytes]) -> Value {
+/// Answers `CLIENT name arguments`; the number of arguments is right.
+pub(super) fn answer(
+    port: &Port,
+    session: &mut Session,
+    name: &str,
+    arguments: &[Bytes],
+) -> Result<Value, Value> {
     let info = &session.info;
     match name {
-        "id" => Value::Integer(info.id.cast_signed()),
-        "getname" => match info.labels().name.clone() {
-            name if name.is_empty() => Value::Null,
-            name => Value::bulk(name),
-        },
-        "setname" => match label(&arguments[1]) {
-            Ok(name) => {
-                info.labels().name = name;
-                Value::OK
-            }
-            Err(error) => error,
-        },
-        "setinfo" => set_info(info, &arguments[1], &arguments[2]),
-        "info" => Value::Verbatim(format!("{}\n", info.line()).into()),
-        "reply" => set_reply_mode(&mut session.reply_mode, &arguments[1]),
-        "no-evict" | "no-touch" => match &arguments[1] {
-            choice if choice.eq_ignore_ascii_case(b"on") => Value::OK,
-            choice if choice.eq_ignore_ascii_case(b"off") => Value::OK,
-            _ => SYNTAX,
-        },
-        _ => SYNTAX,
+        "caching" => return Ok(tracking::caching(session.tracking.as_mut(), &arguments[0])),
+        "getname" => {
+            let name = info.labels().name.clone();
+            return Ok(if name.is_empty() { Value::Null } else { Value::bulk(name) });
+        }
+        "getredir" => return Ok(tracking::redirect(session.tracking.as_ref())),
+        "id" => return Ok(Value::Integer(info.id.cast_signed())),
+        "info" => return Ok(Value::Verbatim(format!("{}\n", info.line()).into())),
+        "trackinginfo" => return Ok(tracking::describe(port, session.tracking.as_ref())),
+        "no-evict" | "no-touch" if arguments[0].eq_ignore_ascii_case(b"on") => {}
+        "no-evict" | "no-touch" if arguments[0].eq_ignore_ascii_case(b"off") => {}
+        "reply" => session.reply_mode = reply_mode(session.reply_mode, &arguments[0])?,
+        "setinfo" => set_info(info, &arguments[0], label(&arguments[1])?)?,
+        "setname" => info.labels().name = label(&arguments[0])?,
+        "tracking" => tracking::switch(port, session, arguments)?,
+        _ => return Err(SYNTAX),
     }
+    Ok(Value::OK)
 }
 
-fn set_info(info: &ConnectionInfo, name: &Bytes, value: &Bytes) -> Value {
-    let value = match label(value) {
-        Ok(value) => value,
-        Err(error) => return error,
-    };
-    let mut labels = info.labels();
-    match name {
-        name if name.eq_ignore_ascii_case(b"lib-name") => labels.library = value,
-        name if name.eq_ignore_ascii_case(b"lib-ver") => labels.library_version = value,
-        name => {
-            let shown = String::from_utf8_lossy(name).into_owned();
-            return Value::error(format!("ERR Unrecognized option '{shown}'"));
+fn set_info(info: &ConnectionInfo, name: &Bytes, value: String) -> Result<(), Value> {
+    match name.to_ascii_lowercase().as_slice() {
+        b"lib-name" => info.labels().library = value,
+        b"lib-ver" => info.labels().library_version = value,
+        _ => {
+            let shown = String::from_utf8_lossy(name);
+            return Err(Value::error(format!("ERR Unrecognized option '{shown}'")));
         }
     }
-    Value::OK
+    Ok(())
 }
 
 /// `[TYPE type | ID client-id ...]`
@@ -137,14 +134,13 @@ fn retain_type(chosen: &mut Vec<Arc<ConnectionInfo>>, name: &[u8]) -> Result<(),
     Ok(())
 }
 
-fn set_reply_mode(mode: &mut ReplyMode, name: &[u8]) -> Value {
-    *mode = match (name.to_ascii_lowercase().as_slice(), *mode) {
-        (b"on", _) => ReplyMode::On,
-        (b"off", _) | (b"skip", ReplyMode::Off) => ReplyMode::Off,
-        (b"skip", _) => ReplyMode::SkipThisAndNext,
-        _ => return SYNTAX,
-    };
-    Value::OK
+fn reply_mode(current: ReplyMode, name: &[u8]) -> Result<ReplyMode, Value> {
+    match (name.to_ascii_lowercase().as_slice(), current) {
+        (b"on", _) => Ok(ReplyMode::On),
+        (b"off", _) | (b"skip", ReplyMode::Off) => Ok(ReplyMode::Off),
+        (b"skip", _) => Ok(ReplyMode::SkipThisAndNext),
+        _ => Err(SYNTAX),
+    }
 }
 
 pub(super) fn unblock(port: &Port, id: &Bytes, reason: &[Bytes]) -> Result<bool, Value> {

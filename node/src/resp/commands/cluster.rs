@@ -8,7 +8,6 @@
 //! since a line calls a node either a master or a replica, and here every node is both.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 
 use bytes::Bytes;
 use flin_commands::Mode;
@@ -19,6 +18,7 @@ use flin_meta::{ClusterState, Member};
 use flin_resp::Value;
 use flin_storage::ids::{NodeId, PartitionId};
 
+use super::server;
 use crate::resp::session::Session;
 
 /// Answers `CLUSTER name`; `arguments` begin with the subcommand's name, their number is right.
@@ -35,15 +35,11 @@ pub(super) fn answer(
         "countkeysinslot" => {
             return errors::constant("ERR keys are not counted by slot; DBSIZE counts all of them");
         }
-        "getkeysinslot" => {
-            return errors::constant("ERR keys are not listed by slot; use SCAN");
-        }
+        "getkeysinslot" => return errors::constant("ERR keys are not listed by slot; use SCAN"),
         _ => {}
     }
-    let Some(cluster) = &topology.cluster else {
-        return errors::LOADING;
-    };
-    let seats = || match mode == Mode::Redirect || session.stale_reads.is_allowed() {
+    let Some(cluster) = &topology.cluster else { return errors::LOADING };
+    let seats = || match mode == Mode::Redirect || session.stale_reads.is_allowed {
         true => leaders_first(ranges(topology, cluster, true)),
         false => ranges(topology, cluster, false),
     };
@@ -71,9 +67,7 @@ fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> V
     let mut ranges: Vec<Range> = Vec::new();
     for partition in (0..cluster.partitions).map(PartitionId) {
         let (known, group) = (topology.leader_of(partition), cluster.group_of(partition));
-        let Some(node) = known.or_else(|| cluster.preferred_leader(group)) else {
-            continue;
-        };
+        let Some(node) = known.or_else(|| cluster.preferred_leader(group)) else { continue };
         let placed = if with_replicas { cluster.replicas_of(group) } else { &[] };
         let others = placed.iter().map(|placed| placed.node).filter(|other| *other != node);
         let replicas: Vec<NodeId> = others.collect::<BTreeSet<_>>().into_iter().collect();
@@ -120,7 +114,7 @@ fn ranges_by_node(topology: &Topology, cluster: &ClusterState) -> BTreeMap<NodeI
 
 fn slots(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
     let node = |node: &NodeId| {
-        let (host, port) = client_address(cluster.members.get(node)?);
+        let (host, port) = split_address(&cluster.members.get(node)?.client_address);
         Some(Value::Array(vec![
             Value::bulk(host),
             Value::Integer(port),
@@ -155,7 +149,7 @@ fn shards(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
 }
 
 fn shard_node(node: NodeId, member: &Member, role: &'static str) -> Value {
-    let (host, port) = client_address(member);
+    let (host, port) = split_address(&member.client_address);
     let fields = [
         ("id", Value::bulk(id(node))),
         ("port", Value::Integer(port)),
@@ -173,18 +167,13 @@ fn nodes(topology: &Topology, cluster: &ClusterState) -> Value {
     let by_node = ranges_by_node(topology, cluster);
     let mut lines = String::new();
     for (node, member) in &cluster.members {
-        let (host, port) = client_address(member);
+        let (host, port) = split_address(&member.client_address);
         let (_, peer_port) = split_address(&member.peer_address);
         let flags = if *node == topology.node { "myself,master" } else { "master" };
-        let id = id(*node);
-        write!(
-            lines,
-            "{id} {host}:{port}@{peer_port} {flags} - 0 0 {} connected",
-            cluster.revision
-        )
-        .expect(WRITES);
+        let (id, epoch) = (id(*node), cluster.revision);
+        lines += &format!("{id} {host}:{port}@{peer_port} {flags} - 0 0 {epoch} connected");
         for range in by_node.get(node).into_iter().flatten() {
-            write!(lines, " {}-{}", range.first, range.last).expect(WRITES);
+            lines += &format!(" {}-{}", range.first, range.last);
         }
         lines.push('\n');
     }
@@ -198,8 +187,7 @@ fn info(topology: &Topology, cluster: &ClusterState) -> Value {
         .sum();
     let all = u32::from(SLOTS);
     let state = if topology.serving.is_ok() && covered == all { "ok" } else { "fail" };
-    let mut text = String::new();
-    for (name, value) in [
+    let fields = [
         ("cluster_enabled", "1".to_owned()),
         ("cluster_state", state.to_owned()),
         ("cluster_slots_assigned", all.to_string()),
@@ -210,21 +198,13 @@ fn info(topology: &Topology, cluster: &ClusterState) -> Value {
         ("cluster_size", ranges_by_node(topology, cluster).len().to_string()),
         ("cluster_current_epoch", cluster.revision.to_string()),
         ("cluster_my_epoch", cluster.revision.to_string()),
-    ] {
-        write!(text, "{name}:{value}\r\n").expect(WRITES);
-    }
-    Value::Verbatim(text.into())
+    ];
+    Value::Verbatim(server::lines(fields).into())
 }
-
-const WRITES: &str = "writing to a string cannot fail";
 
 /// A node's id as Redis Cluster writes one: 40 hexadecimal digits.
 fn id(node: NodeId) -> String {
     format!("{:040x}", node.0)
-}
-
-fn client_address(member: &Member) -> (String, i64) {
-    split_address(&member.client_address)
 }
 
 /// Host and port of `host:port`; the brackets around an IPv6 address are not part of it.

@@ -10,28 +10,41 @@ use crate::pubsub::event_filter;
 use crate::resp::diagnostics::slow_log;
 use crate::resp::{KEEPALIVE_IDLE, RespOptions};
 
-/// Answers `CONFIG name arguments`; `None` if all that remains is to set the [`event_letters`].
-pub(super) fn answer(options: &RespOptions, name: &str, arguments: &[Bytes]) -> Option<Value> {
-    Some(match name {
-        "get" => get(options, arguments),
-        "resetstat" => {
-            errors::constant("ERR CONFIG RESETSTAT is not supported: counters only grow")
+/// Checks `CONFIG name arguments`, for any subcommand but GET. Only `notify-keyspace-events` can
+/// change: its new value is returned, if there is one. Any other setting must have the given value already.
+pub(super) fn check_change<'a>(
+    options: &RespOptions,
+    name: &str,
+    arguments: &'a [Bytes],
+) -> Result<Option<&'a Bytes>, Value> {
+    let unsupported = |what: &str, reason: &str| {
+        Err(Value::error(format!("ERR CONFIG {what} is not supported: {reason}")))
+    };
+    match name {
+        "resetstat" => return unsupported("RESETSTAT", "counters only grow"),
+        "rewrite" => {
+            return unsupported("REWRITE", "the configuration belongs to whoever runs the node");
         }
-        "rewrite" => errors::constant(
-            "ERR CONFIG REWRITE is not supported: the configuration belongs to whoever runs the node",
-        ),
-        _ => match check_unchanged(options, arguments) {
-            Ok(()) if event_letters(arguments).is_some() => return None,
-            Ok(()) => Value::OK,
-            Err(error) => error,
-        },
-    })
-}
+        _ => {}
+    }
 
-/// The value of `notify-keyspace-events` among the names and values of CONFIG SET.
-pub(super) fn event_letters(arguments: &[Bytes]) -> Option<&Bytes> {
-    let is_filter = |name: &Bytes| name.eq_ignore_ascii_case(event_filter::NAME.as_bytes());
-    arguments.as_chunks().0.iter().rfind(|[name, _]| is_filter(name)).map(|[_, letters]| letters)
+    let (pairs, []) = arguments.as_chunks::<2>() else { return Err(errors::SYNTAX) };
+    let (settings, mut event_letters) = (settings(options), None);
+    for pair in pairs {
+        let [name, value] =
+            pair.each_ref().map(|it| String::from_utf8_lossy(it).to_ascii_lowercase());
+        let reason = match settings.iter().find(|(known, _)| *known == name) {
+            _ if name == event_filter::NAME => {
+                event_letters = Some(&pair[1]);
+                continue;
+            }
+            Some((_, current)) if is_same(current, &value) => continue,
+            Some((_, current)) => format!("{}; {name} is '{current}'", remedy(&name)),
+            None => format!("change a setting that CONFIG GET * lists; there is no {name:.128}"),
+        };
+        return unsupported("SET", &reason);
+    }
+    Ok(event_letters)
 }
 
 fn settings(options: &RespOptions) -> Vec<(String, String)> {
@@ -47,37 +60,15 @@ fn settings(options: &RespOptions) -> Vec<(String, String)> {
         ("tcp-keepalive", KEEPALIVE_IDLE.as_secs().to_string()),
         ("timeout", "0".to_owned()),
     ];
-    options
-        .settings
-        .iter()
-        .cloned()
-        .chain(of_port.map(|(name, value)| (name.into(), value)))
-        .collect()
+    [&options.settings[..], &of_port.map(|(name, value)| (name.into(), value))].concat()
 }
 
-fn get(options: &RespOptions, patterns: &[Bytes]) -> Value {
+/// `CONFIG GET pattern ...`
+pub(super) fn get(options: &RespOptions, patterns: &[Bytes]) -> Value {
     let wanted =
         |name: &str| patterns.iter().any(|p| matches(&p.to_ascii_lowercase(), name.as_bytes()));
     let pairs = settings(options).into_iter().filter(|(name, _)| wanted(name));
     Value::Map(pairs.map(|(name, value)| (Value::bulk(name), Value::bulk(value))).collect())
-}
-
-/// Checks that every setting but the filter of events has the given value already.
-fn check_unchanged(options: &RespOptions, arguments: &[Bytes]) -> Result<(), Value> {
-    let (pairs, []) = arguments.as_chunks::<2>() else { return Err(errors::SYNTAX) };
-    let settings = settings(options);
-    for pair in pairs {
-        let [name, value] =
-            pair.each_ref().map(|it| String::from_utf8_lossy(it).to_ascii_lowercase());
-        let reason = match settings.iter().find(|(known, _)| *known == name) {
-            _ if name == event_filter::NAME => continue,
-            Some((_, current)) if is_same(current, &value) => continue,
-            Some((_, current)) => format!("{}; {name} is '{current}'", remedy(&name)),
-            None => format!("change a setting that CONFIG GET * lists; there is no {name:.128}"),
-        };
-        return Err(Value::error(format!("ERR CONFIG SET is not supported: {reason}")));
-    }
-    Ok(())
 }
 
 /// Whether `value`, which may have a unit of Redis, is the `current` one.

@@ -8,20 +8,15 @@ use flin_resp::Value;
 
 use crate::resp::RespOptions;
 use crate::resp::diagnostics::redaction::{redacted_words, sees_recorded_key};
-use crate::resp::diagnostics::slow_log::{Entry, History};
+use crate::resp::diagnostics::slow_log::{Entry, History, SlowLog};
 use crate::resp::stats::{CommandCounts, LATENCY_BOUNDS_US};
 
 /// How many entries are returned unless the request says otherwise.
 const COUNT_DEFAULT: usize = 10;
 
 /// `SLOWLOG name arguments`
-pub(super) fn slow_log(
-    options: &RespOptions,
-    user: &User,
-    name: &str,
-    arguments: &[Bytes],
-) -> Value {
-    let mut entries = options.stats.slow_log.entries();
+pub(super) fn slow_log(log: &SlowLog, user: &User, name: &str, arguments: &[Bytes]) -> Value {
+    let mut entries = log.entries();
     let count = match (name, arguments) {
         ("len", _) => return Value::Integer(entries.len() as i64),
         ("reset", _) => {
@@ -40,8 +35,8 @@ pub(super) fn slow_log(
 
 fn slow_entry(user: &User, (id, entry): (u64, Entry)) -> Value {
     Value::Array(vec![
-        Value::Integer(id.cast_signed()),
-        Value::Integer(entry.unix_seconds.cast_signed()),
+        unsigned(id),
+        unsigned(entry.unix_seconds),
         Value::Integer(entry.duration.as_micros().try_into().unwrap_or(i64::MAX)),
         Value::Array(redacted_words(user, &entry.words).into_iter().map(Value::Bulk).collect()),
         Value::bulk(entry.peer.to_string()),
@@ -58,7 +53,6 @@ pub(super) fn latency(options: &RespOptions, name: &str, arguments: &[Bytes]) ->
     let log = &options.stats.slow_log;
     let mut history = log.history();
     let is_named = arguments.is_empty() || arguments.iter().any(|event| event == EVENT);
-    let integer = |number: u64| Value::Integer(number.cast_signed());
     match (name, history.samples.back().copied().filter(|_| is_named)) {
         ("doctor", None) => Value::Verbatim(
             format!("No request to this node took {} ms or longer.\n", log.threshold_ms()).into(),
@@ -68,10 +62,10 @@ pub(super) fn latency(options: &RespOptions, name: &str, arguments: &[Bytes]) ->
             Value::Verbatim(format!("The last slow request {times}. See SLOWLOG GET.\n").into())
         }
         ("history", Some(_)) => Value::Array(
-            history.samples.iter().map(|it| Value::Array(it.map(integer).into())).collect(),
+            history.samples.iter().map(|it| Value::Array(it.map(unsigned).into())).collect(),
         ),
         ("latest", Some([second, ms])) => {
-            let numbers = [second, ms, history.longest_ms].map(integer);
+            let numbers = [second, ms, history.longest_ms].map(unsigned);
             Value::Array(vec![Value::Array([&[Value::text(EVENT)], &numbers[..]].concat())])
         }
         ("reset", Some(_)) => {
@@ -95,14 +89,13 @@ fn histograms(options: &RespOptions, names: &[Bytes]) -> Value {
 
 /// The calls that took at most each bound; as in Redis, buckets without calls of their own are left out.
 fn histogram(counts: &CommandCounts) -> Value {
-    let integer = |number: u64| Value::Integer(number.cast_signed());
     let (mut buckets, mut calls) = (Vec::new(), 0);
     let bounds_us = LATENCY_BOUNDS_US.into_iter().chain([i64::MAX.cast_unsigned()]);
     for (bound_us, count) in bounds_us.zip(counts.latency.buckets) {
         calls += count;
-        buckets.extend((count > 0).then(|| (integer(bound_us), integer(calls))));
+        buckets.extend((count > 0).then(|| (unsigned(bound_us), unsigned(calls))));
     }
-    Value::map([("calls", integer(counts.calls)), ("histogram_usec", Value::Map(buckets))])
+    Value::map([("calls", unsigned(counts.calls)), ("histogram_usec", Value::Map(buckets))])
 }
 
 /// `FLIN.HOTKEYS [count]`
@@ -122,8 +115,12 @@ pub(super) fn hot_keys(
         Value::map([
             ("key", Value::bulk(key)),
             ("db", Value::Integer(database.into())),
-            ("requests", Value::Integer(requests.cast_signed())),
+            ("requests", unsigned(requests)),
         ])
     });
     Ok(Value::Array(rows.collect()))
+}
+
+fn unsigned(number: u64) -> Value {
+    Value::Integer(number.cast_signed())
 }

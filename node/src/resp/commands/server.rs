@@ -9,6 +9,7 @@ use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
 use super::all_nodes::name_of;
+use crate::procfs::{machine_bytes, process_bytes};
 use crate::resp::clients::Blocking;
 use crate::resp::session::REDIS_VERSION;
 use crate::resp::stats::{CommandCounts, percentile_us};
@@ -60,6 +61,7 @@ pub(in crate::resp) fn is_wanted(name: &str, sections: &[Bytes]) -> bool {
 pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Value {
     let options = &port.options;
     let called = || options.stats.commands().filter(|counts| counts.calls > 0);
+    let cluster_enabled = u8::from(options.mode == Mode::Redirect);
     let error_stat = |(code, count)| (format!("errorstat_{code}"), format!("count={count}"));
     let all: [(&str, &dyn Fn() -> String); 12] = [
         ("Server", &|| lines(server(port, topology))),
@@ -70,7 +72,7 @@ pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Valu
         ("Replication", &|| lines(replication(options))),
         ("CPU", &|| lines(cpu().unwrap_or_default())),
         ("Errorstats", &|| lines(options.stats.error_codes().into_iter().map(error_stat))),
-        ("Cluster", &|| lines([("cluster_enabled", enabled(port).into())])),
+        ("Cluster", &|| lines([("cluster_enabled", cluster_enabled.to_string())])),
         ("Flin", &|| lines(flin(options, topology))),
         ("Commandstats", &|| lines(called().map(command_stat))),
         ("Latencystats", &|| lines(called().map(latency_stat))),
@@ -102,7 +104,7 @@ fn server(port: &Port, topology: &Topology) -> Fields {
     vec![
         ("redis_version", REDIS_VERSION.into()),
         ("flin_version", env!("CARGO_PKG_VERSION").into()),
-        ("redis_mode", if enabled(port) == "1" { "cluster" } else { "standalone" }.into()),
+        ("redis_mode", port.options.redis_mode().into()),
         ("os", std::env::consts::OS.into()),
         ("arch_bits", usize::BITS.to_string()),
         ("process_id", std::process::id().to_string()),
@@ -130,12 +132,8 @@ fn clients(port: &Port) -> Fields {
 /// of the process.
 fn memory(port: &Port) -> Fields {
     let options = &port.options;
-    let status = ["/proc/self/status", "/proc/meminfo"]
-        .map(|path| std::fs::read_to_string(path).unwrap_or_default())
-        .concat();
-    let kib = |name| status.split_once(name)?.1.split_whitespace().next()?.parse::<u64>().ok();
-    let [resident, peak, total] =
-        ["VmRSS:", "VmHWM:", "MemTotal:"].map(|name| kib(name).unwrap_or(0) << 10);
+    let [resident, peak] = ["VmRSS:", "VmHWM:"].map(|name| process_bytes(name).unwrap_or(0));
+    let total = machine_bytes().unwrap_or(0);
     let setting = |name, default: &str| {
         let found = options.settings.iter().find(|(other, _)| other == name);
         found.map_or(default, |(_, value)| value).to_owned()
@@ -203,13 +201,13 @@ fn stats(port: &Port) -> Fields {
     let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1_024.0);
     let [channels, patterns, shard_channels] = port.options.broker.subscriptions().name_counts();
     vec![
-        ("total_connections_received", stats.connections_accepted().to_string()),
-        ("rejected_connections", stats.connections_refused().to_string()),
+        ("total_connections_received", stats.connections_accepted.get().to_string()),
+        ("rejected_connections", stats.connections_refused.get().to_string()),
         ("tracking_total_keys", port.tracker.key_count().to_string()),
         ("total_commands_processed", calls.to_string()),
         ("total_error_replies", errors.to_string()),
-        ("total_net_input_bytes", stats.input_bytes().to_string()),
-        ("total_net_output_bytes", stats.output_bytes().to_string()),
+        ("total_net_input_bytes", stats.input_bytes.get().to_string()),
+        ("total_net_output_bytes", stats.output_bytes.get().to_string()),
         ("instantaneous_ops_per_sec", commands.to_string()),
         ("instantaneous_input_kbps", kib(input)),
         ("instantaneous_output_kbps", kib(output)),
@@ -220,7 +218,7 @@ fn stats(port: &Port) -> Fields {
         ("pubsub_channels", channels.to_string()),
         ("pubsub_patterns", patterns.to_string()),
         ("pubsubshard_channels", shard_channels.to_string()),
-        ("acl_access_denied_auth", stats.wrong_passwords().to_string()),
+        ("acl_access_denied_auth", stats.wrong_passwords.get().to_string()),
     ]
 }
 
@@ -247,13 +245,7 @@ fn flin(options: &RespOptions, topology: &Topology) -> Fields {
     fields
 }
 
-fn enabled(port: &Port) -> &'static str {
-    match port.options.mode {
-        Mode::Proxy => "0",
-        Mode::Redirect => "1",
-    }
-}
-
-fn lines(fields: impl IntoIterator<Item = (impl Display, String)>) -> String {
+/// The lines `name:value` of INFO and CLUSTER INFO.
+pub(super) fn lines(fields: impl IntoIterator<Item = (impl Display, String)>) -> String {
     Vec::from_iter(fields.into_iter().map(|(name, value)| format!("{name}:{value}\r\n"))).concat()
 }

@@ -15,15 +15,11 @@ pub(super) fn all() -> Value {
 /// Answers `COMMAND name`; `arguments` begin with the subcommand's name, their number is right.
 pub(super) fn answer(name: &str, arguments: &[Bytes]) -> Value {
     let named = &arguments[1..];
+    let entry_of = |name: &Bytes| Command::find(name).map_or(Value::Null, |it| entry(it, None));
     match name {
         "count" => Value::Integer(i64::try_from(Command::all().len()).unwrap_or(i64::MAX)),
         "info" if named.is_empty() => all(),
-        "info" => Value::Array(
-            named
-                .iter()
-                .map(|name| Command::find(name).map_or(Value::Null, |command| entry(command, None)))
-                .collect(),
-        ),
+        "info" => Value::Array(named.iter().map(entry_of).collect()),
         "docs" => docs(named),
         "list" => list(named),
         "getkeys" => keys_of(named, |key, _| key),
@@ -89,12 +85,8 @@ fn doc(command: &'static Command, container: Option<&'static Command>) -> Value 
         fields.push(("arguments", argument_docs(&arguments, command)));
     }
     if !command.subcommands.is_empty() {
-        let subcommands = command
-            .subcommands
-            .iter()
-            .map(|below| (full_name(below, Some(command)), doc(below, Some(command))))
-            .collect();
-        fields.push(("subcommands", Value::Map(subcommands)));
+        let named = |below| (full_name(below, Some(command)), doc(below, Some(command)));
+        fields.push(("subcommands", Value::Map(command.subcommands.iter().map(named).collect())));
     }
     debug_assert!(container.is_none() || command.subcommands.is_empty());
     Value::map(fields)

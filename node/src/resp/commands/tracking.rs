@@ -17,24 +17,8 @@ use crate::resp::tracking::registration::Registration;
 const PREFIXES_MAX: usize = 256;
 const PREFIX_BYTES_MAX: usize = 256;
 
-/// The reply to `CLIENT name arguments`; `None` for other subcommands.
-pub(super) fn answer(
-    port: &Port,
-    session: &mut Session,
-    name: &str,
-    arguments: &[Bytes],
-) -> Option<Value> {
-    Some(match name {
-        "tracking" => switch(port, session, arguments).err().unwrap_or(Value::OK),
-        "trackinginfo" => describe(port, session.tracking.as_ref()),
-        "caching" => caching(session.tracking.as_mut(), &arguments[0]),
-        "getredir" => redirect(session.tracking.as_ref()),
-        _ => return None,
-    })
-}
-
 /// `ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
-fn switch(port: &Port, session: &mut Session, arguments: &[Bytes]) -> Result<(), Value> {
+pub(super) fn switch(port: &Port, session: &mut Session, arguments: &[Bytes]) -> Result<(), Value> {
     let mut options = parse(&arguments[1..])?;
     let Some(receiver) = port.connections.get(options.redirect.unwrap_or(session.info.id)) else {
         return Err(errors::constant("ERR The client ID you want redirect to does not exist"));
@@ -129,7 +113,7 @@ fn complete(options: &mut TrackingOptions, old: Option<&TrackingOptions>) -> Res
         .try_for_each(|prefix| add_prefix(&mut options.prefixes, prefix))
 }
 
-fn caching(tracking: Option<&mut Registration>, choice: &[u8]) -> Value {
+pub(super) fn caching(tracking: Option<&mut Registration>, choice: &[u8]) -> Value {
     let (mode, choice, option) = match choice.to_ascii_lowercase().as_slice() {
         b"yes" => (TrackingMode::OptIn, "YES", "OPTIN"),
         b"no" => (TrackingMode::OptOut, "NO", "OPTOUT"),
@@ -149,11 +133,11 @@ fn caching(tracking: Option<&mut Registration>, choice: &[u8]) -> Value {
     Value::OK
 }
 
-fn redirect(tracking: Option<&Registration>) -> Value {
+pub(super) fn redirect(tracking: Option<&Registration>) -> Value {
     Value::Integer(tracking.map_or(-1, |it| it.options.redirect.unwrap_or(0).cast_signed()))
 }
 
-fn describe(port: &Port, tracking: Option<&Registration>) -> Value {
+pub(super) fn describe(port: &Port, tracking: Option<&Registration>) -> Value {
     let flags = tracking.map_or(vec!["off"], |tracking| flags(port, tracking));
     let prefixes = tracking.iter().flat_map(|tracking| &tracking.options.prefixes);
     Value::map([

@@ -4,14 +4,15 @@ use std::mem;
 
 use bytes::Bytes;
 use flin_commands::errors::{self, NOAUTH};
-use flin_commands::{Call, Command, Exec, Step};
+use flin_commands::{Call, Command, Exec, Flag, Step};
 use flin_dispatch::client_memory::MemoryReservation;
 use flin_dispatch::pipeline::Pipeline;
 use flin_resp::Value;
 
 use super::{Connection, Flow};
 use crate::resp::clients::Blocking;
-use crate::resp::commands::{LaterReply, local, server};
+use crate::resp::commands::local::{self, Reply};
+use crate::resp::commands::{LaterReply, server};
 use crate::resp::transaction::QueuedRequests;
 
 impl Connection<'_> {
@@ -34,8 +35,8 @@ impl Connection<'_> {
         }
         let flags = command.map_or(&[][..], |command| command.flags);
         let is_queued = self.session.transaction.is_open()
-            && command.is_none_or(|command| !command.has(flin_commands::Flag::NoMulti));
-        if flags.contains(&flin_commands::Flag::Blocking) && !is_queued {
+            && command.is_none_or(|command| !command.has(Flag::NoMulti));
+        if flags.contains(&Flag::Blocking) && !is_queued {
             if !pipeline.is_empty() {
                 return Flow::Alone;
             }
@@ -56,7 +57,7 @@ impl Connection<'_> {
         let refusal = match command {
             _ if !self.session.admits(flags) => Some(NOAUTH),
             None => {
-                self.port.options.stats.unknown_command();
+                self.port.options.stats.unknown_commands.inc();
                 self.session.transaction.abort();
                 pipeline.push_reply(None, protocol, errors::unknown_command(arguments));
                 return Flow::Go;
@@ -67,7 +68,7 @@ impl Connection<'_> {
             Some(command) if is_queued && !fits_transaction(command, arguments) => {
                 Some(errors::not_in_transaction(command.name))
             }
-            Some(command) if !command.has(flin_commands::Flag::Loading) => {
+            Some(command) if !command.has(Flag::Loading) => {
                 let serving = &pipeline.topology().serving;
                 serving.as_ref().err().map(|why| Value::error(format!("LOADING {why}")))
             }
@@ -97,13 +98,8 @@ impl Connection<'_> {
         }
 
         let stale_reads = self.note_request(command, arguments);
-        let (database, arguments) = (self.session.database, mem::take(arguments));
-        pipeline.push_call(
-            position,
-            protocol,
-            Call::new(command, database, arguments),
-            stale_reads,
-        );
+        let call = Call::new(command, self.session.database, mem::take(arguments));
+        pipeline.push_call(position, protocol, call, stale_reads);
         Flow::Go
     }
 
@@ -134,20 +130,19 @@ impl Connection<'_> {
         }
 
         let topology = pipeline.topology();
-        match local::reply(self.port, &mut self.session, topology, command, arguments) {
-            Some(Value::Verbatim(sections))
+        let reply = local::reply(self.port, &mut self.session, topology, command, arguments);
+        match reply.unwrap_or_else(Reply::Now) {
+            Reply::Now(Value::Verbatim(sections))
                 if command.name == "info" && server::is_wanted("Keyspace", rest) =>
             {
                 pipeline.push_info(position, command, protocol, sections);
             }
-            Some(value) => {
+            Reply::Now(value) => {
                 self.session.update_labels();
                 pipeline.push_reply(position, self.session.protocol, value);
             }
-            None => match local::reply_later(self.port, &self.session, topology, command, rest)? {
-                Ok(reply) => pipeline.push_future(position, protocol, reply),
-                Err(error) => pipeline.push_reply(position, protocol, error),
-            },
+            Reply::Later(reply) => pipeline.push_future(position, protocol, reply),
+            Reply::FromLeaders => return None,
         }
         Some(if command.name == "quit" { Flow::Close } else { Flow::Go })
     }
@@ -167,17 +162,17 @@ impl Connection<'_> {
             self.note_request(command, &arguments);
             self.feed_monitors(command, &arguments);
             let (session, topology) = (&mut self.session, pipeline.topology());
-            let known =
-                local::reply(self.port, session, topology, command, &arguments).or_else(|| {
-                    let later =
-                        local::reply_later(self.port, session, topology, command, &arguments[1..])?;
-                    let deferred = later.map(|reply| self.after_exec.push((steps.len(), reply)));
-                    Some(deferred.err().unwrap_or(Value::Null))
-                });
-            steps.push(match known {
-                Some(reply) => Step::Known(reply),
-                None => Step::Call(Call::new(command, session.database, arguments)),
-            });
+            let step = match local::reply(self.port, session, topology, command, &arguments) {
+                Ok(Reply::Now(reply)) | Err(reply) => Step::Known(reply),
+                Ok(Reply::Later(reply)) => {
+                    self.after_exec.push((steps.len(), reply));
+                    Step::Known(Value::Null)
+                }
+                Ok(Reply::FromLeaders) => {
+                    Step::Call(Call::new(command, session.database, arguments))
+                }
+            };
+            steps.push(step);
         }
         pipeline.push_exec(position, self.session.protocol, Exec { steps, watched });
     }

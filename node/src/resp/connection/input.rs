@@ -48,7 +48,7 @@ impl Connection<'_> {
         self.input.reserve(bytes as usize);
         // After an error the next read finds the connection closed.
         if let Some(Ok(received)) = self.stream.read_buf(&mut self.input).now_or_never() {
-            self.port.options.stats.received(received);
+            self.port.options.stats.input_bytes.inc_by(received as u64);
         }
     }
 

@@ -12,13 +12,8 @@ use super::{Connection, OUTPUT_BYTES};
 impl Connection<'_> {
     /// Sends what is encoded. Nearly always the system takes all of it at once.
     pub(super) async fn send(&mut self) -> io::Result<usize> {
-        let is_authenticated = self.session.admits(&[]);
-        self.send_reading_ahead(if is_authenticated {
-            self.port.options.memory.bytes_max() / 2
-        } else {
-            0
-        })
-        .await
+        let half = self.port.options.memory.bytes_max() / 2;
+        self.send_reading_ahead(if self.session.admits(&[]) { half } else { 0 }).await
     }
 
     /// Sends what is encoded. Some clients read only after they have written a whole pipeline, so the input may meanwhile grow to
@@ -38,7 +33,7 @@ impl Connection<'_> {
         if sent.max(self.output.capacity()) > OUTPUT_BYTES * 2 {
             self.output = BytesMut::new();
         }
-        self.port.options.stats.sent(sent);
+        self.port.options.stats.output_bytes.inc_by(sent as u64);
         Ok(sent)
     }
 
@@ -68,7 +63,7 @@ impl Connection<'_> {
                 }
                 received = reader.read_buf(&mut self.input), if reads_ahead => match received? {
                     0 => reads_ahead = false,
-                    received => self.port.options.stats.received(received),
+                    received => _ = self.port.options.stats.input_bytes.inc_by(received as u64),
                 },
             }
             progress_timeout.waited(began.elapsed());

@@ -77,32 +77,6 @@ pub(super) enum SendError {
     Stopping(#[from] AcquireError),
 }
 
-/// How one connection ended.
-enum ConnectionEnd {
-    /// The transfer is over.
-    Failed(SendError),
-    /// The transfer can be resumed on another connection.
-    Broken(OpenError),
-}
-
-impl From<OpenError> for ConnectionEnd {
-    fn from(error: OpenError) -> Self {
-        match error {
-            OpenError::Call(status) if is_refusal(&status) => {
-                ConnectionEnd::Failed(SendError::Refused(status))
-            }
-            OpenError::UnknownPeer => ConnectionEnd::Failed(error.into()),
-            OpenError::Call(_) | OpenError::Connect(_) => ConnectionEnd::Broken(error),
-        }
-    }
-}
-
-impl From<SendError> for ConnectionEnd {
-    fn from(error: SendError) -> Self {
-        ConnectionEnd::Failed(error)
-    }
-}
-
 /// Whether the receiver itself refused. Any other error may come from the connection; if it did not, the receiver repeats it
 /// on the next one.
 fn is_refusal(status: &Status) -> bool {
@@ -159,12 +133,11 @@ impl<W: Connector + Sync> Delivery<'_, W> {
     ) -> Result<(), SendError> {
         let limits = self.limits;
         let head = frames.recv().await.ok_or(SendError::Lost)?;
+        let progress_timeout =
+            ProgressTimeout::new(limits.stall_time, limits.least_bytes_per_second);
         let mut transfer = TransferState {
             outgoing: Outgoing::new(id, head, limits.kept_bytes_max).ok_or(SendError::Lost)?,
-            progress_timeout: ProgressTimeout::new(
-                limits.stall_time,
-                limits.least_bytes_per_second,
-            ),
+            progress_timeout,
             frames,
             decide_by: None,
             broken_since: None,
@@ -172,12 +145,15 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         };
         loop {
             let last = match self.connection(&mut transfer).await {
-                Ok(()) => return Ok(()),
-                Err(ConnectionEnd::Failed(error)) => return Err(error),
-                Err(ConnectionEnd::Broken(error)) => error,
+                Err(SendError::Open(error)) => error,
+                ended => return ended,
             };
-            if !transfer.outgoing.has_begun() {
-                return Err(last.into());
+            match last {
+                OpenError::Call(status) if is_refusal(&status) => {
+                    return Err(SendError::Refused(status));
+                }
+                OpenError::Call(_) | OpenError::Connect(_) if transfer.outgoing.has_begun() => {}
+                _ => return Err(last.into()),
             }
             self.wait_to_reconnect(&mut transfer, last).await?;
         }
@@ -204,8 +180,8 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         Ok(())
     }
 
-    /// Sends frames over one connection until it ends or the receiver has decided.
-    async fn connection(&self, transfer: &mut TransferState) -> Result<(), ConnectionEnd> {
+    /// Sends frames over one connection until the receiver has decided. [`SendError::Open`] says how the connection ended.
+    async fn connection(&self, transfer: &mut TransferState) -> Result<(), SendError> {
         let (out, frames) = mpsc::channel(1);
         out.try_send(transfer.outgoing.open()).expect("a new channel has room for one");
         let began = Instant::now();
@@ -228,7 +204,7 @@ impl<W: Connector + Sync> Delivery<'_, W> {
                     if answer.decided {
                         return Ok(());
                     }
-                    let bytes = transfer.acknowledge(answer.taken, self.limits).map_err(SendError::from)?;
+                    let bytes = transfer.acknowledge(answer.taken, self.limits)?;
                     self.meter.add_taken(bytes, transfer.outgoing.is_all_taken());
                 }
                 permit = out.reserve(), if is_due && is_taken => match permit {
@@ -244,10 +220,10 @@ impl<W: Connector + Sync> Delivery<'_, W> {
                 }
                 frame = transfer.frames.recv(), if transfer.outgoing.has_room() => match frame {
                     Some(frame) => transfer.outgoing.push(frame),
-                    None => return Err(SendError::Lost.into()),
+                    None => return Err(SendError::Lost),
                 },
                 () = sleep_until(limit), if owed => {
-                    return Err(self.timed_out(transfer, deadline, silence()).into());
+                    return Err(self.timed_out(transfer, deadline, silence()));
                 }
             }
             if owed {

@@ -8,17 +8,17 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use flin_groups::Input;
 use flin_groups::snapshot::{
     Handshake, Incoming, SnapshotContent, StageError, TransferIdentity, TransferProgress, discard,
     pair_bytes, read_handshake,
 };
-use flin_groups::{Groups, Input};
 use flin_proto::peer::{SnapshotFrame, SnapshotResult};
 use flin_storage::engine::Engine;
 use flin_storage::ids::{GroupId, NodeId};
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -44,23 +44,15 @@ pub(crate) type ResponseStream = ReceiverStream<FrameResponse>;
 
 /// Receives the snapshots of all groups.
 pub(crate) struct SnapshotReceiver {
-    context: ReceiverContext,
-    receivers: GroupReceivers,
-    tasks: TaskTracker,
-}
-
-/// The mailboxes of the groups that receive.
-type GroupReceivers = Arc<Mutex<BTreeMap<GroupId, mpsc::Sender<Connection>>>>;
-
-/// What every group's receiver needs.
-#[derive(Clone)]
-struct ReceiverContext {
     engine: Arc<dyn Engine>,
     tell: Arc<Tell>,
     free_bytes: Arc<FreeBytes>,
     limits: Limits,
     /// A permit for each unfinished stage that is kept without a connection.
-    held: Arc<Semaphore>,
+    held: Semaphore,
+    /// The mailboxes of the groups that receive.
+    receivers: Mutex<BTreeMap<GroupId, mpsc::Sender<Connection>>>,
+    tasks: TaskTracker,
     stop: CancellationToken,
 }
 
@@ -83,27 +75,15 @@ struct SenderHandle {
 impl SnapshotReceiver {
     pub(crate) fn new(
         engine: Arc<dyn Engine>,
-        groups: Groups,
-        free_bytes: Arc<FreeBytes>,
-        limits: Limits,
-        tasks: TaskTracker,
-        stop: CancellationToken,
-    ) -> Self {
-        let tell = Arc::new(move |input| groups.tell_blocking(input));
-        SnapshotReceiver::with_worker(engine, tell, free_bytes, limits, tasks, stop)
-    }
-
-    pub(super) fn with_worker(
-        engine: Arc<dyn Engine>,
         tell: Arc<Tell>,
         free_bytes: Arc<FreeBytes>,
         limits: Limits,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> Self {
-        let held = Arc::new(Semaphore::new(limits.held_max));
-        let context = ReceiverContext { engine, tell, free_bytes, limits, held, stop };
-        SnapshotReceiver { context, receivers: GroupReceivers::default(), tasks }
+        let held = Semaphore::new(limits.held_max);
+        let receivers = Mutex::default();
+        SnapshotReceiver { engine, tell, free_bytes, limits, held, receivers, tasks, stop }
     }
 
     /// Serves a connection of the node `sender`; the answers end once raft has decided.
@@ -111,14 +91,14 @@ impl SnapshotReceiver {
     /// # Errors
     /// If the first frame is not the head of a snapshot that can be read here.
     pub(crate) async fn receive(
-        &self,
+        self: &Arc<Self>,
         sender: NodeId,
         frames: impl futures::Stream<Item = Result<SnapshotFrame, Status>> + Send + 'static,
     ) -> Result<ResponseStream, Status> {
         let mut frames = frames.boxed();
         let first = tokio::select! {
             first = frames.next() => first.transpose()?,
-            () = self.context.stop.cancelled() => return Err(stopping()),
+            () = self.stop.cancelled() => return Err(stopping()),
         };
         let Handshake { identity, resumed, disk_bytes } =
             read_handshake(sender, first).map_err(refusal)?;
@@ -129,15 +109,12 @@ impl SnapshotReceiver {
     }
 
     /// Passes a connection to the receiver of its group, which is started if it does not run.
-    fn dispatch(&self, connection: Connection) -> Result<(), Status> {
+    fn dispatch(self: &Arc<Self>, connection: Connection) -> Result<(), Status> {
         let group = connection.sender_handle.identity.message.group;
         let mut receivers = self.receivers.lock().expect(POISON);
         let mailbox = receivers.entry(group).or_insert_with(|| {
             let (mailbox, connections) = mpsc::channel(WAITING_MAX);
-            let context = self.context.clone();
-            let receiver =
-                GroupReceiver { context, group, connections, receivers: self.receivers.clone() };
-            self.tasks.spawn(receiver.run());
+            self.tasks.spawn(GroupReceiver { context: self.clone(), group, connections }.run());
             mailbox
         });
         mailbox.try_send(connection).map_err(|_| {
@@ -157,18 +134,14 @@ enum Retained {
     Decided(TransferIdentity),
 }
 
-/// The right to keep a stage; nothing else needs one.
-type HoldPermit = Option<OwnedSemaphorePermit>;
-
 /// The end of a connection: what is kept, and the connection that replaced it.
 type Served = (Retained, Option<Connection>);
 
 /// Receives the snapshots of one group.
 struct GroupReceiver {
-    context: ReceiverContext,
+    context: Arc<SnapshotReceiver>,
     group: GroupId,
     connections: mpsc::Receiver<Connection>,
-    receivers: GroupReceivers,
 }
 
 impl GroupReceiver {
@@ -181,8 +154,7 @@ impl GroupReceiver {
                 let Some(next) = self.next_or_close() else { return };
                 Some(next)
             } else {
-                let hold_permit = self.hold_permit(&retained);
-                self.hold(hold_permit).await
+                self.hold(matches!(retained, Retained::Unfinished(_))).await
             };
             // What is staged of an interrupted transfer is removed when the engine is opened again.
             if self.context.stop.is_cancelled() {
@@ -197,7 +169,7 @@ impl GroupReceiver {
 
     /// The next connection. If there is none this receiver ends, and a later connection starts another.
     fn next_or_close(&mut self) -> Option<Connection> {
-        let mut receivers = self.receivers.lock().expect(POISON);
+        let mut receivers = self.context.receivers.lock().expect(POISON);
         let next = self.connections.try_recv().ok();
         if next.is_none() {
             receivers.remove(&self.group);
@@ -205,17 +177,10 @@ impl GroupReceiver {
         next
     }
 
-    /// A permit to keep what is staged without a connection; `None` if other groups keep too much already.
-    fn hold_permit(&self, retained: &Retained) -> Option<HoldPermit> {
-        match retained {
-            Retained::Unfinished(_) => self.context.held.clone().try_acquire_owned().ok().map(Some),
-            Retained::Nothing | Retained::Decided(_) => Some(None),
-        }
-    }
-
     /// Waits for the next connection, for as long as the staged data may be kept.
-    async fn hold(&mut self, hold_permit: Option<HoldPermit>) -> Option<Connection> {
-        let _place = hold_permit?;
+    /// Staged data need a permit, and are not kept if other groups keep too much already.
+    async fn hold(&mut self, has_staged_data: bool) -> Option<Connection> {
+        let _permit = has_staged_data.then(|| self.context.held.try_acquire()).transpose().ok()?;
         tokio::select! {
             () = self.context.stop.cancelled() => None,
             next = timeout(self.context.limits.hold_time, self.connections.recv()) => next.ok()?,
@@ -329,7 +294,8 @@ impl GroupReceiver {
     }
 
     fn room(&self) -> Room {
-        let ReceiverContext { engine, tell, free_bytes, limits, .. } = self.context.clone();
+        let SnapshotReceiver { engine, tell, free_bytes, limits, .. } = &*self.context;
+        let (engine, tell, free_bytes) = (engine.clone(), tell.clone(), free_bytes.clone());
         let freeing_time = limits.freeing_time;
         Room { engine, tell, free_bytes, freeing_time, has_discarded: false, staged_bytes: 0 }
     }

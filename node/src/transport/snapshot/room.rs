@@ -22,7 +22,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const SMALL_BYTES: u64 = 1 << 20;
 
 /// Passes an input to the raft worker, blocking; returns false once that has stopped.
-pub(super) type Tell = dyn Fn(Input) -> bool + Send + Sync;
+pub(crate) type Tell = dyn Fn(Input) -> bool + Send + Sync;
 
 /// Measures how many more bytes can be staged. It may wait for the disk.
 pub(crate) type FreeBytes = dyn Fn() -> u64 + Send + Sync;

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use flin_groups::Input;
 use flin_groups::metrics::RaftMetrics;
-use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::snapshot::{Transfer, read_frames};
-use flin_groups::{Groups, Input};
 use flin_proto::peer::SnapshotFrame;
 use flin_proto::peer::peer_client::PeerClient;
 use flin_storage::engine::Engine;
@@ -32,8 +31,6 @@ const READ_AHEAD_MAX: usize = 2;
 pub(crate) struct SnapshotSender {
     engine: Arc<dyn Engine>,
     peers: Arc<Peers>,
-    groups: Groups,
-    cluster_view: Arc<ClusterView>,
     rate_limiter: RateLimiter,
     metrics: RaftMetrics,
     limits: Limits,
@@ -41,15 +38,8 @@ pub(crate) struct SnapshotSender {
 }
 
 impl SnapshotSender {
-    pub(crate) fn new(
-        engine: Arc<dyn Engine>,
-        peers: Arc<Peers>,
-        groups: Groups,
-        cluster_view: Arc<ClusterView>,
-        metrics: RaftMetrics,
-        limits: Limits,
-    ) -> Arc<Self> {
-        let (paced, view) = (groups.clone(), cluster_view.clone());
+    pub(crate) fn new(engine: Arc<dyn Engine>, peers: Arc<Peers>, metrics: RaftMetrics) -> Self {
+        let (paced, view) = (peers.groups.clone(), peers.cluster_view.clone());
         let rate_limiter = RateLimiter::new(move || {
             let topology = view.topology();
             match topology.cluster.as_ref().map_or(0, |state| state.rebalance.bytes_per_second) {
@@ -57,17 +47,8 @@ impl SnapshotSender {
                 set => set,
             }
         });
-        let slots = Slots::new(&limits);
-        Arc::new(SnapshotSender {
-            engine,
-            peers,
-            groups,
-            cluster_view,
-            rate_limiter,
-            metrics,
-            limits,
-            slots,
-        })
+        let limits = Limits::default();
+        SnapshotSender { engine, peers, rate_limiter, metrics, slots: Slots::new(&limits), limits }
     }
 
     /// Sends the state of a group and reports the outcome to the raft worker, unless that cancels the transfer before.
@@ -77,7 +58,7 @@ impl SnapshotSender {
             return info!(%group, %node, "cancelled a snapshot");
         };
         if let Err(SendError::Read(error)) = &sent {
-            note_damage(&self.cluster_view, error);
+            note_damage(&self.peers.cluster_view, error);
         }
         let result = sent.map_err(|error| error_chain(&error));
         match &result {
@@ -86,7 +67,7 @@ impl SnapshotSender {
         }
 
         // Raft waits for this report: it must not be lost to a full mailbox.
-        let (groups, transfer) = (self.groups.clone(), transfer.id);
+        let (groups, transfer) = (self.peers.groups.clone(), transfer.id);
         let tell = move || groups.tell_blocking(Input::SnapshotSent { group, transfer, result });
         let _ = tokio::task::spawn_blocking(tell).await;
     }

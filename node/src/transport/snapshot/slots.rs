@@ -17,9 +17,7 @@ pub(super) struct Slots {
 }
 
 /// A permit to send one snapshot, until it is dropped.
-pub(super) struct Slot {
-    _permits: [OwnedSemaphorePermit; 2],
-}
+pub(super) type Slot = [OwnedSemaphorePermit; 2];
 
 impl Slots {
     pub(super) fn new(limits: &Limits) -> Self {
@@ -33,7 +31,7 @@ impl Slots {
     /// Waits for a slot to send to `node`, in the order of the calls for the same node.
     pub(super) async fn take(&self, node: NodeId) -> Result<Slot, AcquireError> {
         let of_node = self.queue(node).acquire_owned().await?;
-        Ok(Slot { _permits: [of_node, self.all.clone().acquire_owned().await?] })
+        Ok([of_node, self.all.clone().acquire_owned().await?])
     }
 
     /// The queue of `node`. Queues that are not in use are removed.
@@ -74,7 +72,7 @@ mod tests {
             assert!(at_once(&slots, 2).is_some());
         }
         drop(slow);
-        third.await.expect("it is its turn");
+        drop(third.await.expect("it is its turn"));
     }
 
     #[tokio::test]

@@ -51,7 +51,7 @@ enum Fault {
 /// A receiver, and the connections to it.
 struct Network {
     engine: MemoryEngine,
-    receiver: SnapshotReceiver,
+    receiver: Arc<SnapshotReceiver>,
     tasks: TaskTracker,
     stop: CancellationToken,
     limits: Limits,
@@ -105,14 +105,14 @@ impl Network {
             let take = |frames: u64| frames.checked_sub(1);
             left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).unwrap_or(0) * FRAME_BYTES
         };
-        let receiver = SnapshotReceiver::with_worker(
+        let receiver = Arc::new(SnapshotReceiver::new(
             Arc::new(engine.clone()),
             Arc::new(tell),
             Arc::new(free_bytes),
             limits.clone(),
             tasks.clone(),
             stop.clone(),
-        );
+        ));
         let faults = Mutex::new(faults.into_iter().collect());
         let (opened, announced) = (AtomicUsize::new(0), 0);
         Network {

@@ -27,6 +27,7 @@ impl Health for Fake {
     }
 }
 
+#[tonic::async_trait]
 impl Administration for Fake {
     async fn get_cluster(&self) -> Result<Cluster, AdminError> {
         Ok(Cluster { partitions: PARTITIONS.into(), ..Default::default() })

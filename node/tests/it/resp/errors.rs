@@ -36,7 +36,7 @@ async fn mistakes_are_answered_in_the_words_of_redis() {
         wire.ask("NONSENSE a b").await,
         "-ERR unknown command 'NONSENSE', with args beginning with: 'a' 'b' "
     );
-    assert_eq!(port.stats.unknown_commands(), 1);
+    assert_eq!(port.stats.unknown_commands.get(), 1);
     let get = port.stats.commands().find(|counts| counts.name == "get").unwrap();
     assert_eq!((get.calls, get.errors), (2, 2));
 }
@@ -151,7 +151,7 @@ async fn a_broken_stream_is_answered_once_and_closed() {
         assert_eq!(wire.reply().await, None);
         converse(port.address, r#"GETDEL a => "1""#).await;
     }
-    assert_eq!(port.stats.protocol_errors(), 4);
+    assert_eq!(port.stats.protocol_errors.get(), 4);
 }
 
 #[tokio::test]
@@ -198,7 +198,7 @@ async fn one_client_too_many_is_told_so() {
     let mut second = Wire::connect(port.address).await;
     assert_eq!(shown(&second.reply().await.unwrap()), "-ERR max number of clients reached");
     assert_eq!(second.reply().await, None);
-    assert_eq!(port.stats.connections_refused(), 1);
+    assert_eq!(port.stats.connections_refused.get(), 1);
     drop(first);
     // The place is free once the node has seen that the first is gone.
     loop {

@@ -30,7 +30,7 @@ async fn nothing_is_done_before_authentication() {
     )
     .await;
     assert_eq!(cluster.network.forwarded_requests(), 0);
-    assert_eq!(port.stats.wrong_passwords(), 2);
+    assert_eq!(port.stats.wrong_passwords.get(), 2);
     let mut wire = Wire::connect(port.address).await;
     assert!(wire.ask("HELLO 3").await.starts_with("-NOAUTH HELLO must be called"));
     assert!(wire.ask("HELLO 3 AUTH default wrong").await.starts_with("-WRONGPASS"));
