@@ -14,9 +14,10 @@ use flin_storage::ids::NodeId;
 use flin_storage::mutex::lock;
 use tokio::sync::OnceCell;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use super::replica::{LocalReplicas, unavailable};
+use crate::answer::Answer;
 use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::peers::Peers;
 
@@ -26,7 +27,6 @@ const CONNECTION_LIFETIME: Duration = Duration::from_secs(10);
 
 type Client = BackupReplicaClient<Channel>;
 type Connections = BTreeMap<NodeId, Arc<OnceCell<Client>>>;
-pub(super) type Answer<T> = Result<Response<T>, Status>;
 
 /// The replicas of all nodes.
 pub(super) struct Relay {

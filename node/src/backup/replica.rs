@@ -28,6 +28,7 @@ use tonic::{Request, Response, Status};
 
 use super::cursors::{Cursors, closed};
 use super::sections::SectionIndex;
+use crate::answer::Answer;
 use crate::transport::handshake::Credentials;
 
 /// The size at which a response with entries from before feature level 3 is complete.
@@ -145,10 +146,7 @@ impl LocalReplicas {
 
 #[tonic::async_trait]
 impl BackupReplica for LocalReplicas {
-    async fn get_position(
-        &self,
-        request: Request<GetPositionRequest>,
-    ) -> Result<Response<LogPosition>, Status> {
+    async fn get_position(&self, request: Request<GetPositionRequest>) -> Answer<LogPosition> {
         let partition = partition_id(request.get_ref().partition)?;
         self.read_barrier(partition).await?;
         let state = block_in_place(|| self.state(partition))?;
@@ -158,7 +156,7 @@ impl BackupReplica for LocalReplicas {
     async fn read_snapshot(
         &self,
         request: Request<ReadSnapshotRequest>,
-    ) -> Result<Response<ReadSnapshotResponse>, Status> {
+    ) -> Answer<ReadSnapshotResponse> {
         let partition = partition_id(request.get_ref().partition)?;
         let mut pages = match request.get_ref().cursor {
             Some(cursor) => self.cursors.take(cursor.id)?,
@@ -174,10 +172,7 @@ impl BackupReplica for LocalReplicas {
         Ok(Response::new(ReadSnapshotResponse { page: page.unwrap_or_default(), cursor }))
     }
 
-    async fn read_log(
-        &self,
-        request: Request<ReadLogRequest>,
-    ) -> Result<Response<ReadLogResponse>, Status> {
+    async fn read_log(&self, request: Request<ReadLogRequest>) -> Answer<ReadLogResponse> {
         let ReadLogRequest { partition, after, until } = request.into_inner();
         let partition = partition_id(partition)?;
         block_in_place(|| self.entries(partition, after.unwrap_or_default(), until))

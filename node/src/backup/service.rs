@@ -23,8 +23,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};
 
-use super::relay::{Answer, Relay};
+use super::relay::Relay;
 use super::replica::{LocalReplicas, partition_id, unavailable};
+use crate::answer::Answer;
 use crate::auth::Auth;
 use crate::transport::peers::Peers;
 

@@ -175,8 +175,12 @@ async fn refused_deletion_of_the_follower_is_in_the_status() {
     let test = loading().await;
     test.follows().await;
     test.promote("Forced").await;
-    test.api.refuse(Some(("DELETE /apis/apps", "deployments are frozen")));
+    let follower = test.only(DEPLOYMENTS);
     test.promotion_ends().await;
-    test.passes(2).await;
+    let path = format!("{DEPLOYMENTS}/{}", follower["metadata"]["name"].as_str().expect("a name"));
+    test.api.put(&path, follower);
+
+    test.api.refuse(Some(("DELETE /apis/apps", "deployments are frozen")));
+    test.pass().await.expect_err("the follower stays");
     assert_eq!(test.condition("Progressing").message, "deployments are frozen");
 }
