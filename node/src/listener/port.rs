@@ -17,15 +17,16 @@ use super::metrics::PortMetrics;
 /// How often a port logs refusals for the same reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Which port of a node it is, in the order of their default numbers.
+/// Which port of a node it is, with the distance of its default number from the first. `flin-node dev` stores addresses with these
+/// distances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum PortKind {
-    Resp,
-    Grpc,
-    Http,
-    Peer,
-    ClusterResp,
+    Resp = 0,
+    Grpc = 1,
+    Http = 2,
+    Peer = 3,
+    ClusterResp = 4,
 }
 
 impl PortKind {
