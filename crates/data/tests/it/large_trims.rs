@@ -81,6 +81,8 @@ fn trim_that_keeps_few_leaves_the_rows_of_small_ones_also_after_deletions() {
             let trims = Vec::from_iter((0..steps).rev().map(|step| trim(kept + step * 500)));
             let writes = [add(1_000), vec![Write::Stream { key: "k".into(), write }], trims];
             partition.run(writes.map(command));
+            // The version of a record tells how many writes its last entry had.
+            partition.run([command(add(1))]);
             partition.store
         });
         assert!(large == small, "{kept} stay");

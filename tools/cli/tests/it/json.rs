@@ -87,7 +87,7 @@ fn cluster(task: &str) -> String {
 fn status_keeps_its_json() {
     let expected = format!(
         r#"{{
-            "clusterId": "demo", "healthy": true, "problems": [], "formed": true, "revision": 8,
+            "clusterId": "demo", "healthy": true, "problems": [], "formed": true, "role": null, "revision": 8,
             "members": 1, "membersAlive": 1, "versions": {{}}, "featureLevel": 3,
             "oldestVersion": null, "partitions": 2, "replicationFactor": 1, "leaderless": 0,
             "underReplicated": 0, "metaLeader": null, "metaLed": true,
