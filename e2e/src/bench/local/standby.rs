@@ -22,9 +22,13 @@ use crate::bench::{output, write};
 /// Its part of the page.
 const PART: Part = Part("cargo xtask bench --standby");
 
+/// The folder for nodes and store, within that for the data.
+const FOLDER: &str = "regions";
 const LOAD: &str = "--keys 100000 --reads 0 --value-size 256 --connections 64 --warm-up 0";
 /// The sizes of the standbys that are promoted, in values of 4 KiB.
 const PROMOTED_MIB: [u32; 2] = [100, 2_048];
+/// How long the disk gets to finish its work before a promotion.
+const SETTLING_TIME: Duration = Duration::from_secs(15);
 /// How long a standby may take to reach a moment.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -79,6 +83,7 @@ pub(crate) fn run(local: &Options) -> Result<()> {
     let [small, large] = PROMOTED_MIB.map(|mib| promotion_ms(&Regions::start(local)?, mib));
     let flin = env!("CARGO_PKG_VERSION").to_owned();
     let report = Report { host: Host::read()?, flin, load, promotion_ms: [small?, large?] };
+    fs::remove_dir_all(local.data.join(FOLDER))?;
     write(&report, local.out.as_deref(), (&*local.page, PART), &figures(&report))
 }
 
@@ -132,9 +137,12 @@ fn watch_a_minute(regions: &Regions, [archive, follower]: &[Background; 2]) -> R
 fn promotion_ms(regions: &Regions, mib: u32) -> Result<u64> {
     regions.source.fill("key:", mib * 256, 4_096)?;
     drop(regions.follow()?);
-    fs::remove_dir_all(regions.folder.join("store"))?;
+    // Deleting gigabytes would slow down the syncs of the promotion, and so would writing them back.
+    fs::rename(regions.folder.join("store"), regions.folder.join("lost"))?;
     regions.source.await_idle()?;
     regions.standby.await_idle()?;
+    rustix::fs::sync();
+    sleep(SETTLING_TIME);
 
     let began = Instant::now();
     output(&mut regions.flin("backup promote --force", &regions.standby)?)?;
@@ -149,7 +157,7 @@ fn count_keys(store: &Store) -> Result<u32> {
 
 impl Regions {
     fn start(local: &Options) -> Result<Regions> {
-        let (mut programs, folder) = (local.programs.clone(), local.data.join("regions"));
+        let (mut programs, folder) = (local.programs.clone(), local.data.join(FOLDER));
         programs.node_flags = vec!["--memory-bytes=512MiB".into()];
         // What an earlier run left.
         fs::remove_dir_all(&folder).ok();
