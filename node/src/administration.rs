@@ -26,6 +26,7 @@ use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId, PartitionId};
 use flin_storage::log::Log;
 use futures::future::join_all;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::UpgradeCoordinator;
@@ -58,10 +59,8 @@ pub(crate) struct AdminHandler {
 impl Administration for AdminHandler {
     async fn get_cluster(&self) -> AdminResult<Cluster> {
         let state = self.state()?;
-        Ok(Cluster {
-            role: self.role(&state).into(),
-            ..self.overview(&state).cluster(&self.rebalance)
-        })
+        let role = self.role(&state).await;
+        Ok(self.overview(&state).cluster(&self.rebalance, role))
     }
 
     async fn list_partitions(&self) -> AdminResult<ListPartitionsResponse> {
@@ -165,10 +164,17 @@ impl Administration for AdminHandler {
 }
 
 impl AdminHandler {
-    /// That of the first partition with a replica on this node, as [`Cluster::role`] names it.
-    fn role(&self, state: &ClusterState) -> &'static str {
-        let load = |number| PartitionState::load(&*self.engine, PartitionId(number)).ok()?;
-        match (0..state.partitions).find_map(load).map(|partition| partition.role) {
+    /// Whether the cluster is a standby or demoted, in the words of [`Cluster::role`]. Only the partitions know that, so it reads the
+    /// record of one on this node. Without a readable one it is empty.
+    async fn role(&self, state: &ClusterState) -> &'static str {
+        let groups = state.groups_on(self.cluster_view.node());
+        let hosted = groups.filter_map(|(group, _)| state.partitions_of(group).first().copied());
+        let (hosted, engine) = (Vec::from_iter(hosted), Arc::clone(&self.engine));
+
+        // A replica that waits for its snapshot has no record yet.
+        let load = move |partition| PartitionState::load(&*engine, partition).ok()?;
+        let record = spawn_blocking(|| hosted.into_iter().find_map(load)).await;
+        match record.ok().flatten().map(|record| record.role) {
             Some(Role::Standby(_)) => "standby",
             Some(Role::Demoted { .. }) => "demoted",
             _ => "",

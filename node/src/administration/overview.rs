@@ -23,7 +23,7 @@ pub(super) struct Overview<'a> {
 
 impl Overview<'_> {
     /// The cluster with all its members.
-    pub(super) fn cluster(&self, metrics: &RebalanceMetrics) -> Cluster {
+    pub(super) fn cluster(&self, metrics: &RebalanceMetrics, role: &str) -> Cluster {
         let state = self.state;
         let meta = self.cluster_view.leadership(GroupId::META);
         let plan = plan_moves(state, &balancer_input(self.cluster_view, state, self.now_ms));
@@ -55,7 +55,7 @@ impl Overview<'_> {
             exposed_to_zone: exposed_to_zone(state).unwrap_or_default(),
             spanning_per_second: loads.iter().map(|load| load.spanning_per_second).sum(),
             transactions_per_second: loads.iter().map(|load| load.transactions_per_second).sum(),
-            role: String::new(),
+            role: role.to_owned(),
         }
     }
 
@@ -253,7 +253,7 @@ mod tests {
     }
 
     fn cluster(cluster_view: &ClusterView, state: &ClusterState, now_ms: u64) -> Cluster {
-        Overview { cluster_view, state, now_ms }.cluster(&Metrics::new(0).rebalance)
+        Overview { cluster_view, state, now_ms }.cluster(&Metrics::new(0).rebalance, "")
     }
 
     fn of_group(group: GroupId, change: impl Fn(&mut LedGroup)) -> impl Fn(&mut LedGroup) {
