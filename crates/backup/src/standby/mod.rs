@@ -130,7 +130,7 @@ impl<'a> Follower<'a> {
     /// Those of the cluster.
     pub fn recover(&mut self) -> Result<()> {
         if let Found::Following(partitions, cursor) = self.inquire()? {
-            self.reach(partitions, cursor)?;
+            self.reach(&partitions, &cursor)?;
         }
         Ok(())
     }
@@ -145,34 +145,35 @@ impl<'a> Follower<'a> {
     }
 
     /// Completes the round of `cursor`, unless that is known to be done.
-    fn reach(&mut self, partitions: Partitions<'a>, cursor: Cursor) -> Result<()> {
+    fn reach(&mut self, partitions: &Partitions<'a>, cursor: &Cursor) -> Result<()> {
         let complete =
             self.current.take().map(|(partitions, cursor)| (partitions.id, cursor.round));
         if complete != Some((partitions.id, cursor.round)) {
-            self.complete(&partitions, &cursor, None)?;
+            self.complete(partitions, cursor, None)?;
         }
-        self.current = Some((partitions, cursor));
+        self.current = Some((partitions.clone(), cursor.clone()));
         Ok(())
     }
 
     fn next_round(&mut self, on_gap: OnGap) -> Result<Round> {
-        let (partitions, cursor, completed) = match self.current.take() {
-            Some((partitions, cursor)) => (partitions, cursor, Ok(())),
-            None => match self.inquire()? {
-                Found::NoStandby | Found::Loading => {
-                    return self.load_newest().map(|()| Round::Advanced);
-                }
-                Found::Following(partitions, cursor) => {
-                    let completed = self.complete(&partitions, &cursor, None);
-                    (partitions, cursor, completed)
-                }
-                Found::Promoting(_, cursor) | Found::Promoted(cursor) => {
-                    self.moment = Some(cursor.moment());
-                    return Ok(Round::Promoted);
-                }
-            },
+        let found = match self.current.clone() {
+            Some((partitions, cursor)) => Found::Following(partitions, cursor),
+            None => self.inquire()?,
         };
+        let (partitions, cursor) = match found {
+            Found::NoStandby | Found::Loading => {
+                return self.load_newest().map(|()| Round::Advanced);
+            }
+            Found::Following(partitions, cursor) => (partitions, cursor),
+            Found::Promoting(_, cursor) | Found::Promoted(cursor) => {
+                self.moment = Some(cursor.moment());
+                return Ok(Round::Promoted);
+            }
+        };
+        let completed = self.reach(&partitions, &cursor);
 
+        // A round that fails may have been decided, so the next one has to ask the standby.
+        self.current = None;
         let result = self.advance(partitions, &cursor, completed);
         let may_reload = |error: &Error| on_gap == OnGap::Reload && !error.is_transient();
         match (result, self.backups.replacement(&cursor)) {

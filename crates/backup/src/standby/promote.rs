@@ -63,7 +63,7 @@ impl Follower<'_> {
         let (partitions, cursor) = loop {
             match self.inquire()? {
                 Found::Following(partitions, cursor) => {
-                    self.reach(partitions.clone(), cursor.clone())?;
+                    self.reach(&partitions, &cursor)?;
                     // If a follower has decided another round, that is completed next.
                     partitions.step(FIRST, StandbyWrite::Close { round: cursor.round })?;
                 }
