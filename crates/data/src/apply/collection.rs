@@ -176,7 +176,7 @@ impl Collection<'_> {
         count >= RANGE_ELEMENTS_MIN && !self.entry.ledger.is_workspace
     }
 
-    /// Removes the `count` elements of `range`, which have so many `bytes` with their values. It begins alike in all calls.
+    /// Removes the `count` elements in `range`, which have `bytes` with their values. All ranges of one key must have the same start.
     pub fn remove_range(&mut self, range: Range<Bytes>, count: u64, bytes: usize) {
         self.entry.key.element_changes.remove_range(range);
         self.extent.count = self.extent.count.saturating_sub(count);
