@@ -287,13 +287,17 @@ impl fmt::Display for ScaleResult {
 
 impl fmt::Display for Impact {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Some scenarios begin their work as soon as the load runs.
+        let before = match self.writes_before {
+            0 => String::new(),
+            writes => format!(" ({writes} before)"),
+        };
         write!(
             out,
-            "longest stall {} ms routed, {} ms proxied; {} writes/s before, {} meanwhile, {} in the worst \
+            "longest stall {} ms routed, {} ms proxied; {} writes/s{before}, {} in the worst \
              second; {} retries routed, {} proxied",
             self.longest_routed_ms,
             self.longest_proxied_ms,
-            self.writes_before,
             self.writes,
             self.writes_lowest,
             self.retries - self.proxied_retries,

@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -27,9 +28,10 @@ const FOLDER: &str = "regions";
 const LOAD: &str = "--keys 100000 --reads 0 --value-size 256 --connections 64 --warm-up 0";
 /// The sizes of the standbys that are promoted, in values of 4 KiB.
 const PROMOTED_MIB: [u32; 2] = [100, 2_048];
-/// How long the disk gets to finish its work before a promotion.
-const SETTLING_TIME: Duration = Duration::from_secs(15);
-/// How long a standby may take to reach a moment.
+/// The disk is idle when it has synced a small file for [`IDLE_TIME`], and no sync took longer than [`IDLE_SYNC`].
+const IDLE_TIME: Duration = Duration::from_secs(3);
+const IDLE_SYNC: Duration = Duration::from_millis(50);
+/// How long a standby may take to reach a moment, and the disk to become idle.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Everything that one run found: the JSON of `--out`.
@@ -141,14 +143,28 @@ fn promotion_ms(regions: &Regions, mib: u32) -> Result<u64> {
     fs::rename(regions.folder.join("store"), regions.folder.join("lost"))?;
     regions.source.await_idle()?;
     regions.standby.await_idle()?;
-    rustix::fs::sync();
-    sleep(SETTLING_TIME);
+    await_idle_disk(&regions.folder)?;
 
     let began = Instant::now();
     output(&mut regions.flin("backup promote --force", &regions.standby)?)?;
     let time = began.elapsed();
     ensure!(count_keys(&regions.standby)? == mib * 256, "the standby lacks keys");
     Ok(time.as_millis() as u64)
+}
+
+fn await_idle_disk(folder: &Path) -> Result<()> {
+    rustix::fs::sync();
+    let probe = File::create(folder.join("probe"))?;
+    let (mut idle_since, deadline) = (Instant::now(), Instant::now() + TIMEOUT);
+    while idle_since.elapsed() < IDLE_TIME {
+        let began = Instant::now();
+        ensure!(began < deadline, "syncs keep taking over {IDLE_SYNC:?}: stop what uses the disk");
+        probe.write_all_at(&[1; 4_096], 0).and_then(|()| probe.sync_data())?;
+        if began.elapsed() > IDLE_SYNC {
+            idle_since = Instant::now();
+        }
+    }
+    Ok(())
 }
 
 fn count_keys(store: &Store) -> Result<u32> {
