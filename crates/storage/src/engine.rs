@@ -279,6 +279,9 @@ pub trait Engine: Reader + Send + Sync + 'static {
         0
     }
 
+    /// Makes the [last use](Engine::last_use) of the record at `key` unknown, after a lookup that is not to count.
+    fn forget_use(&self, _key: &[u8]) {}
+
     /// Calls `read` with a view that later writes do not change.
     fn with_snapshot(&self, read: ReadView<'_>) -> Result<()>;
 

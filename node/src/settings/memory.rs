@@ -14,6 +14,9 @@ const OUTBOX_BYTES_MAX: u64 = 64 << 20;
 /// The largest cache of the log: followers that are further behind get their entries from its files.
 const LOG_CACHE_BYTES_MAX: u64 = 32 << 20;
 
+/// The smallest table of last uses: it also holds the thousands of keys that one entry may expire or delete.
+const LAST_USES_BYTES_MIN: u64 = 4 << 20;
+
 /// The sizes of caches and buffers. About a third of the memory is left for everything else: copies
 /// during encoding, freed memory, the program itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +50,8 @@ impl Settings {
         // Enough for three times as many keys of a hundred bytes as the cache holds, because lookups of other keys count too.
         let is_lru = ["lru", "lfu"].iter().any(|order| self.eviction_policy.ends_with(order));
         let limit = self.evict_above_bytes.filter(|_| is_lru);
-        let last_uses_bytes = limit.map_or(0, |limit| (limit / 4).min(all / 16));
+        let last_uses_bytes =
+            limit.map_or(0, |limit| (limit / 4).max(LAST_USES_BYTES_MIN).min(all / 16));
         Memory {
             client_bytes: all / 4,
             block_cache_bytes: self.block_cache_bytes.unwrap_or(all / 16),
@@ -147,5 +151,11 @@ mod tests {
         assert_eq!(memory(&[]), derived);
         let set = Memory { block_cache_bytes: 7 << 20, ..derived };
         assert_eq!(memory(&[("block_cache_bytes", "7MiB")]), set);
+
+        let last_uses_mib = ["2MiB", "100MiB", "10GiB"].map(|limit| {
+            let cache = [("eviction_policy", "allkeys-lru"), ("evict_above_bytes", limit)];
+            memory(&cache).last_uses_bytes >> 20
+        });
+        assert_eq!(last_uses_mib, [4, 25, 64]);
     }
 }

@@ -53,8 +53,9 @@ impl LastUses {
     }
 }
 
+/// Never 0, which a free slot has.
 fn tag(hash: KeyHash) -> u16 {
-    hash.0 as u16
+    (hash.0 as u16).max(1)
 }
 
 #[cfg(test)]
@@ -72,5 +73,14 @@ mod tests {
         uses.forget(KeyHash(9));
         uses.note(KeyHash(2), Sequence(10));
         assert_eq!([2, 3, 9].map(|key| uses.get(KeyHash(key))), [11, 3, 0]);
+    }
+
+    #[test]
+    fn free_slot_hides_no_use() {
+        let uses = LastUses::new(0);
+        uses.note(KeyHash(7), Sequence(1));
+        uses.note(KeyHash(0), Sequence(2));
+        uses.forget(KeyHash(7));
+        assert_eq!(uses.get(KeyHash(0)), 3);
     }
 }

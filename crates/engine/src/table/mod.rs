@@ -365,6 +365,10 @@ impl<E: Engine> Engine for Table<E> {
         self.shared.last_uses.get().map_or(0, |uses| uses.get(self.shared.index.hash(key)))
     }
 
+    fn forget_use(&self, key: &[u8]) {
+        self.shared.last_uses.get().inspect(|uses| uses.forget(self.shared.index.hash(key)));
+    }
+
     fn with_snapshot(&self, read: ReadView<'_>) -> Result<()> {
         self.snapshot(|engine, read| engine.with_snapshot(read), read)
     }

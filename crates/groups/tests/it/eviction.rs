@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use flin_data::database::Database;
+use flin_data::keys::EngineKey;
 use flin_data::operation::{Condition, ExpireCondition, ExpireTime, Expiry, Reply, Write};
 use flin_groups::Input;
 use flin_groups::eviction_policy::CACHE_IS_FULL;
@@ -21,7 +22,10 @@ fn cache(policy: &str) -> TestNode {
 }
 
 fn cache_of(policy: &str, bytes: u64) -> TestNode {
-    let mut node = TestNode::cache_of(policy, bytes);
+    started(TestNode::cache_of(policy, bytes))
+}
+
+fn started(mut node: TestNode) -> TestNode {
     node.tell(Input::Cluster(node.state().into()));
     node.run_seconds(3);
     node
@@ -66,6 +70,17 @@ fn lru_evicts_the_oldest_keys_that_nobody_reads_whatever_their_size() {
     node.run_seconds(1);
     assert_eq!([0..1, 1..150, 150..300].map(|numbers| left(&mut node, numbers)), [1, 0, 150]);
     assert_eq!(node.metrics.keys_evicted.get(), 149);
+}
+
+#[test]
+fn evicted_keys_do_not_displace_the_last_use_of_the_newest_key() {
+    // Only eight uses fit.
+    let mut node = started(TestNode::cache_with_last_uses("allkeys-lru", 200_000, 0));
+    fill(&mut node, 0..200, 1_000, Expiry::None);
+    fill(&mut node, 200..201, 100_000, Expiry::None);
+    node.run_seconds(5);
+    assert_ne!(node.engine.last_use(&EngineKey::Data(b"200").to_bytes(PARTITION)), 0);
+    assert_eq!([0..200, 200..201].map(|numbers| left(&mut node, numbers)), [100, 1]);
 }
 
 #[test]

@@ -212,10 +212,15 @@ impl TestNode {
 
     /// A single node that evicts keys when it has more than `bytes`.
     pub fn cache_of(policy: &str, bytes: u64) -> Self {
+        Self::cache_with_last_uses(policy, bytes, 4 << 20)
+    }
+
+    /// The same, with so many bytes for the last uses of keys.
+    pub fn cache_with_last_uses(policy: &str, bytes: u64, last_uses_bytes: usize) -> Self {
         Self::configured(NodeId(1), 1, |deps| {
             let options = TableOptions { dirty_bytes: 1 << 16, cache_bytes: 1 << 20 };
             deps.engine =
-                Arc::new(Table::new(MemoryEngine::new(), options).with_last_uses(1 << 18));
+                Arc::new(Table::new(MemoryEngine::new(), options).with_last_uses(last_uses_bytes));
             deps.eviction = Some(EvictionPolicy::new(policy, bytes));
         })
     }
