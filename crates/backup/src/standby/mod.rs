@@ -131,6 +131,7 @@ impl<'a> Follower<'a> {
     pub fn recover(&mut self) -> Result<()> {
         if let Found::Following(partitions, cursor) = self.inquire()? {
             self.reach(&partitions, &cursor)?;
+            self.current = Some((partitions, cursor));
         }
         Ok(())
     }
@@ -144,14 +145,14 @@ impl<'a> Follower<'a> {
         self.next_round(OnGap::Reload)
     }
 
-    /// Completes the round of `cursor`, unless that is known to be done.
+    /// Completes the round of `cursor`, unless that is known to be done. It clears `current`: a step that fails after it may have
+    /// been decided, so the next one has to ask the standby.
     fn reach(&mut self, partitions: &Partitions<'a>, cursor: &Cursor) -> Result<()> {
         let complete =
             self.current.take().map(|(partitions, cursor)| (partitions.id, cursor.round));
         if complete != Some((partitions.id, cursor.round)) {
             self.complete(partitions, cursor, None)?;
         }
-        self.current = Some((partitions.clone(), cursor.clone()));
         Ok(())
     }
 
@@ -171,9 +172,6 @@ impl<'a> Follower<'a> {
             }
         };
         let completed = self.reach(&partitions, &cursor);
-
-        // A round that fails may have been decided, so the next one has to ask the standby.
-        self.current = None;
         let result = self.advance(partitions, &cursor, completed);
         let may_reload = |error: &Error| on_gap == OnGap::Reload && !error.is_transient();
         match (result, self.backups.replacement(&cursor)) {
