@@ -102,7 +102,7 @@ pub(super) fn figures(report: &Report) -> String {
             mib(*bytes_sent),
             impact.longest_routed_ms,
             impact.longest_proxied_ms,
-            impact.writes_before,
+            impact.writes_before.map_or("-".to_owned(), |writes| writes.to_string()),
             impact.writes,
             impact.writes_lowest,
         )
@@ -137,7 +137,7 @@ mod tests {
             impact: Impact {
                 longest_routed_ms: 310,
                 longest_proxied_ms: 420,
-                writes_before: 900,
+                writes_before: Some(900),
                 writes: 700,
                 writes_lowest: 150,
                 retries: 4,

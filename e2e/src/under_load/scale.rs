@@ -55,8 +55,8 @@ pub(crate) struct Impact {
     pub(crate) longest_routed_ms: u64,
     /// The longest that a writer that knows only the Service was, milliseconds.
     pub(crate) longest_proxied_ms: u64,
-    /// Acknowledged writes in a second: on average before, on average meanwhile, and in the worst second.
-    pub(crate) writes_before: u64,
+    /// Acknowledged writes in a second: on average before, if the load ran then, on average meanwhile, and in the worst second.
+    pub(crate) writes_before: Option<u64>,
     pub(crate) writes: u64,
     pub(crate) writes_lowest: u64,
     /// Attempts that had to be repeated.
@@ -244,14 +244,14 @@ impl Impact {
         };
         let mean = |from: u64, to: u64| {
             let writes: u64 = within(from, to).map(|second| second.writes).sum();
-            writes / (within(from, to).count() as u64).max(1)
+            writes.checked_div(within(from, to).count() as u64)
         };
         let most = |of: fn(&Second) -> u64| within(from_us, to_us).map(of).max().unwrap_or(0);
         Self {
             longest_routed_ms: most(|second| second.routed_ms),
             longest_proxied_ms: most(|second| second.proxied_ms),
             writes_before: mean(before_us, from_us),
-            writes: mean(from_us, to_us),
+            writes: mean(from_us, to_us).unwrap_or(0),
             writes_lowest: within(from_us, to_us).map(|s| s.writes).min().unwrap_or(0),
             retries: within(from_us, to_us).map(|second| second.retries).sum(),
             proxied_retries: within(from_us, to_us).map(|second| second.proxied_retries).sum(),
@@ -287,11 +287,7 @@ impl fmt::Display for ScaleResult {
 
 impl fmt::Display for Impact {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Some scenarios begin their work as soon as the load runs.
-        let before = match self.writes_before {
-            0 => String::new(),
-            writes => format!(" ({writes} before)"),
-        };
+        let before = self.writes_before.map_or(String::new(), |it| format!(" ({it} before)"));
         write!(
             out,
             "longest stall {} ms routed, {} ms proxied; {} writes/s{before}, {} in the worst \
@@ -333,7 +329,11 @@ mod tests {
             second(12, 80, 20),
         ];
         let impact = Impact::of(&seconds, 10_000_000, 12_000_000);
-        assert_eq!((impact.writes_before, impact.writes, impact.writes_lowest), (100, 60, 40));
+        assert_eq!(
+            (impact.writes_before, impact.writes, impact.writes_lowest),
+            (Some(100), 60, 40)
+        );
+        assert_eq!(Impact::of(&seconds, 0, 12_000_000).writes_before, None);
         assert_eq!((impact.longest_ms(), impact.retries), (700, 2));
     }
 }

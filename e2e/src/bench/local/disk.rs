@@ -1,7 +1,8 @@
 //! The disk under the data: what it needs for a durable write, which no store can undercut, and what it has written.
 
 use std::fs::File;
-use std::io::{Seek as _, SeekFrom, Write as _};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Instant;
 
@@ -14,6 +15,12 @@ const SECTOR_BYTES: u64 = 512;
 /// One page.
 const PAGE: [u8; 4_096] = [7; 4_096];
 
+/// Writes the first page of `probe`, and waits until that is on stable storage.
+pub(super) fn sync_page(probe: &File) -> io::Result<()> {
+    probe.write_all_at(&PAGE, 0)?;
+    probe.sync_data()
+}
+
 /// The median time to write one page and have it on stable storage, microseconds.
 ///
 /// # Errors
@@ -21,20 +28,17 @@ const PAGE: [u8; 4_096] = [7; 4_096];
 pub(super) fn sync_us(folder: &Path) -> Result<u64> {
     let path = folder.join("sync");
     let measure = || {
-        let mut file = File::create(&path)?;
-        file.write_all(&PAGE)?;
-        file.sync_all()?;
+        let file = File::create(&path)?;
+        sync_page(&file)?;
         let mut times = Vec::with_capacity(TRIES);
         for _ in 0..TRIES {
             let began = Instant::now();
-            file.seek(SeekFrom::Start(0))?;
-            file.write_all(&PAGE)?;
-            file.sync_data()?;
+            sync_page(&file)?;
             times.push(began.elapsed());
         }
         times.sort_unstable();
         std::fs::remove_file(&path)?;
-        std::io::Result::Ok(times[TRIES / 2])
+        io::Result::Ok(times[TRIES / 2])
     };
     let median = measure().with_context(|| format!("measure the disk in {}", folder.display()))?;
     Ok(u64::try_from(median.as_micros())?)

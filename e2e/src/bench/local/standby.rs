@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::thread::{scope, sleep};
@@ -12,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::disk::sync_page;
 use super::process::memory_kib;
 use super::store::Store;
 use super::system::System;
@@ -159,7 +159,7 @@ fn await_idle_disk(folder: &Path) -> Result<()> {
     while idle_since.elapsed() < IDLE_TIME {
         let began = Instant::now();
         ensure!(began < deadline, "syncs keep taking over {IDLE_SYNC:?}: stop what uses the disk");
-        probe.write_all_at(&[1; 4_096], 0).and_then(|()| probe.sync_data())?;
+        sync_page(&probe)?;
         if began.elapsed() > IDLE_SYNC {
             idle_since = Instant::now();
         }

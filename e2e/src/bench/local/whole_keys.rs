@@ -3,7 +3,6 @@
 
 use std::fmt::Write as _;
 use std::fs::{File, read_to_string};
-use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -13,6 +12,7 @@ use clap::Args;
 use redis::{Connection, Value};
 use serde::{Deserialize, Serialize};
 
+use super::disk::sync_page;
 use super::elections;
 use super::elements::collection::COLLECTIONS;
 use super::store::Store;
@@ -209,7 +209,7 @@ fn beside_counter(
         anyhow::Ok(longest.as_millis() as u64)
     };
     let mut increment = || Ok(redis::cmd("INCR").arg("counter").exec(other)?);
-    let mut sync = || Ok(probe.write_all_at(&[1; 4_096], 0).and_then(|()| probe.sync_data())?);
+    let mut sync = || Ok(sync_page(probe)?);
     scope(|scope| {
         let counter = scope.spawn(|| longest_ms(PAUSE, &mut increment));
         let disk = scope.spawn(|| longest_ms(SYNC_PAUSE, &mut sync));
