@@ -70,6 +70,7 @@ impl Worker {
     fn retire(&mut self, group: GroupId, is_dissolved: bool) -> Result<()> {
         let Some(mut hosted) = self.groups.remove(&group) else { return Ok(()) };
         self.dirty.remove(&group);
+        self.deps.cluster_view.forget_leaderless_term(group);
         let is_merged =
             is_dissolved && hosted.ownership.partitions.is_empty() && hosted.ownership_index.0 > 0;
         self.retired

@@ -137,6 +137,15 @@ impl ClusterView {
         self.refresh_topology();
     }
 
+    /// Forgets a term without a leader when this node's replica is removed. The replica may have campaigned in terms that its group
+    /// never reaches, and they would hide the reports of the leader.
+    pub(crate) fn forget_leaderless_term(&self, group: GroupId) {
+        let mut observed = self.observed.write().expect(POISON);
+        if let Some(known) = observed.groups.get_mut(&group).filter(|it| it.leader.is_none()) {
+            known.term = known.as_of.term;
+        }
+    }
+
     /// Applies the report of a node: what it leads, how much space it has, and whether it shuts down.
     pub fn apply_report(&self, report: &LeaderReport, now_ms: u64) {
         let node = NodeId(report.node_id);

@@ -92,6 +92,11 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
     node.run_seconds(2);
     assert!(!node.replicas().contains(&(GROUP, old)));
     assert!(node.replicas().contains(&(GROUP, here)), "{:?}", node.replicas());
+
+    // Its terms no longer hide the leader.
+    node.apply_report(&report_without(old));
+    let known = node.cluster_view.leadership(GROUP);
+    assert_eq!((known.term, known.leader), (Term(9), Some(NodeId(3))));
 }
 
 #[test]
