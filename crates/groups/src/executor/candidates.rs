@@ -61,14 +61,14 @@ struct Sample {
 }
 
 impl Candidates {
-    /// The next key. One that was used since it was sampled is passed over.
-    pub(super) fn pop(&mut self, search: &Search<'_>) -> Option<(PartitionId, Bytes)> {
-        let is_unused = |Candidate { rank, partition, key }: &Candidate| {
-            search.order != EvictionOrder::LeastRecentlyUsed
-                || search.last_use(*partition, key) <= rank.0
-        };
-        let next = iter::from_fn(|| self.best.pop()).find(is_unused)?;
-        Some((next.partition, next.key))
+    /// The next key, with its [last use](Engine::last_use) if the order goes by that. One that was used since it was sampled is
+    /// passed over.
+    pub(super) fn pop(&mut self, search: &Search<'_>) -> Option<(PartitionId, Bytes, Option<u64>)> {
+        let goes_by_use = search.order == EvictionOrder::LeastRecentlyUsed;
+        iter::from_fn(|| self.best.pop()).find_map(|Candidate { rank, partition, key }| {
+            let last_use = goes_by_use.then(|| search.last_use(partition, &key));
+            last_use.is_none_or(|it| it <= rank.0).then_some((partition, key, last_use))
+        })
     }
 
     /// Takes the keys of an entry that expire too soon for the next sample.
@@ -198,6 +198,10 @@ impl Search<'_> {
 
     fn last_use(&self, partition: PartitionId, key: &[u8]) -> u64 {
         self.engine.last_use(&EngineKey::Data(key).to_bytes(partition))
+    }
+
+    pub(super) fn forget_use(&self, partition: PartitionId, key: &[u8]) {
+        self.engine.forget_use(&EngineKey::Data(key).to_bytes(partition));
     }
 }
 

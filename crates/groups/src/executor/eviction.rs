@@ -10,7 +10,7 @@ use std::mem;
 
 use bytes::Bytes;
 use flin_data::apply::OpenEntry;
-use flin_data::keys::{EngineKey, PartitionState};
+use flin_data::keys::PartitionState;
 use flin_data::operation::{DatabaseWrite, ExpireCondition, ExpireTime, Write};
 use flin_storage::engine::Result;
 use flin_storage::ids::{GroupId, PartitionId};
@@ -182,18 +182,16 @@ impl Eviction {
             if tried == EVICTED_MAX || samples > SAMPLES_MAX || entry.is_exhausted() {
                 return Ok(Evicted::ForNow);
             }
-            if let Some((partition, key)) = self.candidates.pop(search) {
+            if let Some((partition, key, last_use)) = self.candidates.pop(search) {
                 let before = entry.size_of(partition);
-                let row = EngineKey::Data(&key).to_bytes(partition);
-                let has_use = search.engine.last_use(&row) != 0;
-                let write = self.write_of(partition, key, search.all_keys);
+                let write = self.write_of(partition, key.clone(), search.all_keys);
                 if entry.admits(partition, &write) {
                     entry.write_all(partition, vec![write])?;
                 }
                 // Until the commit, the lookups of keys without a known use would add up, and displace the uses of keys that
                 // stay. Other keys take no more room, and their new use keeps them out of the next sample's best.
-                if !has_use {
-                    search.engine.forget_use(&row);
+                if last_use == Some(0) {
+                    search.forget_use(partition, &key);
                 }
                 let after = entry.size_of(partition);
                 executor.metrics.keys_evicted.inc_by(before.0 - after.0);

@@ -18,11 +18,7 @@ use crate::test_cluster::node::{TestNode, poll};
 const HOUR: Expiry = Expiry::In(3_600_000);
 
 fn cache(policy: &str) -> TestNode {
-    cache_of(policy, 200_000)
-}
-
-fn cache_of(policy: &str, bytes: u64) -> TestNode {
-    started(TestNode::cache_of(policy, bytes))
+    started(TestNode::cache_of(policy, 200_000))
 }
 
 fn started(mut node: TestNode) -> TestNode {
@@ -146,9 +142,9 @@ fn keys_that_cannot_be_evicted_do_not_grow_beyond_the_limit_among_others_that_ca
     assert!((200..=202).contains(&left(&mut node, 0..800)));
 }
 
-/// A cache that is full with so many keys of ten bytes.
+/// A cache that is full with so many keys of ten bytes. Their last uses compete for a small table.
 fn cache_of_small_keys(count: u64) -> TestNode {
-    let mut node = cache_of("allkeys-lru", 10 * count);
+    let mut node = started(TestNode::cache_with_last_uses("allkeys-lru", 10 * count, 1 << 18));
     let groups = node.groups.clone();
     let small = (0..count).map(|number| Write::set(format!("{number:05}"), "small"));
     for writes in Vec::from_iter(small).chunks(20_000) {
