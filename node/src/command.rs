@@ -34,7 +34,7 @@ const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const EXIT_CODES: &str = "\
 Exit codes:
    0  it was told to stop, and stopped in order
-  64  a flag, setting, secret or bootstrap file is wrong, or an upgrade skips 0.3.0
+  64  a flag, setting, secret or bootstrap file is wrong, or an upgrade skips 0.4.0
   70  something failed inside or on the machine
   73  the data volume is full
   78  the data directory is not this node's, or is damaged and cannot be repaired now

@@ -5,6 +5,10 @@
 pub(crate) struct Version([u64; 3]);
 
 impl Version {
+    pub(crate) const fn new(major: u64, minor: u64, patch: u64) -> Self {
+        Self([major, minor, patch])
+    }
+
     /// Parses `x.y.z`, also with `v` before it or a suffix such as `-alpine`, which does not count.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let text = text.strip_prefix('v').unwrap_or(text);

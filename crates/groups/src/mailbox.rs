@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use flin_data::event::{Changes, ChangesRequest};
-use flin_data::operation::{QueueWrite, Read, Reply, WaitFor, Write};
+use flin_data::operation::{Read, Write};
 use flin_data::transaction::TransactionWrite;
 use flin_meta::{Change, ClusterState};
 use flin_replica::Message;
@@ -127,21 +127,11 @@ impl Groups {
         self.snapshot_bytes_per_second.load(Ordering::Relaxed)
     }
 
-    /// Executes writes if this node leads the partition. Nodes of 0.3.0 send the commands of their
-    /// clients this way, so a push waits for blocked clients, and an idle worker logs nothing.
+    /// Executes writes if this node leads the partition. The commands of clients come as
+    /// [jobs](crate::Job) instead, which also let blocked clients take what is pushed.
     pub async fn write(&self, partition: PartitionId, writes: Vec<Write>) -> BatchResult {
-        if let [Write::Queue { key, write: QueueWrite::Lease { .. } }] = &writes[..] {
-            let peek = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };
-            let found = self.read_as_leader(partition, vec![peek]).await?;
-            if let [Reply::Nil | Reply::Int(1..)] = found[..] {
-                return Ok(vec![Reply::Array(Vec::new())]);
-            }
-        }
         if writes.iter().any(is_page) {
             Box::pin(self.await_engine()).await;
-        }
-        if self.needs_handoff(partition, &writes) {
-            return Box::pin(self.write_with_handoff(partition, &writes)).await;
         }
         self.run(partition, Operations::Writes(writes)).await
     }

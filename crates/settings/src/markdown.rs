@@ -57,7 +57,7 @@ const EXIT_CODES: &str = "
 | Code | Meaning | What to do |
 |---|---|---|
 | 0 | The node was stopped. | |
-| 64 | A flag, setting, secret or bootstrap file is wrong, or an upgrade skips 0.3.0. | Change what the message names. A restart does not help. |
+| 64 | A flag, setting, secret or bootstrap file is wrong, or an upgrade skips 0.4.0. | Change what the message names. A restart does not help. |
 | 70 | The node or the machine failed, for example because of the disk or a port in use. | Start it again. |
 | 73 | The data volume is full. Its data is whole. | Grow the volume, or delete other files on it, and start the node again. |
 | 78 | The data directory cannot be used: another process has it open, it belongs to another cluster or node, other software wrote it, or its files are damaged and the other nodes cannot replace them now. | Give the node its own data directory. Start a damaged node again once the others run: it then repairs itself. |

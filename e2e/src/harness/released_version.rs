@@ -16,7 +16,8 @@ pub(crate) struct ReleasedVersion {
     /// The newest feature level that it knows.
     #[serde(rename = "format")]
     pub(crate) level: i64,
-    upgrades_through: Option<String>,
+    /// The release that its nodes have to be upgraded to next, if they are too old for this version.
+    pub(crate) upgrades_through: Option<String>,
 }
 
 #[derive(Deserialize)]

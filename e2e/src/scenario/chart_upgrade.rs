@@ -60,8 +60,10 @@ async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str)
     ensure!(release.pod().await?.uid() != operator, "the operator was not replaced");
     let object = cluster.await_available().await?;
     ensure!(object["status"]["phase"] == "Running", "{}", summary(&object));
-    if !from.allows_rolling_upgrade() {
-        refuse_image(&cluster).await.context("skip the upgrade to 0.3.0")?;
+    if let Some(next) = &from.upgrades_through {
+        refuse_image(&cluster, next)
+            .await
+            .with_context(|| format!("skip the upgrade to {next}"))?;
     }
 
     let after = containers(&cluster).await?;
@@ -69,13 +71,13 @@ async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str)
     Ok(format!("{} pods unchanged after {PASSES} passes of the new operator", after.len()))
 }
 
-/// The image of this version is refused with the way to it, and the pod template does not get it.
-async fn refuse_image(cluster: &FlinCluster) -> Result<()> {
+/// The image of this version is refused with the advice to upgrade to `next`, and the pod template does not get it.
+async fn refuse_image(cluster: &FlinCluster, next: &str) -> Result<()> {
     let image = format!("flin-node:{}", env!("CARGO_PKG_VERSION"));
     cluster.change(json!({"image": image})).await?;
     let message = cluster.await_reason("Progressing", "False", "VersionTooNew").await?;
     ensure!(
-        message.contains(&image) && message.contains("Set spec.image to version 0.3.0"),
+        message.contains(&image) && message.contains(&format!("Set spec.image to version {next}")),
         "the message does not say what to do: {message}"
     );
 

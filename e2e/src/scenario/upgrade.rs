@@ -1,4 +1,4 @@
-//! An upgrade from each release since 0.3.0 under load: half of the way and back, then forward. If finalizing it raises the feature level,
+//! An upgrade from each release since 0.4.0 under load: half of the way and back, then forward. If finalizing it raises the feature level,
 //! the release is refused afterwards and the cluster serves on. Otherwise the cluster goes back to the release once more.
 
 use std::time::Duration;

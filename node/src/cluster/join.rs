@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flin_groups::membership::feature_level::upgrade_advice;
 use flin_meta::ClusterState;
 use flin_proto::peer::{JoinRequest, JoinResponse};
 use flin_storage::feature_level::FeatureLevel;
@@ -147,18 +148,7 @@ async fn join_at(
     let Some(state) = read_state(&probed)?.filter(|state| state.formed) else {
         return Err(Status::unavailable("the cluster is still forming"));
     };
-
-    // Versions before 0.4.0 say nothing about the quorum. They would admit this node at any level,
-    // and it would then exit and leave a dead member behind (ADR 58).
-    let is_older = probed.lacking_quorum.is_none();
-    if is_older && !state.allows(FeatureLevel::OLDEST_SERVED) {
-        let level = state.feature_level;
-        return Err(Status::failed_precondition(format!(
-            "it runs a version before 0.4.0, and the cluster has feature level {level}. Start this \
-             node with the version of the others. To use this version, upgrade all nodes to 0.3.0 \
-             and run `flin cluster finalize`, or stop all nodes and start them all with this version"
-        )));
-    }
+    check_seed_version(&probed, state.feature_level)?;
 
     let answer = ask(credentials, address, request, JOIN_TIMEOUT).await?;
     let state = read_state(&answer)?
@@ -168,6 +158,20 @@ async fn join_at(
         return Err(Status::data_loss(format!("node {node} is no member of the state it got")));
     }
     Ok(Joined { node, state })
+}
+
+/// Checks the version of a node by its answer to a [`quorum_probe`]. Versions before 0.4.0 say nothing
+/// about the quorum. They would admit this node, which would then exit and leave a dead member behind (ADR 58).
+fn check_seed_version(probed: &JoinResponse, level: FeatureLevel) -> Result<(), Status> {
+    if probed.lacking_quorum.is_some() {
+        return Ok(());
+    }
+
+    Err(Status::failed_precondition(format!(
+        "it runs a version before 0.4.0, which this version cannot run beside. Start this node with \
+         the version of the others. To use this version, {}",
+        upgrade_advice(level)
+    )))
 }
 
 /// A probe that also asks whether every group has a healthy majority.
@@ -350,5 +354,18 @@ mod tests {
             assert_eq!(&nonce[14..15], "4", "{nonce}");
             assert!("89ab".contains(&nonce[19..20]), "{nonce}");
         }
+    }
+
+    #[test]
+    fn node_does_not_join_through_a_version_before_0_4_0() {
+        let older = JoinResponse { formed: true, ..Default::default() };
+        for (level, advice) in [(2, "to 0.3.0, run `flin cluster finalize`"), (3, "to 0.4.0 first")]
+        {
+            let refused = check_seed_version(&older, FeatureLevel(level)).unwrap_err();
+            assert!(refused.message().contains(advice), "{refused}");
+        }
+
+        let newer = JoinResponse { lacking_quorum: Some(String::new()), ..older };
+        assert!(check_seed_version(&newer, FeatureLevel::THIRD).is_ok());
     }
 }

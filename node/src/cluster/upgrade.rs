@@ -27,6 +27,9 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a new cluster waits for the reports of its nodes, which come every second.
 const FIRST_REPORTS_TIME: Duration = Duration::from_secs(2);
+/// How long a node exits if it finds a member that is too old, counted from when it first knows a
+/// leader of the meta group. Every live member reports well within this time.
+const VERSION_CHECK_TIME: Duration = Duration::from_secs(10);
 /// The pause before a level that has to rise is looked at again.
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -86,23 +89,39 @@ impl UpgradeCoordinator {
         self.finalize(state).await.map(drop)
     }
 
-    /// Raises the level of a cluster that was left below [`FeatureLevel::OLDEST_SERVED`], once all members run this version.
-    /// Returns only if one of them runs an older version.
+    /// Checks the versions of the members for as long as the cluster's level lets too old a version
+    /// start. Raises a level below [`FeatureLevel::OLDEST_SERVED`] once all members know a newer one.
+    ///
+    /// Returns only if this node has to exit, because it was started beside a member that is too old.
     pub(crate) async fn upgrade_old_cluster(&self) -> UnsupportedUpgrade {
         // This node may have stopped in the middle of a finalization, and have an outdated state.
         let is_prepared =
-            self.directory.identity().is_some_and(|it| it.format >= FeatureLevel::OLDEST_SERVED);
-        let (view, mut logged) = (&self.cluster_view, String::new());
-        while !view.topology().allows(FeatureLevel::OLDEST_SERVED) {
+            self.directory.identity().is_some_and(|it| it.format >= FeatureLevel::OLDEST_PEER);
+        let view = &self.cluster_view;
+        let mut connected_at = None;
+        let mut logged = String::new();
+
+        while !view.topology().allows(FeatureLevel::OLDEST_PEER) {
             let state = view.topology().cluster.clone();
             if let Some(state) =
-                state.filter(|it| it.formed && !it.allows(FeatureLevel::OLDEST_SERVED))
+                state.filter(|it| it.formed && !it.allows(FeatureLevel::OLDEST_PEER))
             {
-                let leads = view.leadership(GroupId::META).leader == Some(view.node());
+                let leader = view.leadership(GroupId::META).leader;
+                connected_at = connected_at.or_else(|| leader.map(|_| Instant::now()));
+
+                // An old node that starts later must not take down the nodes that serve clients.
+                let is_served = state.allows(FeatureLevel::OLDEST_SERVED);
+                let is_established =
+                    is_served && connected_at.is_some_and(|at| at.elapsed() >= VERSION_CHECK_TIME);
+
                 let obstacle = match check_versions(view, &state, self.clock.monotonic_ms()) {
-                    Err(unsupported) if !is_prepared => return unsupported,
-                    Err(unsupported) => Some(unsupported.to_string()),
-                    Ok(()) if leads => self.finalize(&state).await.err().map(|it| it.to_string()),
+                    Err(unsupported) if !is_prepared && !is_established => return unsupported,
+                    Err(UnsupportedUpgrade { name, version, .. }) => Some(format!(
+                        "{name} runs Flin {version}, which cannot run beside this version; upgrade it"
+                    )),
+                    Ok(()) if !is_served && leader == Some(view.node()) => {
+                        self.finalize(&state).await.err().map(|it| it.to_string())
+                    }
                     Ok(()) => None,
                 };
                 if let Some(reason) = obstacle.filter(|reason| *reason != logged) {

@@ -49,8 +49,18 @@ pub(super) async fn admit(
     let Some(state) = cluster_view.topology().cluster.clone().filter(|state| state.formed) else {
         return Err(Status::unavailable("the cluster is still forming"));
     };
-    // Beside an older version the new member would exit at once (ADR 58).
-    if !state.allows(FeatureLevel::OLDEST_SERVED) {
+
+    // The caller and a member must not be too far apart to run side by side (ADR 58). At higher
+    // levels, the meta group rejects a caller that is too old.
+    if !state.allows(FeatureLevel::OLDEST_PEER) {
+        if FeatureLevel(request.feature_level) < FeatureLevel::OLDEST_PEER {
+            return Err(Status::failed_precondition(format!(
+                "{} runs a version before 0.4.0, which cannot run beside Flin {}; start it with \
+                 0.4.0 or later",
+                request.name,
+                env!("CARGO_PKG_VERSION")
+            )));
+        }
         check_versions(cluster_view, &state, now_ms)
             .map_err(|unsupported| Status::failed_precondition(unsupported.to_string()))?;
     }

@@ -27,7 +27,7 @@ pub use leader_service::LeaderSelection;
 pub use maintenance::Maintenance;
 pub use mode::Mode;
 pub use raft_groups::RaftGroupsPlan;
-pub use rejection::Rejection;
+pub use rejection::{Rejection, SkippedUpgrade};
 pub use rollout::{PodAction, PodRef, Rollout};
 pub use scale::Scale;
 pub use upgrade::Upgrade;
@@ -244,7 +244,10 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     let is_settled =
         mode == Mode::Active && is_idle && !is_reserved && report.is_some_and(is_healthy);
     // An image that is too new waits for an upgrade to be finalized, so it must not hold that up.
-    let wants_older_image = matches!(image_rejection, Some(Rejection::VersionTooOld { .. }));
+    let wants_older_image = matches!(
+        image_rejection,
+        Some(Rejection::VersionTooOld { .. } | Rejection::SkippedDowngrade { .. })
+    );
     let mut upgrade = upgrade::plan(&upgrade::Input {
         settings: &cluster.spec.upgrade,
         // A cluster that is told to be formed raises its feature level by itself, which the report
@@ -316,20 +319,34 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
     }
 
     // A deleted StatefulSet may have left its pods running. If it has not, a start of all nodes
-    // with a newer version would finalize the upgrade at once, with no way back.
-    let current_version = match current_image {
-        Some(image) => Version::of_image(image),
-        None => cluster.recorded.version.as_deref().and_then(Version::parse),
+    // with a newer version could finalize the upgrade at once, with no way back.
+    let recorded_version = cluster.recorded.version.as_deref().and_then(Version::parse);
+    let versions = rejection::ClusterVersions {
+        current: current_image.map_or(recorded_version, Version::of_image),
+        oldest_running: report.and_then(oldest_running_version).or(recorded_version),
+        feature_level: feature_level(cluster, report),
     };
-    let level = feature_level(cluster, report);
-    if cluster.is_formed() && rejection::is_too_new(&pod_config.image, current_version, level) {
-        let (image, has_statefulset) = (pod_config.image.clone(), set.is_some());
-        image_rejection = Some(Rejection::VersionTooNew { image, has_statefulset });
+    let image = pod_config.image.clone();
+    let skipping = match versions.skipped_upgrade(&image) {
+        Some(skipped) => {
+            Some(Rejection::VersionTooNew { image, has_statefulset: set.is_some(), skipped })
+        }
+        None => versions.skips_downgrade(&image).then_some(Rejection::SkippedDowngrade { image }),
+    };
+    if cluster.is_formed() && skipping.is_some() {
+        image_rejection = skipping;
         if let Some(current) = current_image {
             current.clone_into(&mut pod_config.image);
         }
     }
     (pod_config, image_rejection)
+}
+
+/// The oldest version that a member is known to run.
+fn oldest_running_version(report: &Report) -> Option<Version> {
+    let members = report.members.iter().filter(|member| member.state() != State::Replaced);
+    let versions = members.map(|member| &member.version).chain([&report.version]);
+    versions.filter_map(|version| Version::parse(version)).min()
 }
 
 /// The oldest version that can read the data of the cluster. It is recorded, because nodes that do

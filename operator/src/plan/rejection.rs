@@ -6,11 +6,51 @@ use flin_crds::reason;
 use super::capacity::DiskShortage;
 use crate::version::Version;
 
-/// The first version that serves no clients below [`INTERMEDIATE_LEVEL`].
-const GATED_VERSION: &str = "0.4.0";
-/// The version that older clusters have to pass through, and its feature level.
-const INTERMEDIATE_VERSION: &str = "0.3.0";
-const INTERMEDIATE_LEVEL: u32 = 3;
+/// The first version that knows feature level 3.
+const V0_3_0: Version = Version::new(0, 3, 0);
+/// The first version that serves no clients below feature level 3.
+const V0_4_0: Version = Version::new(0, 4, 0);
+/// The first version that cannot run beside versions before 0.4.0, at any feature level.
+const V0_5_0: Version = Version::new(0, 5, 0);
+
+/// The steps that a rolling upgrade would skip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SkippedUpgrade {
+    /// The upgrade to 0.3.0, or its finalization.
+    To030,
+    /// The upgrade to 0.4.0, which need not be finalized.
+    To040,
+    /// Both of them.
+    Both,
+}
+
+impl SkippedUpgrade {
+    /// Where the rolling upgrade begins.
+    fn start(self) -> &'static str {
+        match self {
+            Self::To030 => "a finalized 0.3.0",
+            Self::To040 | Self::Both => "0.4.0",
+        }
+    }
+
+    /// How to get there.
+    fn advice(self) -> &'static str {
+        match self {
+            Self::To030 => {
+                "Set spec.image to version 0.3.0 and spec.upgrade.finalizeVersion to 0.3.0, and set \
+                 this image when status.upgrade.featureLevel is 3"
+            }
+            Self::To040 => {
+                "Set spec.image to version 0.4.0, and set this image when all nodes run 0.4.0"
+            }
+            Self::Both => {
+                "Set spec.image to version 0.3.0 and spec.upgrade.finalizeVersion to 0.3.0. When \
+                 status.upgrade.featureLevel is 3, set spec.image to version 0.4.0, and set this \
+                 image when all nodes run 0.4.0"
+            }
+        }
+    }
+}
 
 /// A rejected change of the spec.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,12 +95,19 @@ pub enum Rejection {
         /// The oldest version that can.
         oldest: String,
     },
-    /// The image has a version that cannot run beside the nodes at their feature level.
+    /// The image has a version that can read the data, but is too old to run beside the nodes.
+    SkippedDowngrade {
+        /// The image.
+        image: String,
+    },
+    /// The image has a version that is too new to run beside the nodes.
     VersionTooNew {
         /// The image.
         image: String,
         /// Whether a StatefulSet says which image the nodes keep. The status does not.
         has_statefulset: bool,
+        /// What has to come first.
+        skipped: SkippedUpgrade,
     },
 }
 
@@ -81,7 +128,7 @@ impl Rejection {
             Self::ByNodes(_) => reason::REFUSED_BY_NODES,
             Self::StorageResize { .. } => reason::STORAGE_RESIZE_NOT_SUPPORTED,
             Self::VolumesExist => reason::FOUND_EXISTING_DATA,
-            Self::VersionTooOld { .. } => reason::VERSION_TOO_OLD,
+            Self::VersionTooOld { .. } | Self::SkippedDowngrade { .. } => reason::VERSION_TOO_OLD,
             Self::VersionTooNew { .. } => reason::VERSION_TOO_NEW,
         }
     }
@@ -110,18 +157,18 @@ impl Rejection {
                 "the image {image} is older than version {oldest}, which the data of this cluster needs since its \
                  last upgrade became final: no node was changed. Set spec.image to version {oldest} or newer"
             ),
-            Self::VersionTooNew { image, has_statefulset } => {
+            Self::SkippedDowngrade { image } => format!(
+                "a rolling downgrade to the image {image} begins at 0.4.0: no node was changed. Set spec.image to \
+                 version 0.4.0, and set this image when all nodes run 0.4.0"
+            ),
+            Self::VersionTooNew { image, has_statefulset, skipped } => {
                 let effect = match has_statefulset {
                     true => "no node was changed",
                     false => "the missing StatefulSet is not created",
                 };
-                format!(
-                    "a rolling upgrade to the image {image} begins at a finalized \
-                     {INTERMEDIATE_VERSION}: {effect}. Set spec.image to version \
-                     {INTERMEDIATE_VERSION} and spec.upgrade.finalizeVersion to \
-                     {INTERMEDIATE_VERSION}, and set this image when status.upgrade.featureLevel \
-                     is {INTERMEDIATE_LEVEL}"
-                )
+                let start = skipped.start();
+                let advice = skipped.advice();
+                format!("a rolling upgrade to the image {image} begins at {start}: {effect}. {advice}")
             }
         }
     }
@@ -140,37 +187,95 @@ pub(super) fn of_image(
         .then(|| Rejection::VersionTooOld { image: image.to_owned(), oldest: oldest.to_owned() })
 }
 
-/// Whether a formed cluster cannot be rolled to `image` from its `current` version. If its feature
-/// `level` is unknown, that version decides.
-pub(super) fn is_too_new(image: &str, current: Option<Version>, level: Option<u32>) -> bool {
-    let is_gated = |version| version >= Version::parse(GATED_VERSION);
-    let is_old = current.is_some() && current < Version::parse(INTERMEDIATE_VERSION);
-    let is_behind = level.map_or(is_old, |level| level < INTERMEDIATE_LEVEL);
+/// The versions of a formed cluster, as far as they are known.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClusterVersions {
+    /// The version of the pod template, or of the status if there is no StatefulSet.
+    pub(super) current: Option<Version>,
+    /// The oldest version that a node runs. During a rollout it may differ from `current`.
+    pub(super) oldest_running: Option<Version>,
+    pub(super) feature_level: Option<u32>,
+}
 
-    // Nodes that all started with a gated version on old volumes raise the level by themselves.
-    is_behind && is_gated(Version::of_image(image)) && !is_gated(current)
+impl ClusterVersions {
+    /// What a rollout of `image` would skip. If the feature level is unknown, the versions decide.
+    pub(super) fn skipped_upgrade(self, image: &str) -> Option<SkippedUpgrade> {
+        let target = Version::of_image(image)?;
+        // A version that the cluster has reached is not rejected: its nodes may all have started
+        // with that version at once.
+        let reaches = |version| target >= version && self.current < Some(version);
+        let is_before = |known: Option<Version>, version| known.is_some_and(|it| it < version);
+
+        let lacks_level_3 =
+            self.feature_level.map_or(is_before(self.current, V0_3_0), |level| level < 3);
+        let has_node_before_0_4_0 = self.feature_level < Some(4)
+            && (is_before(self.current, V0_4_0) || is_before(self.oldest_running, V0_4_0));
+
+        if lacks_level_3 && reaches(V0_4_0) {
+            Some(if target >= V0_5_0 { SkippedUpgrade::Both } else { SkippedUpgrade::To030 })
+        } else {
+            (has_node_before_0_4_0 && reaches(V0_5_0)).then_some(SkippedUpgrade::To040)
+        }
+    }
+
+    /// Whether a rollout of `image` would go back past 0.4.0 in one step. While a node still runs
+    /// such a version, the rollout is the way out of an upgrade that has skipped 0.4.0.
+    pub(super) fn skips_downgrade(self, image: &str) -> bool {
+        Version::of_image(image).is_some_and(|target| target < V0_4_0)
+            && self.current >= Some(V0_5_0)
+            && self.oldest_running >= Some(V0_4_0)
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::SkippedUpgrade::{Both, To030, To040};
     use super::*;
 
+    fn versions(current: &str, running: &str, feature_level: Option<u32>) -> ClusterVersions {
+        let current = Version::parse(current);
+        let oldest_running = Version::parse(running);
+        ClusterVersions { current, oldest_running, feature_level }
+    }
+
     #[test]
-    fn only_upgrades_that_skip_a_finalized_0_3_0_are_rejected() {
-        for (current, level, image, is_rejected) in [
-            ("flin:0.2.0", Some(2), "flin:0.4.0", true),
-            ("flin:0.3.0", Some(2), "flin:1.0.0", true),
-            ("flin:stable", Some(1), "flin:0.4.0", true),
-            ("flin:0.2.0", None, "flin:0.4.0", true),
-            ("flin:0.3.0", None, "flin:0.4.0", false),
-            ("flin:0.3.0", Some(3), "flin:0.4.0", false),
-            ("flin:0.1.0", Some(1), "flin:0.3.0", false),
-            ("flin:0.2.0", Some(2), "flin:stable", false),
-            ("flin:0.4.0", Some(2), "flin:0.4.1", false),
+    fn only_upgrades_that_skip_a_required_release_are_rejected() {
+        for (current, running, level, image, skipped) in [
+            ("0.2.0", "0.2.0", Some(2), "flin:0.4.0", Some(To030)),
+            ("0.3.0", "0.3.0", Some(2), "flin:1.0.0", Some(Both)),
+            ("stable", "", Some(1), "flin:0.4.0", Some(To030)),
+            ("0.2.0", "", None, "flin:0.4.0", Some(To030)),
+            ("0.3.0", "", None, "flin:0.4.0", None),
+            ("0.3.0", "0.3.0", Some(3), "flin:0.4.0", None),
+            ("0.1.0", "0.1.0", Some(1), "flin:0.3.0", None),
+            ("0.2.0", "0.2.0", Some(2), "flin:stable", None),
+            ("0.4.0", "0.4.0", Some(2), "flin:0.4.1", None),
+            ("0.3.0", "0.3.0", Some(3), "flin:0.5.0", Some(To040)),
+            ("0.3.0", "", None, "flin:0.5.0", Some(To040)),
+            ("stable", "0.3.0", Some(3), "flin:0.5.0", Some(To040)),
+            ("0.4.0", "0.3.0", Some(3), "flin:0.5.0", Some(To040)),
+            ("0.4.0", "0.4.0", Some(3), "flin:0.5.0", None),
+            ("0.4.0", "0.4.0", Some(4), "flin:0.5.0", None),
+            ("stable", "0.4.0", Some(3), "flin:0.5.0", None),
+            ("0.5.0", "0.3.0", Some(3), "flin:0.5.1", None),
         ] {
-            let version = Version::of_image(current);
-            let case = format!("{current} at {level:?} to {image}");
-            assert_eq!(is_too_new(image, version, level), is_rejected, "{case}");
+            let versions = versions(current, running, level);
+            assert_eq!(versions.skipped_upgrade(image), skipped, "{versions:?} to {image}");
+        }
+    }
+
+    #[test]
+    fn only_downgrades_that_skip_0_4_0_are_rejected() {
+        for (current, running, image, is_rejected) in [
+            ("0.5.0", "0.5.0", "flin:0.3.0", true),
+            ("0.5.0", "0.4.0", "flin:0.3.0", true),
+            ("0.5.0", "0.3.0", "flin:0.3.0", false),
+            ("0.5.0", "0.5.0", "flin:0.4.0", false),
+            ("0.4.0", "0.4.0", "flin:0.3.0", false),
+            ("0.5.0", "0.5.0", "flin:stable", false),
+        ] {
+            let versions = versions(current, running, Some(3));
+            assert_eq!(versions.skips_downgrade(image), is_rejected, "{versions:?} to {image}");
         }
     }
 }

@@ -254,6 +254,59 @@ async fn refused_image_is_taken_once_0_3_0_is_finalized() {
     assert_eq!(image_of_the_template(&test), TOO_NEW);
 }
 
+/// A cluster at feature level 3 whose nodes all run `version`.
+async fn at_level_3(version: &str) -> TestCluster {
+    let test = TestCluster::running().await;
+    test.run_versions([version; 3]);
+    test.change_report(|report| report.feature_level = 3);
+    set_image(&test, &format!("flin-node:{version}"));
+    for ordinal in [2, 1, 0] {
+        restart(&test, &[(ordinal, [version; 3])]).await;
+    }
+    test.passes(2).await;
+    test
+}
+
+#[tokio::test(start_paused = true)]
+async fn upgrade_that_skips_0_4_0_touches_no_pod() {
+    let test = at_level_3("0.3.0").await;
+    let pods = || (0..3).map(|ordinal| test.api.get(&pod_path(ordinal))).collect::<Vec<_>>();
+    let before = pods();
+
+    set_image(&test, "flin-node:0.5.0");
+    test.passes(3).await;
+
+    assert_eq!((image_of_the_template(&test), pods()), (json!(INTERMEDIATE), before));
+    assert_eq!(test.condition_summary("Progressing"), "False VersionTooNew");
+    let message = test.condition("Progressing").message;
+    assert!(message.contains("Set spec.image to version 0.4.0"), "{message}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn image_of_0_5_0_is_taken_once_all_nodes_run_0_4_0_without_finalizing() {
+    let test = at_level_3("0.4.0").await;
+    test.run_versions(["0.3.0", "0.4.0", "0.4.0"]);
+    set_image(&test, "flin-node:0.5.0");
+    test.passes(2).await;
+    assert_eq!(image_of_the_template(&test), "flin-node:0.4.0");
+
+    test.run_versions(["0.4.0"; 3]);
+    test.passes(1).await;
+    assert_eq!(image_of_the_template(&test), "flin-node:0.5.0");
+    assert_eq!(upgrade(&test).feature_level, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn downgrade_that_skips_0_4_0_is_rejected() {
+    let test = at_level_3("0.4.0").await;
+    set_image(&test, "flin-node:0.5.0");
+    test.passes(1).await;
+
+    set_image(&test, INTERMEDIATE);
+    test.passes(1).await;
+    assert_eq!(image_of_the_template(&test), "flin-node:0.5.0");
+}
+
 #[tokio::test(start_paused = true)]
 async fn deleted_statefulset_is_not_created_with_an_image_that_skips_0_3_0() {
     let mut test = finalized().await;

@@ -48,7 +48,7 @@ impl Simulator {
             }
             Payload::Request { id, group, operations } => {
                 self.invariants.counts.forwarded +=
-                    u64::from(matches!(operations, Request::Part(_) | Request::Transactions(_)));
+                    u64::from(matches!(operations, Request::Part(_)));
                 let (groups, outgoing) = (process.groups.clone(), process.outgoing.clone());
                 let Endpoint { services, .. } =
                     self.endpoints.get(machine_id).expect("its process runs");

@@ -50,7 +50,7 @@ impl Runner for ScriptRunner {
     }
 }
 
-/// Does what a node does for a command over several Raft groups, or for a leader of 0.3.0.
+/// Does what a node does for a command over several Raft groups.
 fn run_by_operations(call: &Call, tx: &mut Tx) -> Result<Value, Stop> {
     let Ok(Some(Procedure::Operations(operations))) = call.procedure(PARTITIONS) else {
         return call.run(tx);

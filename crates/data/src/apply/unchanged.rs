@@ -2,7 +2,7 @@
 //!
 //! `WATCH` aborts for a new version, and Redis only for a change. Most operations leave a record
 //! alone if they have nothing to do. A few give it a new version all the same, and must go on doing
-//! so: followers of 0.3.0 and archived logs rely on their rows. So the node that executes such a
+//! so: followers of older versions and archived logs rely on their rows. So the node that executes such a
 //! write first finds out whether it has anything to do, and otherwise neither logs nor applies it.
 
 use bytes::Bytes;

@@ -144,10 +144,7 @@ impl Part {
         }
         match self.forwardable(count) {
             0 => Box::pin(self.run_optimistically(1)).await,
-            count if services.router.takes_parts(leader) => {
-                Box::pin(self.forward(leader, count)).await
-            }
-            count => Box::pin(self.forward_to_old_leader(leader, count)).await,
+            count => Box::pin(self.forward(leader, count)).await,
         }
     }
 

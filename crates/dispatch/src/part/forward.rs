@@ -72,7 +72,7 @@ impl Part {
 
     /// Sends the first `count` requests as `run`. Returns how many are done, and whether the leader
     /// has handed the next one back.
-    pub(super) async fn send(
+    async fn send(
         &mut self,
         leader: NodeId,
         count: usize,
@@ -100,7 +100,7 @@ impl Part {
     }
 
     /// The message with the first `count` requests.
-    pub(super) fn encode(&self, count: usize) -> peer::Part {
+    fn encode(&self, count: usize) -> peer::Part {
         let encode_call = |call: &Call| peer::Call {
             database: call.database.number().into(),
             arguments: call.arguments.clone(),

@@ -36,7 +36,6 @@ mod dispatch;
 mod environment;
 mod forward;
 mod local;
-mod old_leader;
 pub(crate) mod request;
 pub(crate) mod typed;
 

@@ -64,24 +64,37 @@ pub fn next_raise(
     Ok((level > state.feature_level).then_some(Raise { level, members }))
 }
 
-/// A member that runs an older version in a cluster whose level this version does not serve.
+/// A member whose version is too old to run beside this one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{name} runs Flin {version}, and the cluster has feature level {level}. A rolling upgrade to this \
-     version begins at a finalized 0.3.0: start the earlier version here again, upgrade all nodes to \
-     0.3.0, and run `flin cluster finalize`. Or stop all nodes, and start them all with this version"
+    "{name} runs Flin {version}, and a rolling upgrade to this version begins at 0.4.0. Start the \
+     earlier version here again, and {}",
+    upgrade_advice(*level)
 )]
 pub struct UnsupportedUpgrade {
-    name: String,
-    version: String,
-    level: FeatureLevel,
+    /// The member.
+    pub name: String,
+    /// Its version.
+    pub version: String,
+    /// The feature level of the cluster.
+    pub level: FeatureLevel,
 }
 
-/// Checks that no older version runs in a cluster below [`FeatureLevel::OLDEST_SERVED`]. It would
-/// send requests that this node does not serve.
+/// How to bring a cluster at `level` to this version, if some of its nodes are too old for a rolling upgrade.
+pub fn upgrade_advice(level: FeatureLevel) -> String {
+    let steps = if level < FeatureLevel::THIRD {
+        "upgrade all nodes to 0.3.0, run `flin cluster finalize`, and then upgrade to 0.4.0"
+    } else {
+        "upgrade all nodes to 0.4.0 first"
+    };
+    format!("{steps}. Or stop all nodes, and start them all with this version")
+}
+
+/// Checks that every live member knows [`FeatureLevel::OLDEST_PEER`]. An older one cannot run the
+/// requests that this node forwards.
 ///
 /// # Errors
-/// The first member that does.
+/// The first member that does not.
 pub fn check_versions(
     cluster_view: &ClusterView,
     state: &ClusterState,
@@ -90,9 +103,10 @@ pub fn check_versions(
     let members = state.members.iter().filter(|(_, m)| m.state != MemberState::Replaced);
     for (node, member) in members.filter(|(node, _)| cluster_view.is_alive(**node, now_ms)) {
         if let Some(build) = cluster_view.build(*node)
-            && build.feature_level < FeatureLevel::NEWEST
+            && build.feature_level < FeatureLevel::OLDEST_PEER
         {
-            let (name, level) = (member.name.clone(), state.feature_level);
+            let name = member.name.clone();
+            let level = state.feature_level;
             return Err(UnsupportedUpgrade { name, version: build.version, level });
         }
     }
@@ -121,20 +135,51 @@ mod tests {
         Genesis { cluster_id, partitions: 1, replication_factor: 3, members }.begin().unwrap()
     }
 
-    /// What node 1 decides when the nodes have reported these levels, 0 as the first release does.
-    fn decide(state: &ClusterState, levels: &[u32]) -> Result<Option<Raise>, String> {
+    /// The view of node 1 when the nodes have reported these levels, 0 as the first release does.
+    fn view_of(levels: &[u32]) -> ClusterView {
         let cluster_view = ClusterView::new(NodeId(1));
-        for (node_id, feature_level) in (1..).zip(levels) {
-            let version = if *feature_level == 0 { "" } else { "9.9.9" }.to_owned();
-            let report = LeaderReport {
-                node_id,
-                version,
-                feature_level: *feature_level,
-                ..Default::default()
-            };
+        for (node_id, &feature_level) in (1..).zip(levels) {
+            let version = FeatureLevel(feature_level).version().unwrap_or_default().to_owned();
+            let report = LeaderReport { node_id, version, feature_level, ..Default::default() };
             cluster_view.apply_report(&report, NOW_MS);
         }
-        next_raise(&cluster_view, state, NOW_MS).map_err(|error| error.to_string())
+        cluster_view
+    }
+
+    fn decide(state: &ClusterState, levels: &[u32]) -> Result<Option<Raise>, String> {
+        next_raise(&view_of(levels), state, NOW_MS).map_err(|error| error.to_string())
+    }
+
+    /// Checks nodes that know `levels` in a cluster at `level`.
+    fn check(level: u32, levels: &[u32], now_ms: u64) -> Result<(), String> {
+        let mut state = state();
+        state.feature_level = FeatureLevel(level);
+        check_versions(&view_of(levels), &state, now_ms).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn upgrade_that_skips_0_4_0_is_rejected_with_both_remedies() {
+        let message = "n3 runs Flin 0.3.0, and a rolling upgrade to this version begins at 0.4.0. \
+                       Start the earlier version here again, and upgrade all nodes to 0.4.0 first. \
+                       Or stop all nodes, and start them all with this version";
+        assert_eq!(check(3, &[4, 4, 3], NOW_MS), Err(message.to_owned()));
+    }
+
+    #[test]
+    fn cluster_below_level_3_is_told_to_finalize_0_3_0_first() {
+        let message = check(2, &[4, 2, 2], NOW_MS).unwrap_err();
+        let steps = "to 0.3.0, run `flin cluster finalize`, and then upgrade to 0.4.0";
+        assert!(message.starts_with("n2 runs Flin 0.2.0") && message.contains(steps), "{message}");
+    }
+
+    #[test]
+    fn upgrade_to_0_4_0_need_not_be_finalized() {
+        assert_eq!(check(3, &[4, 4, 4], NOW_MS), Ok(()));
+    }
+
+    #[test]
+    fn old_member_that_has_stopped_is_no_obstacle() {
+        assert_eq!(check(3, &[4, 4, 3], 2 * NOW_MS), Ok(()));
     }
 
     #[test]

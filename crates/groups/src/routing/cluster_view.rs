@@ -47,7 +47,6 @@ impl ClusterView {
             groups: Vec::new(),
             leaders: Vec::new(),
             serving: Err(FORMING.into()),
-            space_is_short: false,
         };
         let observed = Observed { not_ready: Some("starting".into()), ..Observed::default() };
         Arc::new(ClusterView {
@@ -419,7 +418,7 @@ impl ClusterView {
         let space_is_short = observed.disks.iter().any(|(node, it)| it.is_short && !is_gone(*node));
         self.space_is_short.store(space_is_short, Relaxed);
         let node = self.node;
-        *topology = Arc::new(Topology { node, cluster, groups, leaders, serving, space_is_short });
+        *topology = Arc::new(Topology { node, cluster, groups, leaders, serving });
         drop((observed, topology));
         self.topology_changed.notify_waiters();
     }

@@ -58,11 +58,6 @@ pub async fn serve<F: Future<Output = BatchResult>>(
             Err(error) => malformed(error.to_string()),
         },
         (_, Some(Run::Part(bytes))) => outcome(run_part(bytes).await),
-        // A node of 0.3.0 runs all that has no reply itself, and would not understand the mark for that.
-        (_, Some(Run::Transactions(bytes))) => outcome(run_part(bytes).await.map(|mut replies| {
-            replies.pop_if(|last| *last == Reply::Nil);
-            replies
-        })),
         (_, Some(Run::Positions(question))) => {
             outcome(Ok(groups.partitions.answer_positions(&question)))
         }
@@ -72,6 +67,9 @@ pub async fn serve<F: Future<Output = BatchResult>>(
                 Err(error) => malformed(error.to_string()),
             }
         }
+        // Below feature level 4, a node of 0.4.0 falls back to a retired kind of request if it has no
+        // report from this node. This reply makes it retry, and with the report it sends a part.
+        (Some(_), None) => outcome(Err(RequestError::NotLeader { leader: None })),
         _ => malformed("no operation of a known kind".into()),
     }
 }

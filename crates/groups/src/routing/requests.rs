@@ -45,8 +45,6 @@ pub struct Topology {
     pub leaders: Vec<Option<NodeId>>,
     /// Whether clients are served, or why not in words for them.
     pub serving: Result<(), String>,
-    /// Whether some node has so little space left that writes which need more may be refused.
-    pub space_is_short: bool,
 }
 
 impl Topology {

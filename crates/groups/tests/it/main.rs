@@ -23,7 +23,7 @@ mod test_job;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use flin_data::operation::{Condition, Expiry, QueueWrite, Reply, Write};
+use flin_data::operation::{Condition, Expiry, Reply, Write};
 use flin_groups::Input;
 use flin_groups::routing::cluster_view::DiskSpace;
 use flin_groups::routing::requests::RequestError;
@@ -192,17 +192,6 @@ fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
     assert_eq!((left("for-ever"), left("soon")), (100, 0));
     let late = left("late");
     assert!((80..100).contains(&late), "{late}");
-}
-
-#[test]
-fn lease_from_an_empty_queue_writes_nothing_to_the_log() {
-    let mut node = TestNode::member_of(NodeId(1), 1);
-    node.tell(Input::Cluster(node.state().into()));
-    node.run_seconds(3);
-    let last = node.log.last_index(GROUP);
-    let write = QueueWrite::Lease { count: 1, visible_ms: None };
-    let leased = ask(&mut node, Write::Queue { key: "jobs".into(), write });
-    assert_eq!((leased, node.log.last_index(GROUP)), (Ok(Reply::Array(Vec::new())), last));
 }
 
 /// Whether a leader answers a read alone so long after it was confirmed.

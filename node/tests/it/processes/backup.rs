@@ -240,6 +240,7 @@ async fn users_come_back_with_their_passwords_except_default_and_managed_ones() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the last release"]
 async fn nodes_of_the_last_release_are_backed_up_and_restored() {
     let (version, folder) = (Version::Released(Release::last()), tempfile::tempdir().unwrap());
     let cluster = Cluster::start_version(version, vec![Place::default()], 1, &[]).await;

@@ -33,6 +33,7 @@ async fn backlog(cluster: &Cluster) -> Backlog {
 }
 
 #[tokio::test]
+#[ignore = "needs the last release"]
 async fn console_writes_before_the_upgrade_is_finalized() {
     let released = Version::Released(Release::last());
     let mut cluster = Cluster::start_version(released, vec![Place::default()], 2, &[]).await;

@@ -66,10 +66,11 @@ const REQUESTS: &str = "
     MSETEX 2 K:c 1 K:d 2 EX 100 | DIGEST K:c | DELEX K:c IFNE 2 | INCREX K:d UBOUND 9
     HSETEX K:h EX 900 FIELDS 1 7 7 | HGETEX K:h PERSIST FIELDS 1 7 | HGETDEL K:h FIELDS 1 7
     XGROUP SETID K:x g $ ENTRIESREAD 1 | XREADGROUP GROUP g one CLAIM 0 STREAMS K:x > | XACKDEL K:x g IDS 1 3-1 | XDELEX K:x IDS 1 3-1
+    Q.LIST none | T.LIST none | Q.REMOVE K:q 1
 ";
 
 /// The commands that the last release does not know.
-const NEW_REQUESTS: [&str; 3] = ["Q.LIST none", "T.LIST none", "Q.REMOVE K:q 1"];
+const NEW_REQUESTS: [&str; 0] = [];
 
 /// A transaction whose replies are nested deepest.
 const TRANSACTION: [&str; 8] = [
@@ -120,8 +121,7 @@ fn form(reply: &str) -> String {
 
 async fn ask(wire: &mut Wire, words: &[Bytes]) -> String {
     wire.send(encode(words)).await;
-    let new_settings = r#" "retry-delay-ms" :0 "retry-delay-max-ms" :0"#;
-    form(&shown(&wire.reply().await.expect("a reply"))).replace(new_settings, "")
+    form(&shown(&wire.reply().await.expect("a reply")))
 }
 
 /// Sends every command to every partition through every node, and compares the replies.
@@ -222,12 +222,14 @@ async fn cluster_of_two_versions() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the last release"]
 async fn reply_of_every_command_is_the_same_through_nodes_of_two_versions() {
     let cluster = cluster_of_two_versions().await;
     assert_replies_are_the_same_through_every_node(&cluster, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the last release"]
 async fn nodes_of_two_versions_run_the_pipelines_of_each_other_and_compute_the_same() {
     let cluster = cluster_of_two_versions().await;
     for partition in 0..PARTITIONS {

@@ -3,11 +3,9 @@
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::member::State;
 use flin_proto::admin::{Cluster as Answer, UpdateDrainingRequest, UpdateRebalanceRequest};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::cluster::{CLUSTER_ID, Cluster};
-use super::place::Place;
-use super::version::{Release, Version};
 
 async fn update_draining(
     cluster: &Cluster,
@@ -66,27 +64,4 @@ async fn concurrent_updates_all_hold() {
     )
     .expect("the cluster agrees");
     cluster.ask(2, |answer| draining(answer).is_empty()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn updates_are_refused_until_the_cluster_has_the_fourth_level() {
-    let release = Release::last();
-    let places = vec![Place::default()];
-    let mut cluster = Cluster::start_version(Version::Released(release), places, 1, &[]).await;
-    cluster.terminate(0).await;
-    cluster.set_version(0, Version::Current);
-    cluster.launch(0);
-    cluster.ready().await;
-
-    if release.level().0 < 4 {
-        let undone = update_draining(&cluster, 0, &[], &[1]).await;
-        for outcome in [undone, update_rebalance(&cluster, 0, Some(true), None).await] {
-            let refused = outcome.expect_err("the release may come back");
-            assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
-            assert!(refused.message().contains("finalize the upgrade"), "{refused}");
-        }
-    }
-    let level = cluster.finalize_upgrade(0).await.expect("the only node is upgraded");
-    cluster.ask(0, |answer| answer.feature_level == level.0).await;
-    update_rebalance(&cluster, 0, Some(true), None).await.expect("the cluster agrees");
 }

@@ -30,7 +30,7 @@ pub(crate) enum Request {
 struct Way {
     /// Whether its operation may be forwarded to the leader.
     route: Route,
-    /// Whether it goes into a part. Otherwise it takes the way of a request from a node of 0.3.0.
+    /// Whether it goes into a part. Otherwise it goes straight to its partition, as the steps of a commit do.
     in_part: bool,
     /// Whether a leader gives a read to its executor, as it does a script.
     as_script: bool,

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use flin::Flin;
 
-/// The last release whose library keeps all values in RocksDB.
-const VERSION: &str = "0.3.0";
+/// The last release.
+const VERSION: &str = "0.4.0";
 
 /// The node ends before it uses these addresses.
 const BOOTSTRAP: &str = r#"{
@@ -29,11 +29,24 @@ fn refusal_of(directory: &Path) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
+/// Versions before 0.4.0 keep all values in RocksDB, and refuse this format.
 #[test]
-fn older_version_refuses_a_directory_with_values_in_its_log() {
+fn directory_with_values_in_its_log_is_marked_with_format_4() {
     let directory = tempfile::tempdir().unwrap();
     Flin::open(directory.path()).unwrap().set("key", [7; 5_000]).unwrap();
+
+    let identity = std::fs::read_to_string(directory.path().join("identity")).unwrap();
+    assert!(identity.lines().any(|line| line == "format = 4"), "{identity}");
+}
+
+#[test]
+#[ignore = "needs the last release"]
+fn last_release_accepts_the_format_of_a_directory_with_values_in_its_log() {
+    let directory = tempfile::tempdir().unwrap();
+    Flin::open(directory.path()).unwrap().set("key", [7; 5_000]).unwrap();
+
+    // The node checks the format before it looks at the owner.
     let refusal = refusal_of(directory.path());
-    assert!(refusal.contains("has format 4, this version reads up to 3"), "{refusal}");
+    assert!(refusal.contains("has the data of an embedded database"), "{refusal}");
     assert_eq!(Flin::open(directory.path()).unwrap().get("key").unwrap().unwrap(), vec![7; 5_000]);
 }

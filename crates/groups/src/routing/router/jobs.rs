@@ -2,7 +2,7 @@
 //! is one attempt, and may do only the first requests. The caller looks for the leader.
 
 use flin_storage::blocking::Blocking;
-use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
+use flin_storage::ids::{NodeId, PartitionId};
 use flin_storage::mutex::lock;
 use futures::future::join_all;
 use tokio::sync::oneshot;
@@ -82,12 +82,5 @@ impl Router {
     /// See [`ClusterView::data_bytes`](crate::routing::cluster_view::ClusterView::data_bytes).
     pub fn data_bytes(&self) -> u64 {
         self.cluster_view.data_bytes()
-    }
-
-    /// Whether `node` is known to take [`Run::Part`].
-    pub fn takes_parts(&self, node: NodeId) -> bool {
-        let level = FeatureLevel::FOURTH;
-        self.cluster_view.topology().allows(level)
-            || self.cluster_view.build(node).is_some_and(|build| build.feature_level >= level)
     }
 }

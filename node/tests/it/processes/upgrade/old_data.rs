@@ -1,16 +1,27 @@
-//! Clusters below the oldest feature level that this version serves, from their stored data.
+//! Clusters below the newest feature level, from their stored data.
+//!
+//! Tests have only the programs of the last release, so they send the reports of older nodes themselves.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use flin_proto::admin::admin_client::AdminClient;
-use flin_proto::admin::{Cluster as Answer, GetClusterRequest, GetNodeRequest};
+use flin_proto::admin::{
+    Cluster as Answer, FinalizeUpgradeRequest, GetClusterRequest, GetNodeRequest,
+    UpdateDrainingRequest, UpdateRebalanceRequest,
+};
+use flin_proto::peer::peer_client::PeerClient;
+use flin_proto::peer::{JoinRequest, LeaderReport, RaftBatch};
 use flin_storage::feature_level::FeatureLevel;
 use flin_tls::{Connector, grpc_endpoint};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::sync::MutexGuard;
 use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
 
 use crate::processes::cluster::{ANSWER_TIME, wait_for_exit};
 use crate::processes::settled;
@@ -25,6 +36,8 @@ const NODES: usize = 3;
 const ADDRESSES: [&str; 5] = ["resp", "grpc", "http", "peer", "cluster-resp"];
 /// The exit code of a node that was told something impossible.
 const USAGE: i32 = 64;
+/// A little longer than a new node exits if it finds a member that is too old.
+const VERSION_CHECK_TIME: Duration = Duration::from_secs(12);
 
 /// The nodes of a stored cluster. Unlike those of `flin-node dev`, each starts and ends by itself.
 struct StoredNodes {
@@ -77,6 +90,44 @@ impl StoredNodes {
         wait_for_exit(self.processes[node].as_mut().expect("the node was started")).await.code()
     }
 
+    fn has_ended(&mut self, node: usize) -> bool {
+        let process = self.processes[node].as_mut().expect("the node was started");
+        process.try_wait().expect("the process can be waited for").is_some()
+    }
+
+    fn cluster_id(&self) -> String {
+        let bootstrap = fs::read(self.data.join("cluster.json")).expect("a bootstrap file");
+        let bootstrap: serde_json::Value = serde_json::from_slice(&bootstrap).expect("JSON");
+        bootstrap["clusterId"].as_str().expect("a cluster id").to_owned()
+    }
+
+    /// A call between the nodes with these ids.
+    fn peer_request<T>(&self, from: u64, to: u64, body: T) -> Request<T> {
+        let mut request = Request::new(body);
+        let metadata = request.metadata_mut();
+        metadata.insert("flin-cluster-id", self.cluster_id().parse().expect("ASCII"));
+        metadata.insert("flin-from-node", from.into());
+        metadata.insert("flin-to-node", to.into());
+        request
+    }
+
+    /// Sends the first node the report that the last one would send if it ran the release of `level`.
+    async fn report_old_version(&self, level: FeatureLevel) {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
+        let report = LeaderReport {
+            node_id: 3,
+            clock_ms: now.as_millis() as u64,
+            version: level.version().expect("a known level").to_owned(),
+            feature_level: level.0,
+            ..Default::default()
+        };
+        let batch = RaftBatch { report: Some(report), ..Default::default() };
+
+        // The node may not listen yet, or may have ended.
+        let request = self.peer_request(3, 1, tokio_stream::once(batch));
+        let _ = PeerClient::new(channel(0, 3)).raft(request).await;
+    }
+
     /// What a node has logged since its last start.
     fn log(&self, node: usize) -> String {
         fs::read_to_string(self.log_path(node)).unwrap_or_default()
@@ -103,9 +154,13 @@ fn address(node: usize, offset: usize) -> String {
     format!("127.0.0.1:{}", 7380 + 10 * node + offset)
 }
 
+fn channel(node: usize, offset: usize) -> Channel {
+    let endpoint = grpc_endpoint(&address(node, offset), ANSWER_TIME).expect("an address");
+    Connector::plain().lazy_channel(&endpoint.timeout(ANSWER_TIME))
+}
+
 fn admin(node: usize) -> AdminClient<Channel> {
-    let endpoint = grpc_endpoint(&address(node, 1), ANSWER_TIME).expect("an address");
-    AdminClient::new(Connector::plain().lazy_channel(&endpoint.timeout(ANSWER_TIME)))
+    AdminClient::new(channel(node, 1))
 }
 
 async fn is_ready(node: usize) -> bool {
@@ -132,9 +187,63 @@ fn is_led(answer: &Answer) -> bool {
     answer.formed && answer.meta_led && answer.leaderless == 0
 }
 
-/// The reply of the first node.
-async fn ask(request: &str) -> String {
-    Wire::connect(address(0, 0).parse().expect("an address")).await.ask(request).await
+/// The reply of a node.
+async fn ask(node: usize, request: &str) -> String {
+    Wire::connect(address(node, 0).parse().expect("an address")).await.ask(request).await
+}
+
+/// Writes keys of all groups through each node, and reads them through the next one.
+async fn assert_all_nodes_serve(phase: &str) {
+    for node in 0..NODES {
+        for number in 0..16 {
+            let key = format!("{phase}:{node}:{number}");
+            let set = format!("SET {key} 1");
+            let get = format!("GET {key}");
+
+            // A leader may still change after a restart.
+            wait_until(async || ask(node, &set).await == "OK").await;
+            wait_until(async || ask((node + 1) % NODES, &get).await == r#""1""#).await;
+        }
+    }
+}
+
+/// The response to a write through the console of the first node.
+async fn write_in_console() -> String {
+    let body = r#"{"database":3,"words":["SET","k","v"]}"#;
+    let head = "HTTP/1.1\r\nHost: node\r\nConnection: close\r\nContent-Type: application/json";
+    let request =
+        format!("POST /api/key/command {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+
+    let mut stream = TcpStream::connect(address(0, 2)).await.expect("a connection");
+    stream.write_all(request.as_bytes()).await.expect("the node reads");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.expect("a response");
+    response
+}
+
+/// Makes the two changes of the cluster that need feature level 4.
+async fn update_settings(cluster_id: &str) -> [Result<(), Status>; 2] {
+    let draining = UpdateDrainingRequest {
+        cluster_id: cluster_id.into(),
+        drain_node_ids: Vec::new(),
+        undo_node_ids: vec![1],
+    };
+    let rebalance = UpdateRebalanceRequest {
+        cluster_id: cluster_id.into(),
+        paused: Some(true),
+        ..Default::default()
+    };
+    [
+        admin(0).update_draining(draining).await.map(drop),
+        admin(0).update_rebalance(rebalance).await.map(drop),
+    ]
+}
+
+/// Finalizes the upgrade, as soon as the first node has heard from all others.
+async fn finalize(cluster_id: &str) {
+    let request = FinalizeUpgradeRequest { cluster_id: cluster_id.into() };
+    wait_until(async || admin(0).finalize_upgrade(request.clone()).await.is_ok()).await;
+    wait_for_cluster(|answer| answer.feature_level == FeatureLevel::NEWEST.0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,7 +255,7 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
         (0..2).for_each(|node| nodes.launch(node, Version::Current));
 
         wait_for_cluster(is_led).await;
-        let reply = ask("SET early 1").await;
+        let reply = ask(0, "SET early 1").await;
         assert!(reply.starts_with("-LOADING"), "{reply}");
         assert!(!is_ready(0).await);
         assert_eq!(format_of(&nodes.data), format);
@@ -167,44 +276,122 @@ async fn old_cluster_serves_once_its_lost_member_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_refuses_a_rolling_upgrade_below_level_3_and_the_release_comes_back() {
-    let (directory, released) = (extract(2, false), Version::Released(Release::last()));
-    let mut nodes = StoredNodes::new(directory.path()).await;
-    (0..NODES).for_each(|node| nodes.launch(node, released));
-    wait_until_all_are_ready().await;
+async fn node_rejects_a_rolling_upgrade_that_skips_0_4_0_and_leaves_its_data_intact() {
+    for (format, version, advice) in [
+        (2, "0.2.0", "to 0.3.0, run `flin cluster finalize`, and then upgrade to 0.4.0"),
+        (3, "0.3.0", "to 0.4.0 first"),
+    ] {
+        let directory = extract(format, false);
+        let mut nodes = StoredNodes::new(directory.path()).await;
+        nodes.launch(0, Version::Current);
 
-    nodes.kill(0);
-    nodes.launch(0, Version::Current);
-    assert_eq!(nodes.exit_code(0).await, Some(USAGE));
-    let reason = "runs Flin 0.3.0, and the cluster has feature level 2. A rolling upgrade to this \
-                  version begins at a finalized 0.3.0: start the earlier version here again";
-    assert!(nodes.log(0).contains(reason));
-    assert_eq!(format_of(&nodes.data), 2);
+        let has_ended = async || {
+            nodes.report_old_version(FeatureLevel(format)).await;
+            nodes.has_ended(0)
+        };
+        wait_until(has_ended).await;
 
-    nodes.launch(0, released);
-    wait_until_all_are_ready().await;
-    let is_whole = |answer: &Answer| answer.feature_level == 2 && settled(answer, NODES);
-    wait_for_cluster(is_whole).await;
+        assert_eq!(nodes.exit_code(0).await, Some(USAGE));
+        let reason = format!(
+            "node-2 runs Flin {version}, and a rolling upgrade to this version begins at 0.4.0. \
+             Start the earlier version here again, and upgrade all nodes {advice}. Or stop all \
+             nodes, and start them all with this version"
+        );
+        assert!(nodes.log(0).contains(&reason));
+        assert_eq!(format_of(&nodes.data), format, "the earlier version can start again");
 
-    // The other remedy: all nodes stop, and start with this version.
-    drop(nodes);
-    assert_all_there(&directory, 2).await;
+        // The other remedy: all nodes stop, and start with this version.
+        drop(nodes);
+        assert_all_there(&directory, format).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_node_does_not_become_a_member_beside_a_release_below_level_3() {
-    let (directory, released) = (extract(2, false), Version::Released(Release::last()));
+async fn old_member_that_starts_later_does_not_stop_the_nodes_that_serve() {
+    let directory = extract(3, false);
     let mut nodes = StoredNodes::new(directory.path()).await;
-    fs::remove_dir_all(nodes.data.join("node-2")).expect("the data directory");
-    (0..2).for_each(|node| nodes.launch(node, released));
+    (0..2).for_each(|node| nodes.launch(node, Version::Current));
+    wait_for_cluster(is_led).await;
+    // Nothing shows that this time is over.
+    tokio::time::sleep(VERSION_CHECK_TIME).await;
+
+    let has_warned = async || {
+        nodes.report_old_version(FeatureLevel::THIRD).await;
+        nodes.log(0).contains("node-2 runs Flin 0.3.0, which cannot run beside this version")
+    };
+    wait_until(has_warned).await;
+
+    wait_until(async || ask(0, "SET late 1").await == "OK").await;
+    assert!(!nodes.has_ended(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_of_0_3_0_does_not_become_a_member_at_level_3() {
+    let directory = extract(3, false);
+    let mut nodes = StoredNodes::new(directory.path()).await;
+    (0..2).for_each(|node| nodes.launch(node, Version::Current));
     wait_for_cluster(is_led).await;
 
-    nodes.launch(2, Version::Current);
-    let reason = "it runs a version before 0.4.0, and the cluster has feature level 2. Start this \
-                  node with the version of the others";
-    wait_until(async || nodes.log(2).contains(reason)).await;
+    let join = JoinRequest {
+        nonce: "new".into(),
+        name: "node-2".into(),
+        peer_address: address(2, 3),
+        client_address: address(2, 4),
+        feature_level: FeatureLevel::THIRD.0,
+        ..Default::default()
+    };
+    let joined = PeerClient::new(channel(0, 3)).join(nodes.peer_request(0, 0, join)).await;
+    let refused = joined.expect_err("the node is too old");
+    assert!(refused.message().contains("start it with 0.4.0 or later"), "{refused}");
 
     let answer = admin(0).get_cluster(GetClusterRequest {}).await.expect("an answer").into_inner();
     let members: Vec<u64> = answer.members.iter().map(|member| member.node_id).collect();
     assert_eq!(members, [1, 2, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_at_level_3_serves_and_gets_updates_of_settings_once_it_is_finalized() {
+    let directory = extract(3, false);
+    let mut nodes = StoredNodes::new(directory.path()).await;
+    let cluster_id = nodes.cluster_id();
+    (0..NODES).for_each(|node| nodes.launch(node, Version::Current));
+    wait_until_all_are_ready().await;
+
+    wait_until(async || write_in_console().await.starts_with("HTTP/1.1 200")).await;
+    for outcome in update_settings(&cluster_id).await {
+        let refused = outcome.expect_err("the cluster has level 3");
+        assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
+        assert!(refused.message().contains("finalize the upgrade"), "{refused}");
+    }
+
+    finalize(&cluster_id).await;
+    let [_, rebalance] = update_settings(&cluster_id).await;
+    rebalance.expect("the cluster agrees");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the last release"]
+async fn release_that_was_never_finalized_is_upgraded_node_by_node() {
+    let directory = extract(3, false);
+    let released = Version::Released(Release::last());
+    let mut nodes = StoredNodes::new(directory.path()).await;
+    (0..NODES).for_each(|node| nodes.launch(node, released));
+    wait_until_all_are_ready().await;
+
+    // The first node goes back once.
+    let restarts =
+        [(0, Version::Current), (1, Version::Current), (0, released), (2, Version::Current)];
+    for (step, (node, version)) in restarts.into_iter().enumerate() {
+        nodes.kill(node);
+        nodes.launch(node, version);
+        wait_until_all_are_ready().await;
+        assert_all_nodes_serve(&format!("step-{step}")).await;
+    }
+    assert_eq!(format_of(&nodes.data), 3);
+
+    // Both versions know level 4, so it can be reached while they run side by side.
+    finalize(&nodes.cluster_id()).await;
+    assert_eq!(format_of(&nodes.data), 4);
+    assert_all_nodes_serve("finalized").await;
+    wait_until(async || ask(0, "GET step-0:0:0").await == r#""1""#).await;
 }

@@ -69,6 +69,7 @@ async fn assert_transferred(cluster: &mut Cluster, senders: &[usize]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the last release"]
 async fn new_replicas_get_snapshots_from_the_other_version() {
     for (sender, receiver) in directions() {
         println!("from {sender} to {receiver}");
@@ -90,6 +91,7 @@ async fn new_replicas_get_snapshots_from_the_other_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the last release"]
 async fn outdated_replica_is_replaced_by_a_snapshot_from_the_other_version() {
     for (sender, receiver) in directions() {
         println!("from {sender} to {receiver}");
