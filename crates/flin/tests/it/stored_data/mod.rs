@@ -3,13 +3,17 @@
 //! `crates/flin/tests/stored-data` has an archive for each format: a database that was closed, one whose process was killed
 //! after it had written more, and from format 2 on one that was restored from a backup.
 //! From format 3 on one more was restored from the backup of a cluster, which alone brings rows of that format.
+//! From format 4 on there is such a database for each feature level, and a closed and a killed one
+//! with [`value_files`].
 //! `cargo xtask record-release` adds an archive: it compiles this module against the crates of the release, so the
 //! module uses no other one of these tests.
 
 mod content;
+mod value_files;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use flin::{Backups, EntryId, Flin};
 
@@ -23,7 +27,7 @@ fn tar(arguments: &[&str], archive: &Path, folder: &Path) {
     tar.args(arguments).arg("--file").arg(archive).arg("--directory").arg(folder);
     if arguments.contains(&"--create") {
         // Without the messages of RocksDB, which name the machine.
-        tar.args(["--exclude=LOG*", "closed", "killed", "restored", "from-cluster"]);
+        tar.args(["--exclude=LOG*", "--exclude=backups", "."]);
     }
     let output = tar.output().expect("tar starts");
     let said = String::from_utf8_lossy(&output.stderr);
@@ -44,17 +48,42 @@ fn check_restored(folder: &Path) {
     content::check(&Flin::open(folder.join("restored")).unwrap(), 0);
 }
 
-/// Restores the stored backup of a cluster at feature level 3.
-fn restore_from_cluster(db: &Flin) {
-    let in_checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../backup/tests/stored-data");
-    let samples = std::env::var_os("STORED_BACKUPS").map_or(in_checkout, PathBuf::from);
-    let backups = Backups::folder(samples.join("format-1-level-3"));
-    db.restore(&backups.encrypted("a passphrase for tests").unwrap(), None).unwrap();
+fn check_value_files(folder: &Path) {
+    value_files::check_closed(&folder.join("values-closed"));
+    value_files::check_killed(&folder.join("values-killed"));
 }
 
-/// Checks the keys of that backup which the library can read. The long strings are in chunks.
-fn check_from_cluster(folder: &Path) {
-    let db = Flin::open(folder.join("from-cluster")).unwrap();
+/// The name of the database that was restored from the backup of a cluster at a feature level.
+fn from_cluster(level: u32) -> String {
+    if level == 3 { "from-cluster".into() } else { format!("from-cluster-{level}") }
+}
+
+/// Restores the stored backup of each feature level from 3 on, and returns the last level.
+fn restore_from_clusters(folder: &Path) -> u32 {
+    let in_checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../backup/tests/stored-data");
+    let samples = std::env::var_os("STORED_BACKUPS").map_or(in_checkout, PathBuf::from);
+    let sample = |level: u32| samples.join(format!("format-1-level-{level}"));
+    let last_level = (3..).take_while(|level| sample(*level).exists()).last().unwrap();
+
+    for level in 3..=last_level {
+        let backups = Backups::folder(sample(level)).encrypted("a passphrase for tests").unwrap();
+        Flin::open(folder.join(from_cluster(level))).unwrap().restore(&backups, None).unwrap();
+    }
+    last_level
+}
+
+fn check_from_clusters(folder: &Path, last_level: u32) {
+    for level in 3..=last_level {
+        let db = Flin::open(folder.join(from_cluster(level))).unwrap();
+        check_rows_of_format_3(&db);
+        if level >= 4 {
+            check_rows_of_format_4(&db);
+        }
+    }
+}
+
+/// Checks the keys of a backup which the library can read. The long strings are in chunks.
+fn check_rows_of_format_3(db: &Flin) {
     assert_eq!(db.get("text").unwrap().unwrap(), "hello");
     let appended: String = (0..40).map(|number| format!("{number};").repeat(400)).collect();
     assert!(
@@ -77,6 +106,35 @@ fn check_from_cluster(folder: &Path) {
     );
 }
 
+/// Checks a string beyond 16 MiB, a trimmed stream, and the order of restored FIFO groups.
+fn check_rows_of_format_4(db: &Flin) {
+    let long = db.get("string:long").unwrap().unwrap();
+    assert_eq!(long[16_777_211..16_777_224], *b"\0over-16-MiB\0");
+    assert_eq!(long[16_999_999..], *b"\0far-appended");
+    assert_eq!(db.stream("trimmed").length().unwrap(), 2);
+
+    let queue = db.queue("groups");
+    for expected in [
+        &["redriven-2", "retried-1", "dead-2", "removed-1", "urgent-1", "ungrouped"][..],
+        &["urgent-2", "redriven-1", "retried-2", "dead-3", "removed-3"],
+        &[],
+    ] {
+        let lease = Duration::from_secs(3_600);
+        let taken: Vec<_> = std::iter::from_fn(|| queue.take(lease).unwrap()).collect();
+        let payloads: Vec<_> = taken.iter().map(|message| message.payload.clone()).collect();
+        assert_eq!(payloads, expected);
+        for message in &taken {
+            assert!(queue.ack(message).unwrap());
+        }
+    }
+}
+
+/// The format in the name of an archive.
+fn format_of(archive: &Path) -> u32 {
+    let name = archive.file_name().unwrap().to_str().unwrap();
+    name.trim_start_matches("format-").trim_end_matches(".tar.zst").parse().unwrap()
+}
+
 /// A test of `xtask` checks that the format of each release has an archive.
 #[test]
 fn databases_of_every_format_are_all_there() {
@@ -87,12 +145,15 @@ fn databases_of_every_format_are_all_there() {
         println!("{}", archive.display());
         let directory = tempfile::tempdir().unwrap();
         tar(&["--extract"], &archive, directory.path());
+        let format = format_of(&archive);
+
         check(directory.path());
-        if !archive.ends_with("format-1.tar.zst") {
+        if format >= 2 {
             check_restored(directory.path());
         }
-        if directory.path().join("from-cluster").exists() {
-            check_from_cluster(directory.path());
+        check_from_clusters(directory.path(), format);
+        if format >= 4 {
+            check_value_files(directory.path());
         }
     }
 }
@@ -128,11 +189,12 @@ fn new_databases_have_the_content_of_stored_ones() {
     db.backup(&backups).unwrap();
     drop(db);
     open("restored").restore(&backups, None).unwrap();
-    restore_from_cluster(&open("from-cluster"));
+    let last_level = restore_from_clusters(directory.path());
+    value_files::write_closed(&directory.path().join("values-closed")).unwrap();
 
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.args(["--exact", "stored_data::child_process_ends_without_closing_the_database"]);
-    let status = child.env(CHILD_DIR, directory.path().join("killed")).status().unwrap();
+    let status = child.env(CHILD_DIR, directory.path()).status().unwrap();
     assert!(!status.success(), "it aborts");
 
     if let Ok(sample) = std::env::var("NEW_SAMPLE") {
@@ -141,15 +203,18 @@ fn new_databases_have_the_content_of_stored_ones() {
     }
     check(directory.path());
     check_restored(directory.path());
-    check_from_cluster(directory.path());
+    check_from_clusters(directory.path(), last_level);
+    check_value_files(directory.path());
 }
 
 #[test]
 fn child_process_ends_without_closing_the_database() {
-    let Some(directory) = std::env::var_os(CHILD_DIR) else { return };
+    let Some(directory) = std::env::var_os(CHILD_DIR).map(PathBuf::from) else { return };
+    let _unclosed = value_files::write_unclosed(&directory.join("values-killed")).unwrap();
+
     // What is written before it is closed once is in the state, and the rest only in the log.
-    content::write(&Flin::open(&directory).unwrap()).unwrap();
-    let db = Flin::open(&directory).unwrap();
+    content::write(&Flin::open(directory.join("killed")).unwrap()).unwrap();
+    let db = Flin::open(directory.join("killed")).unwrap();
     for number in 0..LATE_KEYS {
         db.set(format!("late/{number}"), number.to_string()).unwrap();
     }

@@ -2,17 +2,14 @@
 
 use std::path::Path;
 
-use flin_backup::{Archiver, Folder, GrpcCluster, Passphrase, Repository, Selection};
+use flin_backup::{Archiver, Folder, Passphrase, Repository, Selection};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Value};
 use tempfile::TempDir;
-use tokio::runtime::Handle;
 use tokio::task::block_in_place;
-use tonic::service::interceptor::InterceptedService;
-use tonic::{Request, Status};
 
 use super::dev_cluster::DevCluster;
-use super::{FOLDER, format_3, format_4, format_of, new_sample};
+use super::{FOLDER, fifo_groups, format_3, format_4, format_of, new_sample};
 
 /// One of everything. A `~` stands for a space.
 pub const WRITES: [&str; 22] = [
@@ -65,6 +62,8 @@ pub const READS: [&str; 21] = [
 ];
 /// So many of the writes are in the snapshots of a sample. The others are in its log.
 const WRITES_IN_SNAPSHOTS: usize = 11;
+/// Selects the database in which the log of a sample creates the keys of format 4 once more.
+const SELECT_LOGGED: &str = "SELECT 6";
 
 /// A request that is written as those of [`WRITES`] are.
 pub fn command(line: &str) -> Cmd {
@@ -98,25 +97,32 @@ async fn new_backup_is_complete() {
     let cluster = DevCluster::start_small(&data).await;
     let folder = new_sample(format_of(&data)).unwrap_or_else(|| directory.path().join("backup"));
     let repository = encrypted(&folder);
-    let without_credentials: fn(Request<()>) -> Result<Request<()>, Status> = Ok;
-    let service = InterceptedService::new(cluster.channel(), without_credentials);
-    let source = GrpcCluster::new(service, Handle::current());
+    let source = cluster.remote();
 
     let mut redis = cluster.redis().await;
     transcript(&mut redis, &WRITES[..WRITES_IN_SNAPSHOTS]).await;
     format_3::create(&mut redis).await;
-    transcript(&mut redis, &format_4::WRITES).await;
+    format_4::create(&mut redis).await;
     let keys: u64 = command("DBSIZE").query_async(&mut redis).await.unwrap();
     block_in_place(|| repository.create(&source, Some("sample"))).unwrap();
     transcript(&mut redis, &WRITES[WRITES_IN_SNAPSHOTS..]).await;
     cluster.regroup(2).await;
     format_3::change(&mut redis, 0).await;
-    let digests = format_3::digest_requests();
-    let mut reads =
-        [&READS[..], &format_3::READS, &format_4::READS, &["ACL GETUSER taker"]].concat();
-    reads.extend(digests.iter().map(String::as_str));
-    std::fs::write(folder.with_extension("txt"), transcript(&mut redis, &reads).await).unwrap();
+    transcript(&mut redis, &[SELECT_LOGGED]).await;
+    format_4::create(&mut redis).await;
+    transcript(&mut redis, &["SELECT 0"]).await;
     block_in_place(|| Archiver::new(&repository, &source).round(|gap| panic!("{gap}"))).unwrap();
+
+    // These requests come after the end of the archive, because some of them remove messages.
+    let digests = format_3::digest_requests();
+    let mut reads = [&READS[..], &format_3::READS, &["ACL GETUSER taker"]].concat();
+    reads.extend(digests.iter().map(String::as_str));
+    for select in [SELECT_LOGGED, "SELECT 0"] {
+        reads.push(select);
+        reads.extend(format_4::STORED_READS);
+        reads.extend(fifo_groups::DRAIN);
+    }
+    std::fs::write(folder.with_extension("txt"), transcript(&mut redis, &reads).await).unwrap();
     cluster.stop();
 
     assert_eq!(repository.verify(&Selection::default()).unwrap().keys, keys);

@@ -6,12 +6,16 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use flin_backup::{GrpcCluster, StandbyTarget};
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::{Cluster, GetClusterRequest, SetRaftGroupsRequest};
 use redis::aio::MultiplexedConnection;
 use rustix::process::{Pid, Signal, kill_process};
+use tokio::runtime::Handle;
 use tokio::sync::{Mutex, MutexGuard};
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Status};
 
 /// How long anything may take on a machine that is busy with other tests.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -71,6 +75,13 @@ impl DevCluster {
     /// A channel to the gRPC services of the first node.
     pub fn channel(&self) -> Channel {
         Endpoint::from_static(GRPC_URL).timeout(TIMEOUT).connect_lazy()
+    }
+
+    /// The cluster as the source of a backup, or as a standby.
+    pub fn remote(&self) -> impl StandbyTarget + use<> {
+        let without_credentials: fn(Request<()>) -> Result<Request<()>, Status> = Ok;
+        let service = InterceptedService::new(self.channel(), without_credentials);
+        GrpcCluster::new(service, Handle::current())
     }
 
     /// The cluster as the first node knows it.

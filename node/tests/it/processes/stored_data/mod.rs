@@ -4,14 +4,19 @@
 //! stopped in order, `format-N-killed` ended with `kill -9`, after which the log is ahead of the state. `format-N.txt` is what
 //! clients have to read. `cargo xtask record-release` adds the samples of a format: it compiles this module against the crates of
 //! the release, so the module uses no other one of these tests.
+//!
+//! From format 4 on, `format-N-standby` has the clusters of a switch to a [`standby`].
 
 pub mod backup;
 mod content;
 pub mod dev_cluster;
+mod fifo_groups;
 mod format_2;
 mod format_3;
 pub mod format_4;
 mod notation;
+mod standby;
+mod timers;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -60,15 +65,15 @@ pub fn format_of(data: &Path) -> u32 {
     format.expect("an identity has a format")
 }
 
-/// Runs `tar` with the first arguments and an archive.
-fn tar(arguments: &[&str], file: &Path, folder: &Path) {
+/// Runs `tar` with the first arguments, an archive, and its `members` in `folder`.
+fn tar(arguments: &[&str], file: &Path, folder: &Path, members: &[&str]) {
     let mut tar = Command::new("tar");
     tar.args(arguments).arg("--file").arg(file).arg("--directory").arg(folder);
     if arguments.contains(&"--create") {
         // Without the messages of nodes and of RocksDB, which name the machine.
-        tar.args(["--exclude=node-?.log*", "--exclude=LOG*", FOLDER]);
+        tar.args(["--exclude=node-?.log*", "--exclude=LOG*"]);
     }
-    let output = tar.output().expect("tar starts");
+    let output = tar.args(members).output().expect("tar starts");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success(),
@@ -109,7 +114,7 @@ pub fn extract(format: u32, is_killed: bool) -> TempDir {
     let archive = format!("format-{format}{}.tar.zst", if is_killed { "-killed" } else { "" });
     println!("{archive}");
     let directory = TempDir::new().expect("a temporary directory");
-    tar(&["--extract"], &stored_data().join(archive), directory.path());
+    tar(&["--extract"], &stored_data().join(archive), directory.path(), &[]);
     directory
 }
 
@@ -129,6 +134,12 @@ async fn read_stored(directory: &TempDir, format: u32, is_killed: bool) -> Vec<S
     if format >= 3 {
         let stored = if is_killed { format_3::GROUPS_AFTER_MERGE } else { format_3::GROUPS };
         assert_eq!(cluster.overview().await.raft_groups.len(), stored);
+    }
+    if format >= 4 {
+        format_4::check(&cluster).await;
+        if is_killed {
+            format_4::check_late(&cluster).await;
+        }
     }
 
     // Nodes raise a level that they do not serve. Any other stays, so the release may come back.
@@ -199,6 +210,9 @@ async fn new_data_have_the_content_of_stored_data() {
     }
     if let Some(sample) = new_sample(newest) {
         keep_sample(cluster, directory.path(), &sample).await;
+    } else {
+        format_4::write_timers(&cluster, timers::SHORT_DELAY_MS).await;
+        format_4::check(&cluster).await;
     }
 }
 
@@ -209,15 +223,20 @@ async fn keep_sample(cluster: DevCluster, directory: &Path, sample: &Path) {
     let lines = read(&cluster, format_of(&data)).await;
     let text = format!("{}\n{} lines\n", lines.join("\n"), lines.len());
     fs::write(file(".txt"), text).expect("written");
+    format_4::write_timers(&cluster, timers::SAMPLE_DELAY_MS).await;
     cluster.stop();
-    tar(&CREATE, &file(".tar.zst"), directory);
+    tar(&CREATE, &file(".tar.zst"), directory, &[FOLDER]);
 
     let cluster = DevCluster::start(&data).await;
     let mut redis = cluster.redis().await;
     content::say(&mut redis, "SET ready 1").await;
     content::write_late(&mut redis, LATE_KEYS).await;
+    format_4::write_late(&cluster).await;
     format_3::write_late(&cluster).await;
     let _clients = format_2::start_transactions(&cluster).await;
     cluster.kill();
-    tar(&CREATE, &file("-killed.tar.zst"), directory);
+    tar(&CREATE, &file("-killed.tar.zst"), directory, &[FOLDER]);
+
+    standby::write(directory, timers::SAMPLE_DELAY_MS).await;
+    tar(&CREATE, &file("-standby.tar.zst"), directory, &standby::FOLDERS);
 }
