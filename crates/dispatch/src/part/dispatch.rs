@@ -115,7 +115,7 @@ impl Part {
 
     /// Makes one attempt for the first requests, at the best place for them.
     async fn step(&mut self) -> Result<(), StepError> {
-        let (services, count) = (self.submission.services.clone(), self.step_len());
+        let count = self.step_len();
         let (location, stale_reads) = (self.requests[0].location, self.requests[0].stale_reads);
         let may_forward = self.submission.mode == Mode::Proxy;
         let failed = |error| StepError::Failed { count, error };

@@ -115,6 +115,8 @@ pub fn check_versions(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use flin_meta::{Genesis, GenesisMember};
     use flin_proto::peer::LeaderReport;
     use flin_storage::ids::ClusterId;
@@ -136,7 +138,7 @@ mod tests {
     }
 
     /// The view of node 1 when the nodes have reported these levels, 0 as the first release does.
-    fn view_of(levels: &[u32]) -> ClusterView {
+    fn view_of(levels: &[u32]) -> Arc<ClusterView> {
         let cluster_view = ClusterView::new(NodeId(1));
         for (node_id, &feature_level) in (1..).zip(levels) {
             let version = FeatureLevel(feature_level).version().unwrap_or_default().to_owned();
