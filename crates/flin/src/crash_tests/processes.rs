@@ -55,6 +55,7 @@ fn check(points: CrashPoints) {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn power_failure_leaves_whole_batches_and_everything_durable() {
     check(CrashPoints::Some(400));
 }

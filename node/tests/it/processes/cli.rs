@@ -16,7 +16,7 @@ const REFUSED: i32 = 11;
 async fn run(cluster: &Cluster, line: &str) -> Output {
     // Cargo tells a test only where the programs of its own package are.
     let program = Version::Current.program().with_file_name("flin");
-    assert!(program.is_file(), "{} is missing: `cargo xtask test` builds it", program.display());
+    assert!(program.is_file(), "{} is missing: `cargo build` builds it", program.display());
 
     let [_, grpc_address, ..] = cluster.addresses(0);
     let mut command = Command::new(program);

@@ -36,6 +36,7 @@ async fn scrape(address: &str) -> io::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs prometheus-redis-exporter"]
 async fn redis_exporter_has_data_for_every_panel_of_its_dashboard() {
     let cluster = Cluster::start(1, 4, &[("slowlog-threshold-ms", "0")]).await;
     let mut wire = connect(&cluster, 0).await;

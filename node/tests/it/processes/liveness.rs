@@ -294,6 +294,7 @@ async fn ping(connector: Connector, address: String) -> io::Result<Wire<Stream>>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a limit of 20,000 open files"]
 async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
     const CONNECTIONS: usize = 5_000;
 

@@ -63,6 +63,7 @@ impl Drop for Server {
 }
 
 #[test]
+#[ignore = "needs an S3 server"]
 fn listing_begins_after_a_name_and_stays_in_its_folder() {
     let server = Server::start();
     let store = server.store("backups/demo", SECRET);
@@ -73,6 +74,7 @@ fn listing_begins_after_a_name_and_stays_in_its_folder() {
 }
 
 #[test]
+#[ignore = "needs an S3 server"]
 fn encrypted_backup_and_its_log_are_restored_into_other_partitions() {
     let server = Server::start();
     let passphrase = Passphrase::new("a passphrase for tests").unwrap().without_stretching();
@@ -92,6 +94,7 @@ fn encrypted_backup_and_its_log_are_restored_into_other_partitions() {
 }
 
 #[test]
+#[ignore = "needs an S3 server"]
 fn deleted_folder_leaves_folders_with_a_longer_name() {
     let server = Server::start();
     let store = server.store("backups/demo", SECRET);
@@ -107,6 +110,7 @@ fn deleted_folder_leaves_folders_with_a_longer_name() {
 }
 
 #[test]
+#[ignore = "needs an S3 server"]
 fn wrong_secret_and_missing_bucket_are_named() {
     let server = Server::start();
     for (location, secret, cause) in

@@ -132,6 +132,7 @@ fn check(points: CrashPoints) {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn power_failure_leaves_the_state_after_a_step_and_everything_durable() {
     check(CrashPoints::Some(400));
 }

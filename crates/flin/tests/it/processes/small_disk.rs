@@ -32,6 +32,7 @@ fn value(number: u32) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn full_disk_refuses_growth_and_has_room_again_after_deletions() {
     let disk = SmallDisk::mount();
     let open = || Options::new().durability(Durability::Relaxed).open(disk.0.path()).unwrap();

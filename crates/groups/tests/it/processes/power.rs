@@ -126,6 +126,7 @@ fn check(crashes: CrashPoints) {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn power_failure_loses_no_acknowledged_write() {
     check(CrashPoints::Some(200));
 }

@@ -120,12 +120,14 @@ fn verdict(reply: &Value) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn users_have_the_rights_that_redis_gives_them() {
     // Redis 8 has added these to `@blocking`. In Flin they never block, and users keep their rights to them.
     compare_rights(RedisServer::start().await, &["wait", "waitaof"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn users_have_the_rights_that_redis_7_gives_them() {
     compare_rights(RedisServer::start_with("").await, &[]).await;
 }

@@ -46,6 +46,7 @@ async fn documented(mut server: Connection) -> BTreeSet<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn every_command_and_option_of_redis_is_supported_or_listed_as_missing() {
     let (server, (_cluster, port)) = tokio::join!(RedisServer::start(), proxy());
     let redis = documented(server.connect().await).await;

@@ -25,6 +25,7 @@ async fn compare(script: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn databases_are_separate_as_in_redis() {
     compare(
         "MSET a 0 b 0 {a}c 0; SELECT 16; SELECT x; SELECT 15; DBSIZE; RANDOMKEY; HSET {a}h f v; GET a
@@ -38,6 +39,7 @@ async fn databases_are_separate_as_in_redis() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn keys_are_renamed_copied_and_sorted_as_in_redis() {
     compare(
         "SELECT 1; RENAME a b; RPUSH a 3 10 2; EXPIREAT a 99999999999; RENAME a a; RENAMENX a a; SET b x
@@ -64,6 +66,7 @@ async fn transfer(from: &mut Connection, to: &mut Connection) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn values_travel_from_redis_and_back() {
     let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let (mut redis, mut flin) =

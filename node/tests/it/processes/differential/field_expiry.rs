@@ -58,6 +58,7 @@ fn random_request(rng: &mut StdRng) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn fields_expire_as_in_redis() {
     let redis = RedisServer::start_recent("").await;
     let cluster = Cluster::start(1, 8, &[]).await;

@@ -26,6 +26,7 @@ async fn compare(script: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn values_are_found_as_in_redis() {
     let mut lines = vec![format!("RPUSH l {}", "a b a c d ".repeat(130))];
     for rank in [1, 2, 110, 900, -1, -2, -110, -900] {
@@ -41,6 +42,7 @@ async fn values_are_found_as_in_redis() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn values_are_popped_and_moved_between_partitions_as_in_redis() {
     compare(
         "

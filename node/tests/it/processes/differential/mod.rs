@@ -53,16 +53,19 @@ async fn compare(redis: RedisServer, nodes: usize, node: usize, requests: usize,
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn one_node_answers_as_redis_does() {
     compare(RedisServer::start().await, 1, 0, 5_000, seed()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn one_node_answers_as_redis_7_does() {
     compare(RedisServer::start_with("").await, 1, 0, 5_000, seed()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn three_nodes_answer_as_redis_does() {
     compare(RedisServer::start().await, 3, 1, 1_500, seed()).await;
 }
@@ -77,6 +80,7 @@ async fn new_seeds_are_answered_as_redis_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn broken_and_inline_requests_are_answered_as_redis_does() {
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let address = cluster.resp_address(0);

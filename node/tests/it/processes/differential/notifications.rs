@@ -77,6 +77,7 @@ fn writes() -> impl Iterator<Item = (String, &'static str)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn keyspace_events_are_those_of_redis() {
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let mut servers = Clients::connect(&redis, &cluster).await;
@@ -115,6 +116,7 @@ fn invalidated(message: &Value) -> Vec<String> {
 
 /// Flin may invalidate more: it also names the keys of a write that has changed nothing.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn every_key_that_redis_invalidates_is_invalidated() {
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     let mut servers = Clients::connect(&redis, &cluster).await;
@@ -145,6 +147,7 @@ async fn every_key_that_redis_invalidates_is_invalidated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn monitor_shows_what_that_of_redis_shows() {
     let requests = [
         "SET a \"'\\\x07\x08\t\r\n\0ü",

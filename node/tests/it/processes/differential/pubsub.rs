@@ -62,6 +62,7 @@ async fn step(clients: &mut [Connection], sender: usize, request: &str) -> Vec<V
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn subscribers_get_what_they_get_from_redis() {
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     cluster.ready().await;

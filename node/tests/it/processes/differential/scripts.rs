@@ -36,6 +36,7 @@ async fn compare(requests: Vec<Request>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn scripts_reply_as_in_redis() {
     let scripts = include_str!("scripts.lua")
         .lines()
@@ -45,6 +46,7 @@ async fn scripts_reply_as_in_redis() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn random_patterns_match_as_in_redis() {
     const SCRIPT: &str = "
         local s, p = ARGV[1], ARGV[2]
@@ -65,6 +67,7 @@ async fn random_patterns_match_as_in_redis() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn scripts_are_managed_as_in_redis() {
     const DIGEST: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
     let requests: &[&[&str]] = &[
@@ -105,6 +108,7 @@ async fn scripts_are_managed_as_in_redis() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn functions_are_managed_as_in_redis() {
     const WRITER: &str = "#!lua name=one\nredis.register_function('f', function(keys, args) return redis.call('incrby', keys[1], args[1]) end)";
     const READER: &str = "#!lua name=one\nredis.register_function{function_name = 'g', description = 'd', flags = {'no-writes'}, callback = function(_, args) return redis.call(unpack(args)) end}";

@@ -123,11 +123,13 @@ async fn compare(fill: &str, templates: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn sorted_sets_answer_as_those_of_redis() {
     compare("zadd big $score", SORTED_SETS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn geospatial_indexes_answer_as_those_of_redis() {
     compare("geoadd places $point", GEO).await;
 }

@@ -90,6 +90,7 @@ async fn compare(templates: &str) {
 // On other processors the `long double` of Redis has another precision.
 #[cfg(target_arch = "x86_64")]
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn floats_are_added_as_in_redis() {
     compare(
         "INCRBYFLOAT %key %float; INCRBYFLOAT a 0.1|0.2|inf; SET a|b %float; GET %key; DEL a|b|c|d|h;
@@ -99,6 +100,7 @@ async fn floats_are_added_as_in_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn strings_are_compared_and_set_together_as_in_redis() {
     compare(
         "MSETNX %key %text %key %text; MSETNX a 1 b; SET a|b %text; DEL a|b c|d; MGET a b c d; SUBSTR %key %index %index;
@@ -108,6 +110,7 @@ async fn strings_are_compared_and_set_together_as_in_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn strings_are_written_on_conditions_as_in_redis() {
     compare(
         "SET %key hello|x IFEQ|IFNE hello|x; SET %key hello|x IFEQ|ifne hello|x GET|KEEPTTL; DIGEST %key; DELEX a|b;
@@ -119,6 +122,7 @@ async fn strings_are_written_on_conditions_as_in_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn counters_keep_their_bounds_as_in_redis() {
     compare(
         "INCREX %key; INCREX %key BYINT %number LBOUND|UBOUND %number; INCREX %key BYINT %number SATURATE|PERSIST|ENX;
@@ -130,6 +134,7 @@ async fn counters_keep_their_bounds_as_in_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn sorted_sets_are_counted_as_in_redis() {
     compare(
         "ZADD a|b %index %member; SADD c %member; DEL a|b|c; ZRANGE d 0 -1 WITHSCORES;
@@ -140,6 +145,7 @@ async fn sorted_sets_are_counted_as_in_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn entries_are_removed_with_regard_to_groups_as_in_redis() {
     const TEMPLATES: [&str; 7] = [
         "XREADGROUP GROUP g|h c COUNT 2|5 STREAMS s >",
@@ -172,6 +178,7 @@ async fn entries_are_removed_with_regard_to_groups_as_in_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn bitmaps_work_as_in_redis() {
     compare(
         "SETBIT %key %index 0|1|1|2; GETBIT %key %offset; GET %key; SET a|b %text; DEL a|b|c|d; SETBIT a 4294967296 1;
@@ -186,6 +193,7 @@ async fn bitmaps_work_as_in_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn sets_are_combined_as_in_redis() {
     compare(
         "SADD %key %member %member %member; SADD d 1 2 e f g h i j k l m n o p q r s t u v; SMEMBERS %key; EXISTS %key;
@@ -196,6 +204,7 @@ async fn sets_are_combined_as_in_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn last_ids_of_streams_are_set_as_in_redis() {
     compare(
         "XADD s %id f v; XADD s %id f v; XSETID s|list %id; XSETID s %id ENTRIESADDED 0|1|9|-1; DEL s|t|u;
@@ -205,6 +214,7 @@ async fn last_ids_of_streams_are_set_as_in_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn small_hyperloglogs_work_as_in_redis() {
     compare(
         "PFADD %key %member %text; PFADD %key; PFCOUNT %key; PFCOUNT %key %key; PFMERGE %key %key %key; PFMERGE %key;
@@ -214,6 +224,7 @@ async fn small_hyperloglogs_work_as_in_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn growing_hyperloglogs_have_the_bytes_and_estimates_of_redis() {
     with_servers(async |servers| {
         for round in 0..40 {
@@ -232,6 +243,7 @@ async fn growing_hyperloglogs_have_the_bytes_and_estimates_of_redis() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn members_and_fields_may_be_longer_than_keys() {
     let requests = "HSET h @a 1; HGET h @b; HGET h @; HINCRBY h @a 2; HINCRBYFLOAT h @a 0.5; HSETNX h @a x; HGETALL h; HSTRLEN h @a;
         HSCAN h 0 MATCH *a; HRANDFIELD h -2 WITHVALUES; HDEL h @a; EXISTS h; SADD s @ @a @bb; SMEMBERS s; SMOVE s t @bb; SPOP t";

@@ -57,6 +57,7 @@ async fn send_all(connection: &mut Connection, requests: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Redis server"]
 async fn watch_sees_the_writes_of_another_client_as_in_redis() {
     let mut rng = StdRng::seed_from_u64(seed());
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(3, 8, &[]));

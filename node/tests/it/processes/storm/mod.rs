@@ -282,6 +282,7 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn three_processes_keep_their_word_in_a_short_storm() {
     let faults = [
         Fault::KillOfMajority,

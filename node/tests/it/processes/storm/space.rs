@@ -28,6 +28,7 @@ async fn set(
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn node_refuses_to_grow_before_its_disk_is_full_and_grows_again_once_there_is_room() {
     prerequisites::require();
     let disk = Disk::make();

@@ -37,6 +37,7 @@ async fn assert_reported(cluster: &Cluster, connector: &Connector, port: &str, r
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis-cli"]
 async fn clients_with_tls_are_served_beside_unfinished_handshakes() {
     let (cluster, _) = closed_node().await;
     let ([resp, grpc, _, _, cluster_resp], tls) = (cluster.addresses(0), cluster.connector());

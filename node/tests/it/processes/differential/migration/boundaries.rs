@@ -89,21 +89,25 @@ async fn travel(product: Product) {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn every_size_travels_from_and_to_redis_7() {
     travel(Product::Redis7).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn every_size_travels_from_and_to_redis_8() {
     travel(Product::Redis8).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a Valkey server"]
 async fn every_size_travels_from_and_to_valkey() {
     travel(Product::Valkey).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn each_server_loads_its_file_with_fields_that_expire() {
     let (folder, mut flin) = (tempfile::tempdir().unwrap(), Server::flin().await);
     let read = "HPEXPIRETIME h FIELDS 2 f g";

@@ -31,6 +31,7 @@ fn named(notices: &[String]) -> Vec<&str> {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn values_that_change_on_their_way_are_named() {
     let folder = tempfile::tempdir().unwrap();
     let (mut redis, flin) = tokio::join!(Server::redis_in(folder.path()), Server::flin());
@@ -71,6 +72,7 @@ async fn values_that_change_on_their_way_are_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn export_to_a_server_that_evicts_keys_fails() {
     let small = Server::redis("--maxmemory 4mb --maxmemory-policy allkeys-random");
     let (redis, mut flin) = tokio::join!(small, Server::flin());
@@ -83,6 +85,7 @@ async fn export_to_a_server_that_evicts_keys_fails() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn source_that_is_written_meanwhile_is_compared_as_it_was_read() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET counter 1 | SET deleted v | SET brief v PX 100").await;
@@ -103,6 +106,7 @@ async fn source_that_is_written_meanwhile_is_compared_as_it_was_read() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn keys_that_the_source_deletes_meanwhile_count_as_changed() {
     let (mut redis, flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("MSET a 1 b 2 c 3 | CONFIG SET rdb-key-save-delay 500000").await;
@@ -115,6 +119,7 @@ async fn keys_that_the_source_deletes_meanwhile_count_as_changed() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn users_that_may_only_copy_are_told_what_is_not_compared() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET k v | ACL SETUSER copier on >secret +ping +info +psync +replconf").await;
@@ -134,6 +139,7 @@ async fn users_that_may_only_copy_are_told_what_is_not_compared() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn target_that_is_written_while_it_follows_fails_the_cut_over() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("MSET changed v deleted v expiring v intact v retyped v").await;
@@ -149,6 +155,7 @@ async fn target_that_is_written_while_it_follows_fails_the_cut_over() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn deliveries_that_redis_does_not_replicate_are_copied_at_the_cut_over() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("XADD s 1-1 f v | XGROUP CREATE s g 0 | XREADGROUP GROUP g c STREAMS s >").await;

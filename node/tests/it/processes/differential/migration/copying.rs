@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use super::*;
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn intact_file_is_imported_and_redis_loads_the_export() {
     let folder = tempfile::tempdir().unwrap();
     let (folder, file) = (folder.path(), folder.path().join("dump.rdb"));
@@ -43,6 +44,7 @@ async fn intact_file_is_imported_and_redis_loads_the_export() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn server_is_scanned_if_it_refuses_replication_or_also_dump() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.fill().await;
@@ -63,6 +65,7 @@ async fn server_is_scanned_if_it_refuses_replication_or_also_dump() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn export_is_the_same_with_either_of_its_two_ways_to_list_keys() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.fill().await;
@@ -76,6 +79,7 @@ async fn export_is_the_same_with_either_of_its_two_ways_to_list_keys() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn what_does_not_fit_is_named_and_leaves_no_part() {
     let options = "--databases 17 --repl-diskless-sync no --rdbcompression no";
     let (mut redis, mut flin) = tokio::join!(Server::redis(options), Server::flin());
@@ -94,6 +98,7 @@ async fn what_does_not_fit_is_named_and_leaves_no_part() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn streams_travel_with_dump_and_restore() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.fill().await;
@@ -110,6 +115,7 @@ async fn streams_travel_with_dump_and_restore() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn fields_keep_their_expiry_through_files_and_payloads() {
     let (folder, mut flin) = (tempfile::tempdir().unwrap(), Server::flin().await);
     let read = "HPEXPIRETIME h FIELDS 2 f g";
@@ -149,6 +155,7 @@ async fn lose_replies(
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn pieces_whose_replies_are_lost_take_effect_once() {
     let (mut redis, flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.fill().await;
@@ -174,6 +181,7 @@ async fn pieces_whose_replies_are_lost_take_effect_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn keys_that_the_exporting_user_does_not_see_are_counted() {
     let folder = tempfile::tempdir().unwrap();
     let mut flin = Server::flin().await;
@@ -198,6 +206,7 @@ async fn keys_that_the_exporting_user_does_not_see_are_counted() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn another_library_of_the_same_name_is_overwritten_only_with_replace() {
     let folder = tempfile::tempdir().unwrap();
     let (mut redis, mut flin) = tokio::join!(Server::redis_in(folder.path()), Server::flin());
@@ -220,6 +229,7 @@ async fn another_library_of_the_same_name_is_overwritten_only_with_replace() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn large_elements_after_small_ones_are_copied_in_both_directions() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("RPUSH list a b c | XADD log 1 f a | XADD log 2 f b | XADD log 3 f c").await;

@@ -2,6 +2,7 @@ use super::*;
 use crate::processes::proxy::Proxy;
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn writes_until_the_cut_over_arrive_once_despite_lost_connections() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET flushed 1").await;
@@ -26,6 +27,7 @@ async fn writes_until_the_cut_over_arrive_once_despite_lost_connections() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn redis_8_is_followed_with_its_released_entries_but_without_its_arrays() {
     let mut redis = Server::start(Product::Redis8, "").await;
     let mut flin = Server::flin().await;
@@ -51,6 +53,7 @@ async fn redis_8_is_followed_with_its_released_entries_but_without_its_arrays() 
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn only_the_source_expires_keys_until_the_cut_over() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET old v EX 9000").await;
@@ -70,6 +73,7 @@ async fn only_the_source_expires_keys_until_the_cut_over() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn field_that_the_source_extends_in_time_is_not_lost() {
     let (mut redis, mut flin) = tokio::join!(Server::start(Product::Redis8, ""), Server::flin());
     redis.run("HSETEX old EX 9000 FIELDS 1 f v").await;
@@ -91,6 +95,7 @@ async fn field_that_the_source_extends_in_time_is_not_lost() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn result_that_is_computed_from_a_stale_key_arrives_before_the_cut_over() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SELECT 1 | GEOADD places 1 1 a 1.01 1 b").await;
@@ -103,6 +108,7 @@ async fn result_that_is_computed_from_a_stale_key_arrives_before_the_cut_over() 
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn key_that_is_copied_again_under_writes_gets_each_of_them_once() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     let migration = Migration::follow(&redis, Target { compare: false, ..flin.target() }).await;
@@ -132,6 +138,7 @@ async fn trim_beyond_the_limit_of_flin_is_complete() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn flush_of_the_source_does_not_remove_other_keys() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     flin.run("SET own v").await;
@@ -142,6 +149,7 @@ async fn flush_of_the_source_does_not_remove_other_keys() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn keys_that_the_source_only_reads_are_not_removed_from_the_target() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     flin.run("SET b own | SADD own v | SELECT 2 | SET a own | SELECT 0").await;
@@ -156,6 +164,7 @@ async fn keys_that_the_source_only_reads_are_not_removed_from_the_target() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn all_shards_of_a_redis_cluster_are_followed() {
     let shard = || Server::redis("--cluster-enabled yes");
     let (mut low, mut high, mut flin) = tokio::join!(shard(), shard(), Server::flin());

@@ -14,6 +14,7 @@ async fn assert_refused(source: &Server, flin: &Server, words: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn sentinel_is_refused_with_the_address_of_its_primary() {
     let (primary, flin) = tokio::join!(Server::redis(""), Server::flin());
     let (folder, address) = (tempfile::tempdir().unwrap(), &primary.endpoint.address);
@@ -35,6 +36,7 @@ async fn sentinel_is_refused_with_the_address_of_its_primary() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn replica_is_a_source_only_while_it_has_a_link_to_its_primary() {
     let (mut primary, mut replica, mut flin) =
         tokio::join!(Server::redis(""), Server::redis(""), Server::flin());
@@ -57,6 +59,7 @@ async fn replica_is_a_source_only_while_it_has_a_link_to_its_primary() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn server_that_is_loading_is_refused() {
     let (mut redis, flin) =
         tokio::join!(Server::redis("--loading-process-events-interval-bytes 1024"), Server::flin());
@@ -68,6 +71,7 @@ async fn server_that_is_loading_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn cluster_that_lacks_slots_is_refused() {
     let (mut shard, flin) = tokio::join!(Server::redis("--cluster-enabled yes"), Server::flin());
     shard.run("CLUSTER ADDSLOTSRANGE 0 8191").await;
@@ -75,6 +79,7 @@ async fn cluster_that_lacks_slots_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn client_certificate_is_presented_in_both_directions() {
     let (folder, valid) = (tempfile::tempdir().unwrap(), || valid_for(Duration::from_secs(3_600)));
     let authority = Authority::generate("test", valid()).unwrap();

@@ -119,21 +119,25 @@ async fn follow_every_write(product: Product) {
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn every_write_of_redis_7_is_followed() {
     follow_every_write(Product::Redis7).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn every_write_of_redis_8_is_followed() {
     follow_every_write(Product::Redis8).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a Valkey server"]
 async fn every_write_of_valkey_is_followed() {
     follow_every_write(Product::Valkey).await;
 }
 
 #[tokio::test]
+#[ignore = "needs a Redis server"]
 async fn write_of_a_whole_database_or_slot_is_followed_or_ends_the_import() {
     let mut flin = Server::flin().await;
     for (product, name, options, script) in OF_WHOLE_DATABASES {
