@@ -5,6 +5,10 @@ on:
     - cron: "17 2 * * *"
   workflow_dispatch:
   workflow_call:
+    inputs:
+      options:
+        description: More options for `cargo xtask test --long`.
+        type: string
 
 permissions:
   contents: read
@@ -25,7 +29,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - run: cargo xtask test --long --restart --deny-skips
+      - run: cargo xtask test --long --restart --deny-skips ${{ inputs.options }}
       - uses: actions/upload-artifact@v4
         if: failure()
         with:

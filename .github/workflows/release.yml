@@ -15,6 +15,8 @@ defaults:
 jobs:
   test:
     uses: ./.github/workflows/nightly.yml
+    with:
+      options: --release
 
   package:
     needs: test

@@ -1,5 +1,5 @@
 # The image flin-node, for builds with a container registry. `cargo xtask up` builds the same image without one.
-# Build it in the root of the repository: docker build -f images/node/Dockerfile -t flin-node:0.4.0 .
+# Build it in the root of the repository: docker build -f images/node/Dockerfile -t flin-node:0.5.0 .
 # It needs BuildKit (`RUN --mount`), which Docker uses by itself since 23.0; before, with DOCKER_BUILDKIT=1.
 FROM rust:1-bookworm AS build
 # clang reads RocksDB's header, protoc compiles the messages of the raft library.

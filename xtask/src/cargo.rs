@@ -1,30 +1,48 @@
-//! Runs cargo with the same folders, profile and RocksDB, so that nothing is compiled twice. Only releases and benchmarks have another profile.
+//! Runs cargo with the same directories, profile and RocksDB, so that nothing is compiled twice.
 
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::architecture::Architecture;
 use crate::images::{NODE, OPERATOR};
 use crate::progress::Step;
-use crate::rocksdb;
+use crate::rocksdb::Library;
 use crate::shell::{Run, run};
 use crate::workspace::Workspace;
 
 /// Variables that cargo sets for a program that it runs, such as this one.
 ///
-/// Build scripts (that of `ring`, for one) watch some of these and would run again each time that cargo
-/// is called from here after it was called by hand, or the other way round.
-const ABOUT_US: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST", "CARGO_BIN_", "CARGO_CRATE_"];
+/// Build scripts (that of `ring`, for one) watch some of these and would run again each time that
+/// cargo is called from here after it was called by hand, or the other way round. The variables for
+/// RocksDB come from the configuration that an earlier run has written, and may be outdated.
+const INHERITED: [&str; 5] =
+    ["CARGO_PKG_", "CARGO_MANIFEST", "CARGO_BIN_", "CARGO_CRATE_", "ROCKSDB_"];
 
-/// Cargo in the workspace, with the environment that all builds share.
-pub(crate) fn cargo(workspace: &Workspace) -> Result<Run> {
-    Ok(cargo_without_rocksdb(workspace)
-        .env("RUSTC_WORKSPACE_WRAPPER", workspace.root.join("xtask/rustc-wrapper.sh"))
-        .env("ROCKSDB_LIB_DIR", rocksdb::folder(workspace, Architecture::HOST)?)
-        .env("ROCKSDB_STATIC", "1")
+/// The packages that every build selects.
+///
+/// With fewer packages, cargo would unify features differently, and compile tokio and everything
+/// above it once more. Programs that are not requested are still not compiled.
+pub(crate) const PACKAGES: [&str; 3] = ["--workspace", "--exclude", "xtask"];
+
+/// A small example that every build includes, because it enables the features that tests need.
+pub(crate) const EXAMPLE: [&str; 2] = ["--example", "commands"];
+
+/// A command of cargo, such as `build`, with the profile and the environment of tests and tools.
+pub(crate) fn cargo(workspace: &Workspace, command: &str) -> Result<Run> {
+    let profile = workspace.mode.profile();
+    let cargo = cargo_in_any_profile(workspace)?
+        .args([command, "--profile", profile])
         // After a change in one crate, the crates above it keep most of their optimized code.
-        .env("CARGO_PROFILE_RELEASE_INCREMENTAL", "true"))
+        .env(&format!("CARGO_PROFILE_{}_INCREMENTAL", profile.to_uppercase()), "true");
+    Ok(cargo)
+}
+
+/// Cargo with the RocksDB of tests and tools.
+pub(crate) fn cargo_in_any_profile(workspace: &Workspace) -> Result<Run> {
+    let cargo = cargo_without_rocksdb(workspace)
+        .env("RUSTC_WORKSPACE_WRAPPER", workspace.root.join("xtask/rustc-wrapper.sh"));
+    Ok(Library::chosen(workspace)?.link(cargo))
 }
 
 /// Cargo for packages that link nothing of C++.
@@ -35,19 +53,21 @@ pub(crate) fn cargo_without_rocksdb(workspace: &Workspace) -> Run {
         .env("CARGO_TERM_COLOR", "never");
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        if ABOUT_US.iter().any(|prefix| text.starts_with(prefix)) {
+        if INHERITED.iter().any(|prefix| text.starts_with(prefix)) {
             cargo = cargo.without_env(&name);
         }
     }
     cargo
 }
 
-/// What every build selects, with a small example that needs the dependencies of tests.
-///
-/// With fewer packages, or without such a target, cargo would unite features differently and compile tokio and everything above
-/// it once more. Programs that are not asked for are not compiled all the same.
-pub(crate) const SELECTION: [&str; 7] =
-    ["build", "--release", "--workspace", "--exclude", "xtask", "--example", "commands"];
+/// The definition of the profile `local` in `Cargo.toml`.
+pub(crate) fn local_profile(workspace: &Workspace) -> Result<toml::Table> {
+    let manifest = std::fs::read_to_string(workspace.root.join("Cargo.toml"))?;
+    let manifest: toml::Table = toml::from_str(&manifest).context("read Cargo.toml")?;
+
+    let profile = manifest.get("profile").and_then(|profiles| profiles.get("local")?.as_table());
+    profile.cloned().context("Cargo.toml has no profile `local`")
+}
 
 /// Builds these programs of the workspace, and nothing that they do not need.
 pub(crate) fn build(workspace: &Workspace, step: &Step, programs: &[&str]) -> Result<()> {
@@ -57,7 +77,7 @@ pub(crate) fn build(workspace: &Workspace, step: &Step, programs: &[&str]) -> Re
 /// How programs are compiled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Profile {
-    /// Cargo's profile `release`, which tests and tools share.
+    /// The profile that tests and tools share, which follows from the build mode.
     Tested,
     /// The profile [`OPTIMIZED`], which a release ships and benchmarks measure.
     Shipped,
@@ -76,7 +96,8 @@ impl Profile {
 
     /// Where they are then.
     pub(crate) fn folder(self, workspace: &Workspace) -> PathBuf {
-        workspace.target().join(if self == Self::Tested { "release" } else { OPTIMIZED })
+        let profile = if self == Self::Tested { workspace.mode.profile() } else { OPTIMIZED };
+        workspace.target().join(profile)
     }
 }
 
@@ -86,7 +107,7 @@ pub(crate) const OPTIMIZED: &str = "optimized";
 /// The arguments of cargo that build these programs as a release does.
 ///
 /// All packages of a release are selected, so that the features of their dependencies are the same
-/// whichever programs are built. No test has this profile, so nothing is gained by [`SELECTION`].
+/// whichever programs are built. No test has this profile, so nothing is gained by [`PACKAGES`].
 pub(crate) fn optimized_selection<'a>(programs: &[&'a str]) -> Vec<&'a str> {
     let shipped = NODE.programs().chain(OPERATOR.programs());
     let mut arguments = vec!["build", "--profile", OPTIMIZED];
@@ -102,9 +123,7 @@ pub(crate) fn build_optimized(
     programs: &[&str],
     architecture: Architecture,
 ) -> Result<PathBuf> {
-    let build = cargo(workspace)?
-        .env("ROCKSDB_LIB_DIR", rocksdb::folder(workspace, architecture)?)
-        .args(optimized_selection(programs));
+    let build = with_static_rocksdb(workspace, architecture)?.args(optimized_selection(programs));
     architecture.select(build).low_priority().logged(step.log())?;
     Ok(workspace.target().join(architecture.cross_target().unwrap_or_default()).join(OPTIMIZED))
 }
@@ -115,9 +134,14 @@ pub(crate) fn build_optimized_example(
     step: &Step,
     name: &str,
 ) -> Result<()> {
-    cargo(workspace)?
+    with_static_rocksdb(workspace, Architecture::HOST)?
         .args(["build", "--profile", OPTIMIZED, "--package", "flin", "--example", name])
         .logged(step.log())
+}
+
+fn with_static_rocksdb(workspace: &Workspace, architecture: Architecture) -> Result<Run> {
+    let library = Library::for_release(workspace, architecture)?;
+    Ok(library.link(cargo_without_rocksdb(workspace)))
 }
 
 /// The package that has a program.
@@ -136,7 +160,8 @@ fn build_targets<'a>(
     targets: impl IntoIterator<Item = &'a str>,
 ) -> Result<()> {
     // Reports in `target/cargo-timings` say which crates take long.
-    let build = cargo(workspace)?.args(SELECTION).args(targets).arg("--timings");
+    let build = cargo(workspace, "build")?.args(PACKAGES).args(EXAMPLE).args(targets);
+
     // What runs beside it, such as a kind cluster that starts, has deadlines.
-    build.low_priority().logged(step.log())
+    build.arg("--timings").low_priority().logged(step.log())
 }

@@ -32,10 +32,10 @@ pub(crate) fn helm(workspace: &Workspace) -> Run {
 
 /// Installs the operator, or updates it, and waits until it is ready.
 ///
-/// Building helm takes minutes. Where it was not built yet, what the chart renders to is applied as it is committed, in such a
-/// way that helm takes it for its own release later.
+/// Compiling helm takes minutes. If that would be necessary, the committed rendering of the chart
+/// is applied instead, in such a way that helm later takes it for its own release.
 pub(crate) fn install(workspace: &Workspace, step: &Step) -> Result<()> {
-    if !gotools::has_helm(workspace)? {
+    if !gotools::try_helm_without_compiling(workspace, step)? {
         if read_key(workspace) == chart_key(workspace)? {
             gotools::offer_helm(workspace)?;
             return apply_snapshot(workspace, step);

@@ -67,14 +67,19 @@ pub(crate) fn prepare(workspace: &Workspace, progress: &Progress) -> Result<Node
     Ok(source)
 }
 
-/// Makes sure of a cluster that works. It is created again if its nodes were restarted, as with the machine or the Docker daemon:
-/// Docker may have swapped their addresses, and kind repairs only clusters of one node.
-pub(crate) fn ensure(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    let source = prepare(workspace, progress)?;
-    if let NodeImageSource::Own(_) = &source {
+/// Starts a cluster, or keeps the one that works.
+///
+/// A cluster is created again if its nodes were restarted, as with the machine or the Docker
+/// daemon: Docker may have swapped their addresses, and kind repairs only clusters of one node.
+pub(crate) fn start(
+    workspace: &Workspace,
+    progress: &Progress,
+    source: &NodeImageSource,
+) -> Result<()> {
+    if let NodeImageSource::Own(_) = source {
         progress.step("network isolation", |_| network::isolate(workspace))?;
     }
-    progress.step("kind cluster", |step| create_or_keep(workspace, step, &source))?;
+    progress.step("kind cluster", |step| create_or_keep(workspace, step, source))?;
     if !gotools::kubectl_program(workspace).is_file() {
         progress.step("kubectl", |_| copy_kubectl(workspace))?;
     }
@@ -84,14 +89,13 @@ pub(crate) fn ensure(workspace: &Workspace, progress: &Progress) -> Result<()> {
 /// Public where a registry is reachable, ours where not; `FLIN_NODE_IMAGE` (`public`, `own`) decides.
 fn choose(workspace: &Workspace, step: &Step) -> Result<NodeImageSource> {
     let choice = std::env::var("FLIN_NODE_IMAGE").unwrap_or_default();
-    let own = NodeImage::described(workspace)?;
     let source = match choice.as_str() {
         "public" => NodeImageSource::Public,
-        "own" => NodeImageSource::Own(own),
         "" if has_public_image() => NodeImageSource::Public,
-        "" if own.is_cached() => NodeImageSource::Own(own),
-        "" if registry_answers() => NodeImageSource::Public,
-        "" => NodeImageSource::Own(own),
+        "" if !NodeImage::is_any_cached(workspace)? && registry_answers() => {
+            NodeImageSource::Public
+        }
+        "" | "own" => NodeImageSource::Own(NodeImage::choose(workspace, step)?),
         other => bail!(
             "FLIN_NODE_IMAGE is `{other}`: say `public` or `own`, or nothing to let us choose"
         ),

@@ -1,12 +1,18 @@
-//! Programs for tests that Debian lacks, or has only in too old a version. They come from conda-forge.
+//! Installs programs and libraries from conda-forge with `micromamba`.
+//!
+//! Some of them only save time, such as RocksDB and Kubernetes, and are compiled from source if
+//! conda-forge is not available. The others are test tools that Debian lacks or has only in an old
+//! version. Their tests are skipped if conda-forge is not available.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::progress::Step;
 use crate::shell::{Run, find, run};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, fill_once, is_filled};
 
 /// The variable by which tests find the servers. Without it they are skipped.
 const SERVERS_VARIABLE: &str = "TEST_SERVERS";
@@ -14,25 +20,24 @@ const SERVERS_VARIABLE: &str = "TEST_SERVERS";
 /// What the user has to do when the programs are missing.
 pub(crate) const REMEDY: &str = "install micromamba, with which `cargo xtask` fetches it";
 
-/// The packages, each named like its program: the newest Redis whose files Flin reads, an S3 server, and two linters.
-const PACKAGES: [(&str, &str); 4] = [
-    ("redis-server", "=8.8"),
-    ("rclone", ">=1.65"),
-    ("cargo-deny", "=0.19"),
-    ("actionlint", "=1.7"),
-];
+/// The newest Redis whose files Flin reads, an S3 server, and two linters.
+const TEST_TOOLS: [&str; 4] =
+    ["redis-server=8.8", "rclone>=1.65", "cargo-deny=0.19", "actionlint=1.7"];
 
-/// Valkey has an environment of its own inside the first one, because it also installs a `redis-server`.
-const VALKEY_PACKAGES: [(&str, &str); 1] = [("valkey-server", "=9.1")];
+/// Valkey has its own environment inside that of the other tools, because it also installs a
+/// `redis-server`.
+const VALKEY: [&str; 1] = ["valkey-server=9.1"];
 
-/// The environments in the cache, in the order of their installation.
-const ENVIRONMENTS: [(&str, &[(&str, &str)]); 2] =
-    [("conda", &PACKAGES), ("conda/valkey", &VALKEY_PACKAGES)];
+/// An installation that takes longer than this has probably lost its connection.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(900);
 
-/// The folder of the programs, if they are installed. Those of Valkey are in `../valkey/bin`.
+/// Steps run in parallel, but all installations share the package cache of `micromamba`.
+static PACKAGE_CACHE: Mutex<()> = Mutex::new(());
+
+/// The directory of the test tools, if they are installed. Valkey is in `../valkey/bin`.
 pub(crate) fn programs(workspace: &Workspace) -> Option<PathBuf> {
     let prefix = workspace.cache.join("conda");
-    is_installed(&prefix, &PACKAGES).then(|| prefix.join("bin"))
+    is_filled(&prefix).then(|| prefix.join("bin"))
 }
 
 /// Tells `tests` where the servers are, if they are installed.
@@ -43,37 +48,93 @@ pub(crate) fn with_servers(workspace: &Workspace, tests: Run) -> Run {
     }
 }
 
-/// Installs the missing environments if the machine has `micromamba`.
+/// Installs the test tools if conda-forge is available.
 pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
-    let mut is_cached = true;
-    for (folder, packages) in ENVIRONMENTS {
-        let prefix = workspace.cache.join(folder);
-        if is_installed(&prefix, packages) {
-            continue;
+    let prefix = workspace.cache.join("conda");
+    let installed = fill_once(&prefix, || {
+        install(&prefix, &TEST_TOOLS, step)?;
+        install(&prefix.join("valkey"), &VALKEY, step)
+    });
+
+    match installed {
+        Ok(true) => {}
+        Ok(false) => step.note("cached"),
+        Err(error) => {
+            step.warn(&error, "Tests that need Redis 8, Valkey, S3 or a linter are skipped")
         }
-        if !install(&prefix, packages, step)? {
-            step.note("micromamba is missing, so the tests that need these programs are skipped");
-            return Ok(());
-        }
-        is_cached = false;
-    }
-    if is_cached {
-        step.note("cached");
     }
     Ok(())
 }
 
-/// Creates an environment with `packages`, each a name and a version. Returns false if the machine has no `micromamba`.
-pub(crate) fn install(prefix: &Path, packages: &[(&str, &str)], step: &Step) -> Result<bool> {
-    let Some(micromamba) = find("micromamba") else { return Ok(false) };
-    run(micromamba)
-        .args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"])
-        .arg(prefix)
-        .args(packages.iter().map(|(name, version)| format!("{name}{version}")))
-        .logged(step.log())?;
-    Ok(true)
+/// The directory of a prebuilt package, whether or not it is installed.
+pub(crate) fn prebuilt_folder(workspace: &Workspace, name: &str, version: &str) -> PathBuf {
+    workspace.cache.join("prebuilt").join(format!("{name}-{version}"))
 }
 
-fn is_installed(prefix: &Path, packages: &[(&str, &str)]) -> bool {
-    packages.iter().all(|(name, _)| prefix.join("bin").join(name).is_file())
+/// Runs `install` to fill `prefix` with a prebuilt package, unless that was done before.
+///
+/// Returns false if the installation fails, after telling the user that `name` is compiled instead.
+pub(crate) fn try_prebuilt(
+    name: &str,
+    prefix: &Path,
+    step: &Step,
+    install: impl FnOnce() -> Result<()>,
+) -> bool {
+    let installed = fill_once(prefix, install);
+    match &installed {
+        Ok(true) => step.note("from conda-forge"),
+        Ok(false) => step.note("from conda-forge, cached"),
+        Err(error) => {
+            step.warn(error, &format!("{name} is compiled from source, which takes longer"));
+        }
+    }
+    installed.is_ok()
+}
+
+/// Creates an environment with `packages` in `prefix`, and replaces whatever is there.
+pub(crate) fn install(prefix: &Path, packages: &[impl AsRef<str>], step: &Step) -> Result<()> {
+    let micromamba = find("micromamba").context("micromamba is not installed")?;
+    let packages: Vec<&str> = packages.iter().map(AsRef::as_ref).collect();
+
+    let _turn = PACKAGE_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    std::fs::remove_dir_all(prefix).ok();
+
+    let created = run(micromamba)
+        .args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"])
+        .arg(prefix)
+        .args(&packages)
+        .timeout(INSTALL_TIMEOUT)
+        .logged(step.log());
+    created.with_context(|| {
+        let log = step.log().display();
+        format!("micromamba could not install {} (see {log})", packages.join(" "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::bail;
+
+    use super::*;
+    use crate::progress::Progress;
+
+    #[test]
+    fn failed_installation_falls_back_and_is_retried_from_scratch() {
+        let prefix = std::env::temp_dir().join(format!("xtask-prebuilt-{}", std::process::id()));
+        let leftover = prefix.join("half-downloaded");
+        let attempt = |install: &dyn Fn() -> Result<()>| {
+            let progress = Progress::start(&Workspace::open().unwrap());
+            progress.step("example", |step| Ok(try_prebuilt("X", &prefix, step, install))).unwrap()
+        };
+
+        assert!(!attempt(&|| {
+            std::fs::write(&leftover, "")?;
+            bail!("no network")
+        }));
+        assert!(attempt(&|| Ok(())));
+        assert!(!leftover.exists());
+        assert!(attempt(&|| bail!("a complete installation is never repeated")));
+
+        std::fs::remove_dir_all(&prefix).unwrap();
+    }
 }

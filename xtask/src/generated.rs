@@ -9,7 +9,7 @@ use crate::progress::Step;
 use crate::shell::run;
 use crate::workspace::Workspace;
 
-/// A committed file and what prints it: a program in `target/release`, and its arguments.
+/// A committed file and what prints it: a program of the workspace, and its arguments.
 struct Generated {
     file: &'static str,
     program: &'static str,

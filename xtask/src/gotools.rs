@@ -1,10 +1,12 @@
-//! kind, helm, kubectl and a NATS server: built from their Go modules once, then kept.
+//! kind, helm and a NATS server: built from their Go modules once, then kept. Helm comes from
+//! conda-forge if possible.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use crate::conda;
 use crate::progress::Step;
 use crate::shell::{Run, find, run};
 use crate::versions::Versions;
@@ -44,14 +46,30 @@ pub(crate) fn ensure_kind(workspace: &Workspace, step: &Step) -> Result<()> {
     install(workspace, step, "kind", &format!("sigs.k8s.io/kind@v{version}"))
 }
 
-/// Makes sure of helm in the pinned version.
+/// Installs helm from conda-forge, or else compiles it.
 pub(crate) fn ensure_helm(workspace: &Workspace, step: &Step) -> Result<()> {
+    if try_helm_without_compiling(workspace, step)? {
+        return Ok(());
+    }
     install(workspace, step, "helm", &helm_module(workspace)?)
 }
 
-/// Whether [`ensure_helm`] has nothing to do.
-pub(crate) fn has_helm(workspace: &Workspace) -> Result<bool> {
-    Ok(is_installed(workspace, "helm", &helm_module(workspace)?))
+/// Provides helm if it was compiled before or conda-forge has it. Returns whether that worked.
+pub(crate) fn try_helm_without_compiling(workspace: &Workspace, step: &Step) -> Result<bool> {
+    if is_installed(workspace, "helm", &helm_module(workspace)?) {
+        step.note("cached");
+        return Ok(true);
+    }
+
+    let version = Versions::read(workspace)?.prebuilt.helm;
+    let prefix = conda::prebuilt_folder(workspace, "helm", &version);
+    let install = || conda::install(&prefix, &[format!("kubernetes-helm={version}")], step);
+    if !conda::try_prebuilt("Helm", &prefix, step, install) {
+        return Ok(false);
+    }
+
+    workspace.link_tool("helm", &prefix.join("bin/helm"))?;
+    Ok(true)
 }
 
 fn helm_module(workspace: &Workspace) -> Result<String> {
@@ -60,10 +78,10 @@ fn helm_module(workspace: &Workspace) -> Result<String> {
 
 /// Puts a script in helm's place that builds helm when it is first called: that takes minutes, and many never need it.
 pub(crate) fn offer_helm(workspace: &Workspace) -> Result<()> {
-    if version_file(workspace, "helm").is_file() {
-        return Ok(());
-    }
+    // A link to a deleted installation may be in the way.
     let program = workspace.tool("helm");
+    std::fs::remove_file(&program).ok();
+
     let go = find("go").unwrap_or_else(|| "go".into());
     std::fs::write(&program, helm_script(workspace, &go)?)
         .with_context(|| format!("write {}", program.display()))?;
@@ -75,15 +93,17 @@ fn helm_script(workspace: &Workspace, go: &Path) -> Result<String> {
         "#!/bin/sh\n\
          # Written by `cargo xtask up`. Becomes helm when it is first called.\n\
          set -e\n\
-         echo 'Building helm from its Go module, once. This takes some minutes.' >&2\n\
+         echo 'Building helm from its Go module, once. This takes a few minutes.' >&2\n\
          folder=$(mktemp -d)\n\
-         GOBIN=\"$folder\" GOCACHE='{cache}' CGO_ENABLED=0 '{go}' install {flags} {module} >&2\n\
+         GOBIN=\"$folder\" GOCACHE='{cache}' CGO_ENABLED=0 '{go}' install {flags} {module} \
+         >'{log}' 2>&1 || {{ tail -n 20 '{log}' >&2; exit 1; }}\n\
          mv \"$folder/helm\" '{program}'\n\
          rmdir \"$folder\"\n\
          printf %s '{module}' > '{version}'\n\
          exec '{program}' \"$@\"\n",
         cache = go_cache(workspace).display(),
         go = go.display(),
+        log = workspace.log("helm").display(),
         flags = INSTALL_FLAGS.map(|flag| format!("'{flag}'")).join(" "),
         module = helm_module(workspace)?,
         program = workspace.tool("helm").display(),
@@ -142,6 +162,8 @@ mod tests {
         let cache = std::env::temp_dir().join(format!("xtask-helm-{}", std::process::id()));
         let workspace = Workspace { cache: cache.clone(), ..Workspace::open().unwrap() };
         std::fs::create_dir_all(cache.join("bin")).unwrap();
+        std::fs::create_dir_all(cache.join("log")).unwrap();
+        let has_helm = || is_installed(&workspace, "helm", &helm_module(&workspace).unwrap());
         let write = |path: &Path, script: &str| {
             std::fs::write(path, script).unwrap();
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
@@ -152,10 +174,10 @@ mod tests {
             "#!/bin/sh\nprintf '#!/bin/sh\\necho helm \"$@\"\\n' >$GOBIN/helm\nchmod +x $GOBIN/helm\n",
         );
         write(&workspace.tool("helm"), &helm_script(&workspace, &go).unwrap());
-        assert!(!has_helm(&workspace).unwrap());
+        assert!(!has_helm());
         let call = || run(workspace.tool("helm")).args(["install", "a b"]).output().unwrap();
         let said = [call(), call()];
-        let is_built = has_helm(&workspace).unwrap();
+        let is_built = has_helm();
         std::fs::remove_dir_all(&cache).unwrap();
         assert_eq!(said, ["helm install a b", "helm install a b"]);
         assert!(is_built);

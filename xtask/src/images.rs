@@ -13,6 +13,7 @@ use crate::architecture::Architecture;
 use crate::archive::{self, Config, Image};
 use crate::docker::docker;
 use crate::progress::Step;
+use crate::rocksdb;
 use crate::shell::run;
 use crate::workspace::{Key, Workspace};
 
@@ -176,8 +177,17 @@ fn put(root: &Path, binary: &Path, architecture: Architecture) -> Result<()> {
         .arg(binary)
         .quiet()?;
     std::fs::set_permissions(&place, std::fs::Permissions::from_mode(0o755))?;
+
+    let rocksdb = rocksdb::shared_library_of(binary, architecture)?;
+    let relocated = rocksdb.as_ref().map(|file| rocksdb::relocate(&place, file)).transpose()?;
+
     for library in architecture.libraries(binary)? {
-        let copy = inside(root, &library.path);
+        let is_beside_rocksdb =
+            rocksdb.as_ref().is_some_and(|rocksdb| rocksdb.parent() == library.file.parent());
+        let copy = match (relocated, library.file.file_name()) {
+            (Some(folder), Some(name)) if is_beside_rocksdb => inside(root, folder).join(name),
+            _ => inside(root, &library.path),
+        };
         std::fs::create_dir_all(copy.parent().context("a library has a folder")?)?;
         std::fs::copy(&library.file, &copy)
             .with_context(|| format!("copy {}", library.file.display()))?;

@@ -1,7 +1,8 @@
 //! Runs tests and counts their results, from the output of Rust's test harness or of our end-to-end scenarios.
 //!
-//! The harness cannot skip a test that has begun. So a test that lacks a server or a right panics with `SKIPPED: reason`. It is
-//! counted as skipped here, and it never passes under a plain `cargo test`.
+//! The harness cannot skip a test that has begun. So a test that lacks a server or a permission
+//! panics with `SKIPPED: reason`, and is counted as skipped here. Such tests are also marked as
+//! ignored, so that a plain `cargo test` does not run them.
 
 use std::fmt;
 use std::ops::AddAssign;

@@ -19,8 +19,8 @@ pub(crate) fn format(workspace: &Workspace, step: &Step) -> Result<()> {
 }
 
 pub(crate) fn clippy(workspace: &Workspace, step: &Step) -> Result<()> {
-    cargo(workspace)?
-        .args(["clippy", "--release", "--workspace", "--all-targets", "--", "-D", "warnings"])
+    cargo(workspace, "clippy")?
+        .args(["--workspace", "--all-targets", "--", "-D", "warnings"])
         .logged(step.log())
 }
 

@@ -127,9 +127,8 @@ fn act(command: Command) -> Result<ExitCode> {
                     command::down::down(&workspace, options).map(|()| ExitCode::SUCCESS)
                 }
                 Command::Test(options) => command::test::test(&workspace, options),
-                Command::Bench(options) => {
-                    command::bench::bench(&workspace, options).map(|()| ExitCode::SUCCESS)
-                }
+                Command::Bench(options) => command::bench::bench(&workspace.for_release(), options)
+                    .map(|()| ExitCode::SUCCESS),
                 Command::Clients(options) => command::clients::clients(&workspace, options),
                 Command::Frameworks(options) => {
                     command::frameworks::frameworks(&workspace, &options)
@@ -151,7 +150,9 @@ fn act(command: Command) -> Result<ExitCode> {
                 Command::Monitoring(options) => progress::Progress::start(&workspace)
                     .step("monitoring", |step| monitoring::check(&workspace, step, &options))
                     .map(|()| ExitCode::SUCCESS),
-                Command::Images => command::images::images(&workspace).map(|()| ExitCode::SUCCESS),
+                Command::Images => {
+                    command::images::images(&workspace.for_release()).map(|()| ExitCode::SUCCESS)
+                }
                 Command::Dev(_) | Command::Tidy(_) | Command::WithServer(_) => {
                     Ok(ExitCode::SUCCESS)
                 }

@@ -41,6 +41,11 @@ const BUILD: &[Requirement] = &[
         package: "protobuf-compiler",
         purpose: "compiling the messages of the raft library",
     },
+    Requirement {
+        present: || find("zstd").is_some(),
+        package: "zstd",
+        purpose: "unpacking samples of stored data, and the node image",
+    },
 ];
 
 /// What a kind cluster also needs.
@@ -61,11 +66,6 @@ const CLUSTER: &[Requirement] = &[
         purpose: "Docker's networks",
     },
     Requirement { present: has_cgroups, package: "cgroupfs-mount", purpose: "Docker's limits" },
-    Requirement {
-        present: || find("zstd").is_some(),
-        package: "zstd",
-        purpose: "keeping the node image small",
-    },
     Requirement {
         present: || find("debootstrap").is_some(),
         package: "debootstrap",

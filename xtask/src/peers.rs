@@ -22,13 +22,13 @@ const SYSTEM_CACHE: &str = "/var/cache/flin";
 
 /// Makes sure of Kvrocks, and says where its program is.
 pub(crate) fn ensure_kvrocks(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    let programs = ensure_conda(&workspace.cache, step, ("kvrocks", KVROCKS), "kvrocks")?;
+    let programs = ensure_conda(&workspace.cache, step, "kvrocks", KVROCKS)?;
     Ok(programs.join("kvrocks"))
 }
 
 /// Makes sure of PostgreSQL, and says in which folder its programs are.
 pub(crate) fn ensure_postgres(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    ensure_conda(&postgres_cache(workspace), step, ("postgresql", POSTGRES), "postgres")
+    ensure_conda(&postgres_cache(workspace), step, "postgresql", POSTGRES)
 }
 
 /// The cache for the programs and data of PostgreSQL. It refuses to run as root, and the user that
@@ -42,23 +42,13 @@ pub(crate) fn postgres_cache(workspace: &Workspace) -> PathBuf {
     workspace.cache.clone()
 }
 
-/// Installs a package unless its `program` is there, and returns the folder of that program.
+/// Installs a package unless it is there, and returns the folder of its programs.
 /// These packages are large and no test needs them, so each has an environment of its own.
-fn ensure_conda(
-    cache: &Path,
-    step: &Step,
-    (package, version): (&str, &str),
-    program: &str,
-) -> Result<PathBuf> {
+fn ensure_conda(cache: &Path, step: &Step, package: &str, version: &str) -> Result<PathBuf> {
     let prefix = cache.join(format!("peers/{package}-{version}"));
-    let programs = prefix.join("bin");
-    if programs.join(program).is_file() {
-        step.note("cached");
-    } else {
-        let is_installed = conda::install(&prefix, &[(package, &format!("={version}"))], step)?;
-        anyhow::ensure!(is_installed, "{package} comes from conda-forge: install micromamba");
-    }
-    Ok(programs)
+    once(step, &prefix, || conda::install(&prefix, &[format!("{package}={version}")], step))
+        .with_context(|| format!("{package} comes from conda-forge"))?;
+    Ok(prefix.join("bin"))
 }
 
 /// Makes sure of RabbitMQ, and says in which folder it is.

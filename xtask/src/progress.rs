@@ -1,9 +1,9 @@
-//! Prints each step with its time, and the last line of its log while it runs.
+//! Prints each step with its time when it ends, and one line of progress while steps run.
 
 use std::io::{IsTerminal, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -11,16 +11,34 @@ use anyhow::{Context, Result};
 use crate::shell;
 use crate::workspace::Workspace;
 
-/// How often a running step is printed.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+/// How often the progress line is redrawn on a terminal.
+const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often the progress line is printed to a file or a pipe, where it cannot be replaced.
+const PRINT_INTERVAL: Duration = Duration::from_secs(120);
+
+/// The number of characters of a log that the progress line shows for each step.
+const EXCERPT_CHARS_MAX: usize = 60;
+
+/// The escape sequence that erases the current line of a terminal.
+const ERASE_LINE: &str = "\r\x1b[K";
 
 /// The steps of a run. Steps may run in parallel.
 #[derive(Debug)]
 pub(crate) struct Progress {
     started: Instant,
     log_dir: PathBuf,
-    colour: bool,
-    done: Mutex<Vec<(String, Duration)>>,
+    is_terminal: bool,
+    /// The steps that are running, oldest first.
+    running: Mutex<Vec<RunningStep>>,
+}
+
+/// What the progress line shows of a step.
+#[derive(Debug)]
+struct RunningStep {
+    name: String,
+    log: PathBuf,
+    started: Instant,
 }
 
 /// A running step.
@@ -55,6 +73,12 @@ impl Step {
         written.with_context(|| format!("write {}", self.log.display()))
     }
 
+    /// Tells the user immediately about the `consequence` of an error that the step survives.
+    pub(crate) fn warn(&self, error: &anyhow::Error, consequence: &str) {
+        println!("          {consequence}: {error}.");
+        self.append(&format!("{}\n", error_chain(error))).ok();
+    }
+
     /// Adds a note that is printed when the step ends.
     pub(crate) fn note(&self, words: impl Into<String>) {
         if let Ok(mut note) = self.note.lock() {
@@ -68,8 +92,8 @@ impl Progress {
         Self {
             started: Instant::now(),
             log_dir: workspace.cache.join("log"),
-            colour: std::io::stdout().is_terminal(),
-            done: Mutex::default(),
+            is_terminal: std::io::stdout().is_terminal(),
+            running: Mutex::default(),
         }
     }
 
@@ -80,7 +104,7 @@ impl Progress {
         std::fs::remove_file(&log).ok();
         let step = Step { log, note: Mutex::default() };
         let started = Instant::now();
-        let result = self.with_heartbeat(name, &step, || act(&step));
+        let result = self.with_progress_line(name, &step, || act(&step));
         let took = started.elapsed();
         let note = step.note.lock().map(|note| note.clone()).unwrap_or_default();
         let note = if note.is_empty() { note } else { format!("  ({note})") };
@@ -91,9 +115,6 @@ impl Progress {
             let why = error.to_string();
             println!("          {}", why.lines().next().unwrap_or_default());
         }
-        if let Ok(mut done) = self.done.lock() {
-            done.push((name.to_owned(), took));
-        }
         result
     }
 
@@ -102,26 +123,65 @@ impl Progress {
         self.started.elapsed()
     }
 
-    fn with_heartbeat<T>(&self, name: &str, step: &Step, act: impl FnOnce() -> T) -> T {
-        let (over, watch) = channel::<()>();
-        let started = Instant::now();
-        std::thread::scope(|scope| {
+    fn with_progress_line<T>(&self, name: &str, step: &Step, act: impl FnOnce() -> T) -> T {
+        let log = step.log.clone();
+        self.running().push(RunningStep { name: name.to_owned(), log, started: Instant::now() });
+
+        let interval = if self.is_terminal { REDRAW_INTERVAL } else { PRINT_INTERVAL };
+        let (end, ended) = channel::<()>();
+        let result = std::thread::scope(|scope| {
             scope.spawn(move || {
-                while let Err(RecvTimeoutError::Timeout) = watch.recv_timeout(HEARTBEAT_INTERVAL) {
-                    let said = shell::last_line(&step.log).unwrap_or_default();
-                    let said: String = said.chars().filter(|c| !c.is_control()).take(90).collect();
-                    println!("{:>8}  .. {name}: {said}", format_duration(started.elapsed()));
+                while let Err(RecvTimeoutError::Timeout) = ended.recv_timeout(interval) {
+                    // The oldest step draws the line for all of them.
+                    let running = self.running();
+                    if running.first().is_some_and(|oldest| oldest.log == step.log) {
+                        self.show(&progress_line(&running));
+                    }
                 }
             });
+
             let result = act();
-            drop(over);
+            drop(end);
             result
-        })
+        });
+
+        self.running().retain(|running| running.log != step.log);
+        result
+    }
+
+    fn show(&self, line: &str) {
+        if !self.is_terminal {
+            return println!("{line}");
+        }
+
+        // Wrapping is turned off, so that the line stays one row on a narrow terminal.
+        let mut stdout = std::io::stdout().lock();
+        write!(stdout, "\x1b[?7l{line}\x1b[?7h").and_then(|()| stdout.flush()).ok();
+
+        // This stays in the buffer, and erases the line just before anything else is printed.
+        write!(stdout, "{ERASE_LINE}").ok();
+    }
+
+    fn running(&self) -> MutexGuard<'_, Vec<RunningStep>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn paint(&self, colour: &str, word: &str) -> String {
-        if self.colour { format!("\x1b[{colour}m{word}\x1b[0m") } else { word.to_owned() }
+        if self.is_terminal { format!("\x1b[{colour}m{word}\x1b[0m") } else { word.to_owned() }
     }
+}
+
+/// The time of the oldest step, and the name of each step with the last line of its log.
+fn progress_line(running: &[RunningStep]) -> String {
+    let describe = |step: &RunningStep| {
+        let last_line = shell::last_line(&step.log).unwrap_or_default();
+        let printable = last_line.chars().filter(|character| !character.is_control());
+        format!("{}: {}", step.name, printable.take(EXCERPT_CHARS_MAX).collect::<String>())
+    };
+    let steps: Vec<_> = running.iter().map(describe).collect();
+
+    let elapsed = running.first().map(|oldest| oldest.started.elapsed()).unwrap_or_default();
+    format!("{:>8}  .. {}", format_duration(elapsed), steps.join(" | "))
 }
 
 /// A duration for people: `0.4s`, `37s`, `12m31s`, `1h02m`.
@@ -143,6 +203,21 @@ pub(crate) fn error_chain(error: &anyhow::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn parallel_steps_share_one_line_without_control_characters() {
+        let log = std::env::temp_dir().join(format!("xtask-progress-{}", std::process::id()));
+        std::fs::write(&log, "first\n   Compiling \x07tokio\n").unwrap();
+        let step = |name: &str| RunningStep {
+            name: name.into(),
+            log: log.clone(),
+            started: Instant::now(),
+        };
+
+        let line = progress_line(&[step("one"), step("two")]);
+        std::fs::remove_file(&log).unwrap();
+        assert!(line.ends_with("  .. one: Compiling tokio | two: Compiling tokio"), "{line}");
+    }
 
     #[test]
     fn durations_are_short() {

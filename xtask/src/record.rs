@@ -1,8 +1,8 @@
 //! Records which tests have passed on a commit, so that the long tier can continue where it stopped.
 //!
-//! A *unit* is a stage, such as `clients`, or a part of one, such as `scenarios/rollout`. The file
-//! `passed/<commit>.json` in the cache has the units that have passed. It is replaced by a rename
-//! after each unit, so a kill loses only the units that are running.
+//! A *unit* is a stage, such as `clients`, or a piece of one, such as `scenarios/rollout`. The
+//! file `passed/<commit>-<profile>.json` in the cache has the units that have passed. It is
+//! replaced by a rename after each unit, so a kill loses only the units that are running.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -43,6 +43,8 @@ pub(crate) struct Record {
 pub(crate) struct Units<'a> {
     record: Option<&'a Record>,
     stage: &'a str,
+    /// The units that the run is limited to, of all stages.
+    chosen: Option<&'a [String]>,
 }
 
 /// A clean working tree.
@@ -77,7 +79,7 @@ impl Record {
     }
 
     pub(crate) fn units<'a>(&'a self, stage: &'a str) -> Units<'a> {
-        Units { record: Some(self), stage }
+        Units { record: Some(self), stage, chosen: None }
     }
 
     /// The number of tests of a unit that this run skips, because it has passed.
@@ -89,11 +91,20 @@ impl Record {
         self.stop_after.is_some_and(|time| self.started.elapsed() >= time)
     }
 
-    /// Forgets that these stages and their units have passed.
-    pub(crate) fn forget(&self, stages: &[&str]) -> Result<()> {
+    /// Forgets that these units have passed, with the units in them and the stages around them.
+    pub(crate) fn forget(&self, units: &[impl AsRef<str>]) -> Result<()> {
         let mut passed = self.passed();
-        passed.retain(|unit, _| !stages.contains(&stage_of(unit)));
+        for unit in units.iter().map(AsRef::as_ref) {
+            passed.retain(|other, _| other != unit && stage_of(other) != unit);
+            passed.remove(stage_of(unit));
+        }
         self.save(&passed)
+    }
+
+    /// Whether a unit has passed, on its own or with its stage.
+    pub(crate) fn has_passed(&self, unit: &str) -> bool {
+        let passed = self.passed();
+        passed.contains_key(unit) || passed.contains_key(stage_of(unit))
     }
 
     /// What a run that resumes says first.
@@ -104,15 +115,13 @@ impl Record {
         }
     }
 
-    /// What it says last: whether all `stages` of the tier have passed, or which are left.
-    pub(crate) fn conclusion(&self, stages: &[&str]) -> String {
+    /// What it says last: that the whole tier has passed, or which parts are `left`.
+    pub(crate) fn conclusion(&self, left: &[&str]) -> String {
         let commit = match &self.sources {
             Ok(sources) => sources.short(),
             Err(why) => return format!("This run does not count for the long tier: {why}."),
         };
 
-        let passed = self.passed();
-        let left = Vec::from_iter(stages.iter().copied().filter(|it| !passed.contains_key(*it)));
         if left.is_empty() {
             return format!("The whole long tier has passed on commit {commit}.");
         }
@@ -121,7 +130,7 @@ impl Record {
             true => " Nothing was recorded after the working tree changed.",
             false => "",
         };
-        format!("Left of the long tier on commit {commit}: {}.{remark}", left.join(", "))
+        format!("Parts that have not passed on commit {commit}: {}.{remark}", left.join(", "))
     }
 
     /// Records how a unit has ended. A unit that has passed before and fails now is left again, and
@@ -169,11 +178,25 @@ impl Record {
     }
 }
 
-impl Units<'_> {
-    /// Runs one unit, unless it has passed earlier or the time is up. An error counts as a failed
-    /// test, so that the next unit can run.
+impl<'a> Units<'a> {
+    /// Leaves out all units but the `chosen` ones, if there is such a choice.
+    pub(crate) fn limited_to(self, chosen: Option<&'a [String]>) -> Self {
+        Self { chosen, ..self }
+    }
+
+    fn includes(self, unit: &str) -> bool {
+        let is_match = |chosen: &String| chosen == unit || chosen == self.stage;
+        self.chosen.is_none_or(|chosen| chosen.iter().any(is_match))
+    }
+
+    /// Runs one unit, unless it was not chosen, has passed earlier, or the time is up. An error
+    /// counts as a failed test, so that the next unit can run.
     pub(crate) fn run(self, name: &str, act: impl FnOnce() -> Result<Tests>) -> Tests {
         let unit = format!("{}/{name}", self.stage);
+        if !self.includes(&unit) {
+            return Tests::default();
+        }
+
         if let Some(record) = self.record {
             if let Some(passed_earlier) = record.passed_earlier(&unit) {
                 return Tests { passed_earlier, programs: 1, ..Tests::default() };
@@ -195,9 +218,9 @@ impl Units<'_> {
         })
     }
 
-    /// Records how the stage as a whole has ended, and returns that.
+    /// Records how the stage has ended if it ran as a whole, and returns `result`.
     pub(crate) fn finish(self, result: Result<Tests>) -> Result<Tests> {
-        if let Some(record) = self.record {
+        if let Some(record) = self.record.filter(|_| self.includes(self.stage)) {
             record.update(self.stage, &result);
         }
         result
@@ -227,10 +250,12 @@ impl Sources {
 }
 
 fn path(workspace: &Workspace, sources: &Sources) -> PathBuf {
-    workspace.cache.join("passed").join(format!("{}.json", sources.commit))
+    let name = format!("{}-{}.json", sources.commit, workspace.mode.profile());
+    workspace.cache.join("passed").join(name)
 }
 
-fn stage_of(unit: &str) -> &str {
+/// The stage that a unit belongs to.
+pub(crate) fn stage_of(unit: &str) -> &str {
     unit.split_once('/').map_or(unit, |(stage, _)| stage)
 }
 
@@ -258,7 +283,7 @@ mod tests {
             let folder = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
             let (root, cache) = (folder.join("root"), folder.join("cache"));
             fs::create_dir_all(&root).unwrap();
-            let checkout = Self(Workspace { root, cache, version: String::new() });
+            let checkout = Self(Workspace { root, cache, ..Workspace::open().unwrap() });
 
             checkout.git(&["init"]);
             checkout.write("source", "first");
@@ -412,18 +437,52 @@ mod tests {
     }
 
     #[test]
-    fn tier_has_passed_with_its_last_stage_until_one_is_forgotten() {
+    fn stage_has_passed_until_it_is_forgotten() {
         let checkout = Checkout::new("tier");
-        let stages = ["soak", "soak-more"];
         assert!(runs(&checkout.resume(), "1"));
         checkout.resume().units("soak-more").finish(pass()).unwrap();
-        assert!(checkout.resume().conclusion(&stages).ends_with(": soak."));
+        assert!(!checkout.resume().has_passed("soak"));
+        assert!(checkout.resume().conclusion(&["soak"]).ends_with(": soak."));
 
         checkout.resume().units("soak").finish(pass()).unwrap();
-        let conclusion = checkout.resume().conclusion(&stages);
+        assert!(checkout.resume().has_passed("soak"));
+        let conclusion = checkout.resume().conclusion(&[]);
         assert!(conclusion.starts_with("The whole long tier has passed on commit "));
 
         checkout.resume().forget(&["soak"]).unwrap();
         assert_eq!(Vec::from_iter(checkout.resume().passed().keys()), ["soak-more"]);
+    }
+
+    #[test]
+    fn part_runs_only_its_units_and_does_not_count_as_the_stage() {
+        let checkout = Checkout::new("part");
+        let chosen = ["soak/2".to_owned()];
+        let record = checkout.resume();
+        let units = record.units("soak").limited_to(Some(&chosen));
+
+        assert_eq!(units.run("1", || unreachable!()), Tests::default());
+        assert_eq!(units.run("2", pass).passed, 3);
+        units.finish(pass()).unwrap();
+
+        assert!(checkout.resume().has_passed("soak/2"));
+        assert!(!checkout.resume().has_passed("soak/1"));
+    }
+
+    #[test]
+    fn forgetting_a_unit_keeps_the_others_but_not_their_stage() {
+        let checkout = Checkout::new("forget");
+        assert!(runs(&checkout.resume(), "1"));
+        assert!(runs(&checkout.resume(), "2"));
+        checkout.resume().units("soak").finish(pass()).unwrap();
+
+        checkout.resume().forget(&["soak/2"]).unwrap();
+        assert_eq!(Vec::from_iter(checkout.resume().passed().keys()), ["soak/1"]);
+    }
+
+    #[test]
+    fn local_build_does_not_count_for_a_release() {
+        let checkout = Checkout::new("release");
+        assert!(runs(&checkout.resume(), "1"));
+        assert!(runs(&Record::resume(&checkout.0.for_release(), None), "1"));
     }
 }

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use crate::architecture::Architecture;
-use crate::cargo::{OPTIMIZED, SELECTION, cargo_without_rocksdb, optimized_selection};
+use crate::cargo::{
+    EXAMPLE, OPTIMIZED, PACKAGES, cargo_without_rocksdb, local_profile, optimized_selection,
+};
 use crate::cluster;
 use crate::images::{self, NODE, OPERATOR};
 use crate::progress::Step;
-use crate::rocksdb;
+use crate::rocksdb::{self, Library};
 use crate::shell::{Run, run};
 use crate::workspace::Workspace;
 
@@ -23,20 +24,8 @@ pub(crate) const PROGRAMS: [&str; 2] = ["flin", "flin-node"];
 /// The variable that names the folder with a folder for each release. Nodes would refuse one that begins with `FLIN_`.
 pub(crate) const VARIABLE: &str = "RELEASES_DIR";
 
-/// Packages that mostly wait for Kubernetes. 0.1.0 optimizes them fully, which takes minutes.
-const LIGHTLY_OPTIMIZED: [&str; 6] =
-    ["flin-crds", "flin-operator", "k8s-openapi", "kube-client", "kube-core", "kube-runtime"];
-
-/// The largest packages of a node and of `flin`. Tests do not depend on the speed of a release, and it is built in every first run.
-const LIGHTLY_OPTIMIZED_FOR_TESTS: [&str; 7] = [
-    "flin-backup",
-    "flin-cli",
-    "flin-commands",
-    "flin-data",
-    "flin-groups",
-    "flin-migrate",
-    "flin-node",
-];
+/// The profile of releases in tests, see [`profile_for_tests`].
+const PROFILE: &str = "local";
 
 /// A released version.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
@@ -147,8 +136,10 @@ fn ensure_programs(
     let mut built = Vec::new();
     for release in releases {
         let folder = release.folder(workspace);
-        let missing: Vec<_> =
-            programs.iter().copied().filter(|name| !folder.join(name).is_file()).collect();
+
+        // A program also counts as missing if the shared library that it links has been deleted.
+        let starts = |name: &str| run(folder.join(name)).arg("--help").succeeds();
+        let missing: Vec<_> = programs.iter().copied().filter(|name| !starts(name)).collect();
         if !missing.is_empty() {
             let checkout = Checkout::extract(workspace, step, release)?;
             checkout.build(step, &missing).with_context(|| format!("build {}", release.version))?;
@@ -179,22 +170,23 @@ impl Checkout {
         let source = work.join("source");
         extract_source(workspace, step, release, &source)?;
 
-        // What the user's environment says about RocksDB is meant for this version.
-        let cargo = cargo_without_rocksdb(workspace)
-            .without_env("ROCKSDB_LIB_DIR")
-            .without_env("ROCKSDB_STATIC")
+        let lock = std::fs::read_to_string(source.join("Cargo.lock")).context("read Cargo.lock")?;
+        let profile = work.join("profile.toml");
+        std::fs::write(&profile, profile_for_tests(local_profile(workspace)?, &lock)?)
+            .with_context(|| format!("write {}", profile.display()))?;
+
+        // The build directory is shared, so that the third-party crates are compiled once for both
+        // versions.
+        let mut cargo = cargo_without_rocksdb(workspace)
             .dir(&source)
             .env("CARGO_TARGET_DIR", work.join("target"))
-            // Selected and configured as this version is, so that the third-party crates are compiled once for both.
             .env("CARGO_BUILD_BUILD_DIR", workspace.target())
-            .args(["--config", r#"profile.release.package."*".debug=false"#])
+            .arg("--config")
+            .arg(profile)
             .low_priority();
-        let mut cargo = optimize_lightly(cargo, &LIGHTLY_OPTIMIZED);
 
-        let lock = std::fs::read_to_string(source.join("Cargo.lock")).context("read Cargo.lock")?;
         if rocksdb::is_locked_in(workspace, &lock)? {
-            let library = rocksdb::folder(workspace, Architecture::HOST)?;
-            cargo = cargo.env("ROCKSDB_LIB_DIR", library).env("ROCKSDB_STATIC", "1");
+            cargo = Library::chosen(workspace)?.link(cargo);
         }
         Ok(Self { work, source, programs: release.folder(workspace), cargo })
     }
@@ -202,8 +194,8 @@ impl Checkout {
     /// Builds programs, and keeps them for tests.
     pub(crate) fn build(&self, step: &Step, programs: &[&str]) -> Result<()> {
         let bins = programs.iter().flat_map(|program| ["--bin", program]);
-        self.cargo_for_tests().args(SELECTION).args(bins).logged(step.log())?;
-        self.keep("release", programs, &self.programs)
+        self.cargo_for_tests("build").args(EXAMPLE).args(bins).logged(step.log())?;
+        self.keep(PROFILE, programs, &self.programs)
     }
 
     /// Copies programs that were built with `profile` to `folder`.
@@ -221,12 +213,11 @@ impl Checkout {
 
     /// `cargo test` of the integration tests with this name. It uses the crates that [`Checkout::build`] has compiled.
     pub(crate) fn cargo_test(&self, name: &str) -> Run {
-        let selection = ["test", "--release", "--workspace", "--exclude", "xtask"];
-        self.cargo_for_tests().args(selection).args(["--test", name])
+        self.cargo_for_tests("test").args(["--test", name])
     }
 
-    fn cargo_for_tests(&self) -> Run {
-        optimize_lightly(self.cargo.clone(), &LIGHTLY_OPTIMIZED_FOR_TESTS)
+    fn cargo_for_tests(&self, command: &str) -> Run {
+        self.cargo.clone().args([command, "--profile", PROFILE]).args(PACKAGES)
     }
 
     pub(crate) fn remove(self) -> Result<()> {
@@ -235,9 +226,29 @@ impl Checkout {
     }
 }
 
-fn optimize_lightly(cargo: Run, packages: &[&str]) -> Run {
-    let setting = |package| format!("profile.release.package.{package}.opt-level=1");
-    packages.iter().fold(cargo, |cargo, package| cargo.arg("--config").arg(setting(package)))
+/// A cargo configuration that defines the profile `local` for a release with this `lock` file.
+///
+/// Third-party crates keep the settings of `local`, so that their builds are reused. The release's
+/// own crates are not optimized, because no test depends on their speed. Like the released
+/// programs, they have no debug assertions and no overflow checks.
+fn profile_for_tests(mut local: toml::Table, lock: &str) -> Result<String> {
+    let lock: toml::Table = lock.parse().context("understand Cargo.lock")?;
+    let packages = lock.get("package").and_then(toml::Value::as_array).into_iter().flatten();
+    let own_packages = packages.filter(|package| package.get("source").is_none());
+
+    let overrides = local.get_mut("package").and_then(toml::Value::as_table_mut);
+    let overrides = overrides.context("the profile `local` has no settings for packages")?;
+    for name in own_packages.filter_map(|package| package.get("name")?.as_str()) {
+        let settings = toml::toml! {
+            opt-level = 0
+            debug-assertions = false
+            overflow-checks = false
+        };
+        overrides.insert(name.to_owned(), settings.into());
+    }
+
+    let profiles = toml::Table::from_iter([(PROFILE.into(), local.into())]);
+    Ok(toml::Table::from_iter([("profile".into(), profiles.into())]).to_string())
 }
 
 /// Git in the repository.
@@ -280,6 +291,19 @@ mod tests {
             releases().iter().map(|release| version_numbers(&release.version).unwrap()).collect();
         versions.push(version_numbers(env!("CARGO_PKG_VERSION")).unwrap());
         assert!(versions.is_sorted_by(|one, next| one < next), "{versions:?}");
+    }
+
+    #[test]
+    fn release_shares_optimized_dependencies_but_is_not_optimized_itself() {
+        let local = local_profile(&Workspace::open().unwrap()).unwrap();
+        let lock = "[[package]]\nname = 'flin-data'\n[[package]]\nname = 'h2'\nsource = 'registry'";
+        let config: toml::Table = profile_for_tests(local.clone(), lock).unwrap().parse().unwrap();
+
+        let mut profile = config["profile"][PROFILE].as_table().unwrap().clone();
+        let own = profile["package"].as_table_mut().unwrap().remove("flin-data").unwrap();
+        assert_eq!(own["opt-level"].as_integer(), Some(0));
+        assert_eq!(own["debug-assertions"].as_bool(), Some(false));
+        assert_eq!(profile, local);
     }
 
     #[test]

@@ -13,7 +13,16 @@ pub(crate) struct Versions {
     pub(crate) helm: String,
     pub(crate) kubernetes: String,
     pub(crate) nats: String,
+    pub(crate) prebuilt: Prebuilt,
     pub(crate) debian: Debian,
+}
+
+/// The versions that come from conda-forge, which can be older than those that are compiled.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Prebuilt {
+    pub(crate) helm: String,
+    pub(crate) kubernetes: String,
 }
 
 /// The base system of the node image.

@@ -1,10 +1,14 @@
 //! The folders of the repository and of the cache.
 
 use std::fs::File;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
+
+/// The file that marks a folder in the cache as complete.
+const COMPLETE: &str = "complete";
 
 /// The checkout and its cache folder.
 #[derive(Debug, Clone)]
@@ -15,6 +19,27 @@ pub(crate) struct Workspace {
     pub(crate) cache: PathBuf,
     /// The version that all packages share; also the tag of the images.
     pub(crate) version: String,
+    pub(crate) mode: BuildMode,
+}
+
+/// How tests and tools are built.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BuildMode {
+    /// As quickly as possible: with the profile `local`, and with RocksDB and Kubernetes from
+    /// conda-forge if they are available.
+    Local,
+    /// With the profile `release`, and with RocksDB and Kubernetes compiled from source.
+    Release,
+}
+
+impl BuildMode {
+    /// The name of cargo's profile, and of its directory.
+    pub(crate) fn profile(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Release => "release",
+        }
+    }
 }
 
 impl Workspace {
@@ -34,7 +59,14 @@ impl Workspace {
             let dir = cache.join(dir);
             std::fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
         }
-        Ok(Self { root, cache, version: env!("CARGO_PKG_VERSION").to_owned() })
+
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        Ok(Self { root, cache, version, mode: BuildMode::Local })
+    }
+
+    /// The same checkout and cache in [`BuildMode::Release`].
+    pub(crate) fn for_release(&self) -> Self {
+        Self { mode: BuildMode::Release, ..self.clone() }
     }
 
     /// The one `CARGO_TARGET_DIR` of all builds except that of `xtask` itself.
@@ -42,14 +74,21 @@ impl Workspace {
         self.cache.join("target")
     }
 
-    /// A program of this workspace, built for release.
+    /// A program of this workspace, as tests and tools build it.
     pub(crate) fn binary(&self, name: &str) -> PathBuf {
-        self.target().join("release").join(name)
+        self.target().join(self.mode.profile()).join(name)
     }
 
     /// A program that was fetched or built for our use: kind, helm, kubectl.
     pub(crate) fn tool(&self, name: &str) -> PathBuf {
         self.cache.join("bin").join(name)
+    }
+
+    /// Makes `program` available as the tool `name`, in place of an earlier one.
+    pub(crate) fn link_tool(&self, name: &str, program: &Path) -> Result<()> {
+        let link = self.tool(name);
+        std::fs::remove_file(&link).ok();
+        symlink(program, &link).with_context(|| format!("link {}", link.display()))
     }
 
     /// The log of a step. It starts empty in every run.
@@ -128,15 +167,21 @@ impl Key {
 
 /// Fills a folder, from the start again if that was not completed before. Returns whether that took any work.
 pub(crate) fn fill_once(folder: &Path, fill: impl FnOnce() -> Result<()>) -> Result<bool> {
-    let complete = folder.join("complete");
-    if complete.is_file() {
+    if is_filled(folder) {
         return Ok(false);
     }
     std::fs::remove_dir_all(folder).ok();
     std::fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
     fill()?;
+
+    let complete = folder.join(COMPLETE);
     std::fs::write(&complete, "").with_context(|| format!("write {}", complete.display()))?;
     Ok(true)
+}
+
+/// Whether [`fill_once`] has completed a folder.
+pub(crate) fn is_filled(folder: &Path) -> bool {
+    folder.join(COMPLETE).is_file()
 }
 
 /// Removes what older inputs left: entries of `dir` named `prefix...` except `keep`.

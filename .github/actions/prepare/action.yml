@@ -11,6 +11,10 @@ runs:
       with:
         toolchain: ${{ inputs.rust }}
         components: clippy, rustfmt
+    # Older versions of cargo reject this line. Only plain cargo needs it.
+    - if: inputs.rust < 1.94
+      shell: bash
+      run: sed -i '/^include = /d' .cargo/config.toml
     - uses: actions/setup-go@v5
       with:
         go-version: stable
@@ -23,6 +27,7 @@ runs:
       with:
         path: |
           ~/.cache/flin/rocksdb
+          ~/.cache/flin/prebuilt
           ~/.cache/flin/released
           ~/.cache/flin/bin
         key: flin-${{ runner.arch }}-${{ github.job }}-${{ hashFiles('Cargo.lock', 'releases.toml', 'e2e/nodeimage/versions.toml') }}

@@ -1,9 +1,6 @@
 //! `cargo xtask dev`: three nodes on loopback, without Kubernetes.
 
-use std::fs;
-use std::os::unix::fs::symlink;
-
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
 
 use crate::cargo;
@@ -33,11 +30,7 @@ pub(crate) fn dev(workspace: &Workspace, options: Options) -> Result<()> {
         progress
             .step("compile flin-node and flin", |step| cargo::build(workspace, step, &PROGRAMS))?;
         for program in PROGRAMS {
-            let link = workspace.tool(program);
-            // There may be none yet.
-            let _ = fs::remove_file(&link);
-            symlink(workspace.binary(program), &link)
-                .with_context(|| format!("make {}", link.display()))?;
+            workspace.link_tool(program, &workspace.binary(program))?;
         }
         println!("For `flin`: export PATH={}:$PATH", workspace.cache.join("bin").display());
     }

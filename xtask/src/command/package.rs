@@ -64,7 +64,7 @@ fn compile(
     let build = |&architecture: &Architecture| {
         let name = architecture.name();
         progress.step(&format!("compile RocksDB for {name}"), |step| {
-            rocksdb::ensure_for(workspace, step, architecture)
+            rocksdb::ensure_static(workspace, step, architecture)
         })?;
         let folder = progress.step(&format!("compile for {name}"), |step| {
             cargo::build_optimized(workspace, step, &programs, architecture)

@@ -54,7 +54,7 @@ pub(crate) fn record_release(workspace: &Workspace, options: &Options) -> Result
 
     let progress = Progress::start(workspace);
     progress.step("packages", |step| packages::ensure(step, Purpose::Build))?;
-    progress.step("compile RocksDB", |step| rocksdb::ensure(workspace, step))?;
+    progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
     let checkout = progress.step("compile the release", |step| {
         let checkout = Checkout::extract(workspace, step, &release)?;
         checkout.build(step, &PROGRAMS).map(|()| checkout)
@@ -150,7 +150,10 @@ fn samples(release: &Release) -> Vec<Sample> {
         test: "new_data_have_the_content_of_stored_data",
         folder: "node/tests/stored-data",
         name: format!("format-{}", release.format),
-        suffixes: &[".txt", ".tar.zst", "-killed.tar.zst"],
+        suffixes: match release.format {
+            ..4 => &[".txt", ".tar.zst", "-killed.tar.zst"],
+            4.. => &[".txt", ".tar.zst", "-killed.tar.zst", "-standby.tar.zst"],
+        },
     };
     let embedded = Sample {
         test: "new_databases_have_the_content_of_stored_ones",

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Args;
 
-use crate::cargo::{build, cargo};
+use crate::cargo::{PACKAGES, build, cargo};
 use crate::libtest::{self, Failure, Tests};
 use crate::packages::{self, Purpose};
 use crate::progress::{Progress, Step};
@@ -81,15 +81,29 @@ pub(crate) fn sim(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
 /// is a unit.
 pub(crate) fn stage(workspace: &Workspace, step: &Step, seeds: u64, units: Units) -> Result<Tests> {
     let mut all = Tests::default();
-    for batch in 0..seeds.div_ceil(BATCH_SEEDS) {
-        let program = play(workspace, BATCH_SEEDS.min(seeds - batch * BATCH_SEEDS));
-        let program = if batch == 0 { program } else { program.arg("--skip-recorded") };
-        all += &units.run(&format!("batch-{}", batch + 1), || run_batch(program, step));
+    for (index, batch) in batches(seeds).enumerate() {
+        let program = play(workspace, batch.seeds);
+        let program = if index == 0 { program } else { program.arg("--skip-recorded") };
+        all += &units.run(&batch.name, || run_batch(program, step));
         if all.failed > 0 {
             break;
         }
     }
     Ok(all)
+}
+
+/// One unit of the simulation.
+pub(crate) struct Batch {
+    pub(crate) name: String,
+    seeds: u64,
+}
+
+/// Divides a number of seeds into batches.
+pub(crate) fn batches(seeds: u64) -> impl Iterator<Item = Batch> {
+    (0..seeds.div_ceil(BATCH_SEEDS)).map(move |index| Batch {
+        name: format!("batch-{}", index + 1),
+        seeds: BATCH_SEEDS.min(seeds - index * BATCH_SEEDS),
+    })
 }
 
 fn run_batch(program: Run, step: &Step) -> Result<Tests> {
@@ -125,10 +139,10 @@ pub(crate) fn compile_mutants(workspace: &Workspace, step: &Step) -> Result<()> 
 /// program `flin-sim`, and puts it into the target folder without a hash. So that is another
 /// folder, and no program with hooks takes the place of a normal one.
 fn mutation_tests(workspace: &Workspace) -> Result<Run> {
-    Ok(cargo(workspace)?
+    Ok(cargo(workspace, "test")?
         .env("CARGO_TARGET_DIR", workspace.cache.join("mutants-target"))
         .env("CARGO_BUILD_BUILD_DIR", workspace.target())
-        .args(["test", "--release", "--workspace", "--exclude", "xtask"])
+        .args(PACKAGES)
         .args(["--features", "mutants", "--test", "mutants"]))
 }
 

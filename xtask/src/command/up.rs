@@ -48,7 +48,7 @@ pub(crate) fn up(workspace: &Workspace, options: Options) -> Result<()> {
     println!("cargo xtask up (logs are in {})", workspace.cache.join("log").display());
     if options.cluster_only {
         prepare(workspace, &progress)?;
-        return cluster::ensure(workspace, &progress);
+        return cluster::start(workspace, &progress, &cluster::prepare(workspace, &progress)?);
     }
     bring_up(workspace, &progress, Profile::Tested)?;
     println!("{:>8}  up\n", format_duration(progress.elapsed()));
@@ -58,9 +58,13 @@ pub(crate) fn up(workspace: &Workspace, options: Options) -> Result<()> {
 /// Makes sure of an up-to-date cluster that serves.
 pub(crate) fn bring_up(workspace: &Workspace, progress: &Progress, profile: Profile) -> Result<()> {
     prepare(workspace, progress)?;
-    let (cluster, compiled) =
-        both(|| cluster::ensure(workspace, progress), || compile(workspace, progress, profile))?;
-    cluster.and(compiled)?;
+    let (node_image, compiled) =
+        both(|| cluster::prepare(workspace, progress), || compile(workspace, progress, profile))?;
+    let node_image = node_image?;
+    compiled?;
+
+    // Even an idle cluster takes CPU time from the compiler, so it starts last.
+    cluster::start(workspace, progress, &node_image)?;
     deploy(workspace, progress, profile)
 }
 
@@ -102,7 +106,7 @@ pub(super) fn prepare(workspace: &Workspace, progress: &Progress) -> Result<()> 
 /// Compiles what runs in the cluster.
 pub(super) fn compile(workspace: &Workspace, progress: &Progress, profile: Profile) -> Result<()> {
     let programs: Vec<&str> = PRODUCT.iter().flat_map(Program::programs).collect();
-    progress.step("compile RocksDB", |step| rocksdb::ensure(workspace, step))?;
+    progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
     progress.step("compile Flin", |step| profile.build(workspace, step, &programs))
 }
 

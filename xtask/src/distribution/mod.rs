@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::architecture::Architecture;
 use crate::images::{self, Program};
+use crate::rocksdb;
 use crate::shell::run;
 use crate::workspace::{Workspace, files_below};
 use crate::{archive, chart};
@@ -51,6 +52,15 @@ pub(crate) fn write_image(
     let mut manifests = Vec::new();
     for &Build { architecture, ref folder } in builds {
         let binaries: Vec<_> = program.programs().map(|name| folder.join(name)).collect();
+        for binary in &binaries {
+            ensure!(
+                rocksdb::shared_library_of(binary, architecture)?.is_none(),
+                "{} links RocksDB as a shared library, but a release needs our static one: \
+                 leave out --programs, or build it with ROCKSDB_COMPILE=1",
+                binary.display()
+            );
+        }
+
         manifests.push(add_image(&layout, program, &binaries, architecture, &output.join("work"))?);
         let sbom = sbom::of_image(workspace, program, &binaries, architecture)?;
         let file = sboms.join(format!("{}-{}.cdx.json", program.name, architecture.name()));

@@ -33,17 +33,16 @@ pub(crate) fn test(workspace: &Workspace, step: &Step) -> Result<Tests> {
     console::test_manual(workspace, step, &site, &screenshots)
 }
 
-/// Installs mdBook into the cache: from conda-forge if the machine has `micromamba`, and otherwise from its sources.
+/// Installs mdBook into the cache: from conda-forge if possible, and otherwise from source.
 fn ensure_mdbook(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    let folder = workspace.cache.join(format!("mdbook-{MDBOOK_VERSION}"));
-    let prefix = folder.join("prefix");
-    fill_once(&folder, || {
-        if conda::install(&prefix, &[("mdbook", &format!("={MDBOOK_VERSION}"))], step)? {
-            return Ok(());
-        }
+    let prefix = workspace.cache.join(format!("mdbook/{MDBOOK_VERSION}"));
+    let prebuilt = || conda::install(&prefix, &[format!("mdbook={MDBOOK_VERSION}")], step);
+
+    if !conda::try_prebuilt("mdBook", &prefix, step, prebuilt) {
         let install = ["install", "--locked", "mdbook", "--version", MDBOOK_VERSION, "--root"];
-        cargo_without_rocksdb(workspace).args(install).arg(&prefix).logged(step.log())
-    })?;
+        let install = cargo_without_rocksdb(workspace).args(install).arg(&prefix);
+        fill_once(&prefix, || install.logged(step.log()))?;
+    }
     Ok(prefix.join("bin/mdbook"))
 }
 

@@ -9,19 +9,14 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use super::inputs;
+use super::kubernetes::{IN_CONTAINERS, ON_THE_NODE};
 use super::mounts::WorkDir;
 use crate::architecture::{Architecture, parse_ldd};
 use crate::archive::{self, Config, Image};
 use crate::progress::Step;
 use crate::shell::{Run, run, tail_of_file};
-use crate::versions::Versions;
 use crate::workspace::{Workspace, files_below};
 
-/// The programs of Kubernetes that kubeadm runs in containers.
-const IN_CONTAINERS: [&str; 4] =
-    ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"];
-/// The programs of a node that are other names of `kube`.
-const ON_THE_NODE: [&str; 3] = ["kubelet", "kubeadm", "kubectl"];
 /// The names that the packet filter is called by.
 const PACKET_FILTER_NAMES: [&str; 6] = [
     "iptables",
@@ -40,23 +35,33 @@ const BLOB_BYTES_KEPT: u64 = 64 * 1024;
 /// How long containerd may take until it answers.
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Makes the image from a base and programs and writes it to `file`, named `tag` inside.
+/// What the image is made from.
+pub(super) struct Parts {
+    /// The tar file with the base system.
+    pub(super) base: PathBuf,
+    /// The directory with etcd, CoreDNS and our own programs.
+    pub(super) programs: PathBuf,
+    /// The directory with the programs of Kubernetes.
+    pub(super) kubernetes: PathBuf,
+    /// The version of Kubernetes, with its `v`.
+    pub(super) version: String,
+}
+
+/// Makes the image and writes it to `file`, named `tag` inside.
 pub(super) fn assemble(
     workspace: &Workspace,
     step: &Step,
-    base: &Path,
-    programs: &Path,
+    parts: &Parts,
     tag: &str,
     file: &Path,
 ) -> Result<()> {
     let mut work = WorkDir::make(&workspace.cache.join("nodeimage"), "node")?;
     let root = work.path().join("root");
     std::fs::create_dir_all(&root)?;
-    run("tar").arg("-C").arg(&root).arg("-xpf").arg(base).logged(step.log())?;
+    run("tar").arg("-C").arg(&root).arg("-xpf").arg(&parts.base).logged(step.log())?;
 
-    let version = format!("v{}", Versions::read(workspace)?.kubernetes);
-    let names = ImageNames::ask(&programs.join("kube"), &version)?;
-    install_files(workspace, &root, programs, &version, &names)?;
+    let names = ImageNames::ask(parts)?;
+    install_files(workspace, &root, parts, &names)?;
     arrange_units(&root)?;
     for folder in ["proc", "dev"] {
         work.bind(&format!("/{folder}"), &root.join(folder))?;
@@ -66,7 +71,7 @@ pub(super) fn assemble(
         chroot(&root, "update-alternatives").args(["--set", name, &nft]).logged(step.log())?;
     }
     write_container_defaults(&root)?;
-    let archive = cluster_images(work.path(), &root, programs, &names)?;
+    let archive = cluster_images(work.path(), &root, parts, &names)?;
     preload(step, work.path(), &root, &archive)?;
     work.unmount_all()?;
 
@@ -77,12 +82,12 @@ pub(super) fn assemble(
         stop_signal: "SIGRTMIN+3".to_owned(),
         ..Config::running(&["/usr/local/bin/entrypoint", "/sbin/init"])
     };
-    let parts = work.path().join("archive");
-    archive::write(&parts, &[Image { names: vec![tag.to_owned()], layer, config }])?;
+    let unpacked = work.path().join("archive");
+    archive::write(&unpacked, &[Image { names: vec![tag.to_owned()], layer, config }])?;
     let unfinished = work.path().join("node.tar.zst");
     let pipe = format!(
         "tar -C '{}' -cf - . | zstd -1 -T0 -q -f -o '{}'",
-        parts.display(),
+        unpacked.display(),
         unfinished.display()
     );
     run("bash").args(["-o", "pipefail", "-c", &pipe]).logged(step.log())?;
@@ -93,9 +98,9 @@ pub(super) fn assemble(
 struct ImageNames(Vec<String>);
 
 impl ImageNames {
-    fn ask(kube: &Path, version: &str) -> Result<Self> {
-        let said = run(kube)
-            .args(["kubeadm", "config", "images", "list", "--kubernetes-version", version])
+    fn ask(parts: &Parts) -> Result<Self> {
+        let said = run(parts.kubernetes.join("kubeadm"))
+            .args(["config", "images", "list", "--kubernetes-version", &parts.version])
             .output()?;
         Ok(Self(said.lines().map(|line| line.trim().to_owned()).collect()))
     }
@@ -110,8 +115,7 @@ impl ImageNames {
 fn install_files(
     workspace: &Workspace,
     root: &Path,
-    programs: &Path,
-    version: &str,
+    parts: &Parts,
     names: &ImageNames,
 ) -> Result<()> {
     let files = inputs(workspace).join("node/files");
@@ -126,12 +130,9 @@ fn install_files(
     let text = std::fs::read_to_string(&settings)?.replace("@SANDBOX@", &names.of("pause")?);
     std::fs::write(&settings, text)?;
 
-    install(&programs.join("kube"), &root.join("usr/bin/kube"), 0o755)?;
-    install(&programs.join("crictl"), &root.join("usr/local/bin/crictl"), 0o755)?;
-    for name in ON_THE_NODE {
-        symlink("kube", root.join("usr/bin").join(name))?;
-    }
-    std::fs::write(root.join("kind/version"), version)?;
+    install(&parts.programs.join("crictl"), &root.join("usr/local/bin/crictl"), 0o755)?;
+    install_programs(&parts.kubernetes, &ON_THE_NODE, &root.join("usr/bin"))?;
+    std::fs::write(root.join("kind/version"), &parts.version)?;
     link_over("/usr/lib/systemd/systemd", &root.join("sbin/init"))
 }
 
@@ -179,12 +180,7 @@ fn write_container_defaults(root: &Path) -> Result<()> {
 }
 
 /// The images that run in the cluster, as one archive: a static program each, and kube-proxy's tools.
-fn cluster_images(
-    work: &Path,
-    root: &Path,
-    programs: &Path,
-    names: &ImageNames,
-) -> Result<PathBuf> {
+fn cluster_images(work: &Path, root: &Path, parts: &Parts, names: &ImageNames) -> Result<PathBuf> {
     let single = [
         ("etcd", names.of("etcd")?, "usr/local/bin/etcd"),
         ("coredns", names.of("coredns")?, "coredns"),
@@ -198,7 +194,7 @@ fn cluster_images(
         std::fs::create_dir_all(place_in_layer.parent().context("a file has a folder")?)?;
         std::fs::create_dir_all(dir.join("etc"))?;
         make_tmp(&dir)?;
-        install(&programs.join(program), &place_in_layer, 0o755)?;
+        install(&parts.programs.join(program), &place_in_layer, 0o755)?;
         std::fs::copy(root.join("etc/nsswitch.conf"), dir.join("etc/nsswitch.conf")).ok();
         images.push(pack(&dir, vec![name], &format!("/{place}"))?);
     }
@@ -208,20 +204,17 @@ fn cluster_images(
     std::fs::create_dir_all(dir.join("run"))?;
     make_tmp(&dir)?;
     copy_packet_filter(root, &dir)?;
-    install(&programs.join("kube"), &dir.join("usr/local/bin/kube"), 0o755)?;
-    let mut kube = Vec::new();
-    for program in IN_CONTAINERS {
-        symlink("kube", dir.join("usr/local/bin").join(program))?;
-        kube.push(names.of(program)?);
-    }
-    // One image under four names: kubeadm's manifests name the program to run.
-    images.push(pack(&dir, kube, "/usr/local/bin/kube")?);
+    install_programs(&parts.kubernetes, &IN_CONTAINERS, &dir.join("usr/local/bin"))?;
 
-    let parts = work.join("cluster-images");
-    archive::write(&parts, &images)?;
+    // One image under four names: kubeadm's manifests name the program to run.
+    let image_names = IN_CONTAINERS.iter().map(|program| names.of(program));
+    images.push(pack(&dir, image_names.collect::<Result<_>>()?, "/usr/local/bin/kube-proxy")?);
+
+    let unpacked = work.join("cluster-images");
+    archive::write(&unpacked, &images)?;
     let archive = work.join("images.tar");
-    run("tar").arg("-C").arg(&parts).arg("-cf").arg(&archive).arg(".").quiet()?;
-    std::fs::remove_dir_all(&parts)?;
+    run("tar").arg("-C").arg(&unpacked).arg("-cf").arg(&archive).arg(".").quiet()?;
+    std::fs::remove_dir_all(&unpacked)?;
     Ok(archive)
 }
 
@@ -319,6 +312,22 @@ fn chroot(root: &Path, program: &str) -> Run {
         .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
         .arg(root)
         .arg(program)
+}
+
+/// Copies programs between two directories. Links stay links, so that their target is stored once.
+fn install_programs(from: &Path, names: &[&str], to: &Path) -> Result<()> {
+    for name in names {
+        let Ok(target) = std::fs::read_link(from.join(name)) else {
+            install(&from.join(name), &to.join(name), 0o755)?;
+            continue;
+        };
+
+        if !to.join(&target).exists() {
+            install(&from.join(&target), &to.join(&target), 0o755)?;
+        }
+        symlink(target, to.join(name))?;
+    }
+    Ok(())
 }
 
 fn install(from: &Path, to: &Path, mode: u32) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The programs of a node: all of Kubernetes in one file, etcd, CoreDNS and two small ones of ours.
+//! The programs of a node that are always compiled: etcd, CoreDNS and three small ones of ours.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -10,11 +10,10 @@ use crate::gotools::{GO_FLAGS, go};
 use crate::progress::Step;
 use crate::shell::run;
 use crate::versions::Versions;
-use crate::workspace::{Key, Workspace, remove_older};
+use crate::workspace::{Key, Workspace, fill_once, remove_older};
 
-/// The packages of the Go module; `kube` is every Kubernetes program, by the name it is called by.
-const PACKAGES: [&str; 5] =
-    ["./cmd/kube", "./cmd/etcd", "./cmd/coredns", "./cmd/node-agent", "./cmd/crictl"];
+/// The packages of the Go module, except Kubernetes itself.
+const PACKAGES: [&str; 4] = ["./cmd/etcd", "./cmd/coredns", "./cmd/node-agent", "./cmd/crictl"];
 
 /// Names what the programs are made from.
 pub(super) fn key(workspace: &Workspace) -> Result<String> {
@@ -27,36 +26,47 @@ pub(super) fn key(workspace: &Workspace) -> Result<String> {
 }
 
 /// The folder with the programs, built if they are not there yet.
-pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
+pub(super) fn ensure(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
+    build_once(workspace, step, "programs", |dir| {
+        build(workspace, step, &PACKAGES, dir)?;
+        run("cc")
+            .args(["-Os", "-static", "-s", "-o"])
+            .arg(dir.join("pause"))
+            .arg(inputs(workspace).join("node/pause.c"))
+            .logged(step.log())
+    })
+}
+
+/// etcd alone, for benchmarks that compare Flin with it.
+pub(crate) fn ensure_etcd(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
+    let etcd = |dir: &Path| build(workspace, step, &["./cmd/etcd"], dir);
+    Ok(build_once(workspace, step, "etcd", etcd)?.join("etcd"))
+}
+
+/// Fills the folder `name` with programs of the Go module, unless it is up to date.
+pub(super) fn build_once(
+    workspace: &Workspace,
+    step: &Step,
+    name: &str,
+    fill: impl FnOnce(&Path) -> Result<()>,
+) -> Result<PathBuf> {
     let cache = workspace.cache.join("nodeimage");
-    let dir = cache.join(format!("programs-{}", key(workspace)?));
-    if dir.join("complete").is_file() {
+    let dir = cache.join(format!("{name}-{}", key(workspace)?));
+    if !fill_once(&dir, || fill(&dir))? {
         step.note("cached");
-        return Ok(dir);
     }
-    build(workspace, step, &PACKAGES, &dir)?;
-    run("cc")
-        .args(["-Os", "-static", "-s", "-o"])
-        .arg(dir.join("pause"))
-        .arg(inputs(workspace).join("node/pause.c"))
-        .logged(step.log())?;
-    std::fs::write(dir.join("complete"), "")?;
-    remove_older(&cache, "programs-", &dir)?;
+
+    remove_older(&cache, &format!("{name}-"), &dir)?;
     Ok(dir)
 }
 
-/// etcd alone, for benchmarks beside it: from the programs if they are there, else built by itself.
-pub(crate) fn ensure_etcd(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    let dir = workspace.cache.join(format!("nodeimage/programs-{}", key(workspace)?));
-    let etcd = dir.join("etcd");
-    if !etcd.is_file() {
-        build(workspace, step, &["./cmd/etcd"], &dir)?;
-    }
-    Ok(etcd)
-}
-
-fn build(workspace: &Workspace, step: &Step, packages: &[&str], dir: &Path) -> Result<()> {
-    std::fs::create_dir_all(dir)?;
+/// Compiles packages of the Go module into `dir`.
+pub(super) fn build(
+    workspace: &Workspace,
+    step: &Step,
+    packages: &[&str],
+    dir: &Path,
+) -> Result<()> {
     let mut output = dir.as_os_str().to_owned();
     output.push("/");
     go(workspace)

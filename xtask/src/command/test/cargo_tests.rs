@@ -1,13 +1,15 @@
 //! The tests that cargo runs.
 //!
-//! Every run selects the whole workspace and chooses tests by their names. With fewer packages cargo would unite features
-//! differently, and compile most crates once more.
+//! Every run selects the whole workspace and chooses tests by their names. With fewer packages
+//! cargo would unify features differently, and compile most crates once more.
+//!
+//! Tests that need root, another server or an old release are marked as ignored, so that a plain
+//! `cargo test` passes. They run here with all others.
 
-use std::collections::BTreeSet;
+use anyhow::{Context, Result};
 
-use anyhow::Result;
-
-use crate::cargo::{cargo, cargo_without_rocksdb};
+use super::long_tests;
+use crate::cargo::{PACKAGES, cargo, cargo_in_any_profile, cargo_without_rocksdb};
 use crate::libtest::{self, Tests};
 use crate::progress::Step;
 use crate::record::Units;
@@ -31,24 +33,29 @@ pub(super) fn unit(workspace: &Workspace, step: &Step) -> Result<Tests> {
     libtest::run(of_workspace(workspace)?, &["--skip", PROCESSES], step)
 }
 
-/// The tests that [`unit`] leaves out.
+/// The tests that [`unit`] leaves out, except the long ones.
 pub(super) fn processes(workspace: &Workspace, step: &Step) -> Result<Tests> {
     let threads = format!("--test-threads={}", parallel::cores() * PROCESS_TESTS_PER_CORE);
-    libtest::run(of_workspace(workspace)?.arg("--tests"), &[PROCESSES, &threads], step)
+    let mut harness = vec![PROCESSES, &threads];
+    harness.extend(all_but_long_tests());
+
+    libtest::run(of_workspace(workspace)?.arg("--tests"), &harness, step)
 }
 
-/// The tests with `#[ignore = "long: ..."]`, each as a unit. Their output goes to the log at once,
-/// so that they are not taken to hang.
+/// The tests with `#[ignore = "long: ..."]`, each as a unit. Their output goes to the log
+/// immediately, so that they are not taken to hang.
 pub(super) fn long(workspace: &Workspace, step: &Step, units: Units) -> Result<Tests> {
-    released::ensure_last(workspace, step)?;
     let tests = of_workspace(workspace)?.arg("--tests");
     let list = tests.clone().args(["--", "--ignored", "--list"]).output()?;
-    let names = BTreeSet::from_iter(list.lines().filter_map(|line| line.strip_suffix(": test")));
+    let paths: Vec<_> = list.lines().filter_map(|line| line.strip_suffix(": test")).collect();
 
     let mut all = Tests::default();
-    for name in names {
-        let harness = ["--ignored", "--nocapture", "--exact", name];
-        all += &units.run(name, || libtest::run(tests.clone(), &harness, step));
+    for name in long_tests::names() {
+        all += &units.run(name, || {
+            let path = paths.iter().find(|path| path.rsplit("::").next() == Some(name));
+            let path = path.with_context(|| format!("no ignored test is called {name}"))?;
+            libtest::run(tests.clone(), &["--ignored", "--nocapture", "--exact", path], step)
+        });
     }
     Ok(all)
 }
@@ -58,12 +65,59 @@ pub(super) fn xtask(workspace: &Workspace, step: &Step) -> Result<Tests> {
     libtest::run(cargo_without_rocksdb(workspace).args(["test", "--package", "xtask"]), &[], step)
 }
 
-/// `cargo test`, with the variables by which tests find other programs.
-pub(super) fn cargo_test(workspace: &Workspace) -> Result<Run> {
-    let tests = cargo(workspace)?.arg("test").env(released::VARIABLE, released::folder(workspace));
-    Ok(conda::with_servers(workspace, tests))
+/// `cargo test` of one package in the dev profile, with the user's `arguments`.
+pub(super) fn of_package(
+    workspace: &Workspace,
+    package: &str,
+    arguments: &[String],
+) -> Result<Run> {
+    let tests = with_programs(workspace, cargo_in_any_profile(workspace)?);
+    Ok(tests.args(["test", "--package", package]).args(with_ignored_tests(arguments)))
+}
+
+/// Adds the ignored tests that are not long to the `arguments` of `cargo test`, unless those
+/// already say what to do with ignored tests.
+fn with_ignored_tests(arguments: &[String]) -> Vec<&str> {
+    let mut arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
+    if arguments.contains(&"--ignored") || arguments.contains(&"--include-ignored") {
+        return arguments;
+    }
+
+    if !arguments.contains(&"--") {
+        arguments.push("--");
+    }
+    arguments.extend(all_but_long_tests());
+    arguments
+}
+
+/// The arguments of a test program that select the ignored tests too, except the long ones.
+fn all_but_long_tests<'a>() -> impl Iterator<Item = &'a str> {
+    let skips = long_tests::names().flat_map(|name| ["--skip", name]);
+    std::iter::once("--include-ignored").chain(skips)
+}
+
+/// Adds the variables by which tests find other programs.
+fn with_programs(workspace: &Workspace, tests: Run) -> Run {
+    conda::with_servers(workspace, tests.env(released::VARIABLE, released::folder(workspace)))
 }
 
 fn of_workspace(workspace: &Workspace) -> Result<Run> {
-    Ok(cargo_test(workspace)?.args(["--release", "--workspace", "--exclude", "xtask"]))
+    Ok(with_programs(workspace, cargo(workspace, "test")?).args(PACKAGES))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn completed(line: &str) -> String {
+        let arguments: Vec<_> = line.split(' ').map(str::to_owned).collect();
+        with_ignored_tests(&arguments).join(" ")
+    }
+
+    #[test]
+    fn package_runs_its_ignored_tests_unless_the_user_chooses() {
+        assert!(completed("lease").starts_with("lease -- --include-ignored --skip "));
+        assert!(completed("lease -- --exact").starts_with("lease -- --exact --include-ignored "));
+        assert_eq!(completed("storm -- --ignored"), "storm -- --ignored");
+    }
 }

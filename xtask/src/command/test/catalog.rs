@@ -14,17 +14,17 @@ use crate::{chart, console, docs, generated, gotools, lint, monitoring, porcupin
 /// How much is tested. Each tier includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tier {
-    /// After each change: five minutes on two cores, with the compiler.
+    /// Before each commit.
     Fast,
-    /// Before each push: a quarter of an hour, without the compiler.
+    /// Before each push.
     Default,
-    /// Every night, and before a release.
+    /// Every night, and before a release. A change needs only the parts that cover it.
     Long,
 }
 
 impl Tier {
     /// How many new seeds are simulated.
-    fn seeds(self) -> u64 {
+    pub(super) fn seeds(self) -> u64 {
         match self {
             Self::Fast => 10,
             Self::Default => 150,
@@ -103,7 +103,7 @@ const fn tests(
 }
 
 /// All stages. Those of one phase run in this order. `docs/internals/development.md` has the times from which the tiers were chosen.
-const STAGES: &[Stage] = {
+pub(super) const STAGES: &[Stage] = {
     use Phase::{Background, Build, Cluster, Sources};
     use Tier::{Default, Fast, Long};
     &[
@@ -175,7 +175,7 @@ const STAGES: &[Stage] = {
 };
 
 /// The names of all stages, which together are the long tier.
-pub(super) fn all_names() -> Vec<&'static str> {
+fn all_names() -> Vec<&'static str> {
     STAGES.iter().map(|stage| stage.name).collect()
 }
 

@@ -2,13 +2,15 @@
 
 mod cargo_tests;
 mod catalog;
+mod long_tests;
+mod parts;
 mod scenarios;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use clap::Args;
+use clap::{ArgGroup, Args};
 
 use self::catalog::{Action, Phase, Scope, Stage, Tier};
 use super::{sim, up};
@@ -16,7 +18,7 @@ use crate::cargo::Profile;
 use crate::libtest::Tests;
 use crate::packages::{self, Purpose};
 use crate::progress::Progress;
-use crate::record::{Record, Units};
+use crate::record::{Record, Units, stage_of};
 use crate::stages::Stages;
 use crate::workspace::Workspace;
 use crate::{cargo, cluster, conda, gotools, released, rocksdb};
@@ -26,19 +28,27 @@ const NOT_RESUMED: [&str; 3] = ["fast", "scenario", "package"];
 
 /// How much to test.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("long_tier").args(["long", "part"]))]
 pub(crate) struct Options {
     /// Only format, tidy, the tests that start no server, and a few simulated clusters
-    #[arg(long, conflicts_with = "long")]
+    #[arg(long, conflicts_with = "long_tier")]
     fast: bool,
     /// Every stage, with more seeds and all scenarios. Skips what has passed on this commit
     #[arg(long)]
     long: bool,
-    /// With --long: forget what has passed of the chosen stages, and run them again
-    #[arg(long, requires = "long", conflicts_with_all = NOT_RESUMED)]
+    /// Only these parts of the long tier, separated by commas; docs/internals/development.md lists them
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["only", "scenario", "package"])]
+    part: Vec<String>,
+    /// With --long or --part: forget what has passed of the chosen tests, and run them again
+    #[arg(long, requires = "long_tier", conflicts_with_all = NOT_RESUMED)]
     restart: bool,
-    /// With --long: begin nothing after this time, and fail if something is left
-    #[arg(long, value_name = "MINUTES", requires = "long", conflicts_with_all = NOT_RESUMED)]
+    /// With --long or --part: begin nothing after this time, and fail if something is left
+    #[arg(long, value_name = "MINUTES", requires = "long_tier", conflicts_with_all = NOT_RESUMED)]
     stop_after: Option<u32>,
+    /// Test as for a release: optimize everything, and compile RocksDB and Kubernetes from source
+    #[arg(long, conflicts_with = "package")]
+    release: bool,
     /// Only these stages, separated by commas; docs/internals/development.md lists them
     #[arg(long, value_name = "STAGE", value_delimiter = ',')]
     only: Vec<String>,
@@ -57,16 +67,25 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn test(workspace: &Workspace, options: Options) -> Result<ExitCode> {
+    let workspace = &if options.release { workspace.for_release() } else { workspace.clone() };
     let progress = Progress::start(workspace);
     if let Some(package) = &options.package {
         return test_package(workspace, &progress, package, &options.arguments);
     }
+
+    let has_parts = !options.part.is_empty();
     let tier = match options {
         Options { fast: true, .. } => Tier::Fast,
-        Options { long: true, .. } => Tier::Long,
+        _ if options.long || has_parts => Tier::Long,
         _ => Tier::Default,
     };
-    let only = if options.scenario.is_empty() { options.only } else { vec!["scenarios".into()] };
+
+    let units = has_parts.then(|| parts::units_of(&options.part)).transpose()?;
+    let only = match &units {
+        Some(units) => units.iter().map(|unit| stage_of(unit).to_owned()).collect(),
+        None if options.scenario.is_empty() => options.only,
+        None => vec!["scenarios".into()],
+    };
     let chosen = catalog::choose(tier, &only)?;
 
     let resumes = tier == Tier::Long && options.scenario.is_empty();
@@ -74,7 +93,8 @@ pub(crate) fn test(workspace: &Workspace, options: Options) -> Result<ExitCode> 
     let record =
         if resumes { Record::resume(workspace, stop_after) } else { Record::open(workspace) };
     if options.restart {
-        record.forget(&Vec::from_iter(chosen.iter().map(|stage| stage.name)))?;
+        let stages: Vec<_> = chosen.iter().map(|stage| stage.name.to_owned()).collect();
+        record.forget(units.as_ref().unwrap_or(&stages))?;
     }
 
     println!("cargo xtask test (logs are in {})", workspace.cache.join("log").display());
@@ -86,6 +106,7 @@ pub(crate) fn test(workspace: &Workspace, options: Options) -> Result<ExitCode> 
         progress: &progress,
         chosen,
         tier,
+        units,
         scenarios: options.scenario,
         record: &record,
         results: Stages::new(&progress).denying_skips(options.deny_skips),
@@ -95,7 +116,11 @@ pub(crate) fn test(workspace: &Workspace, options: Options) -> Result<ExitCode> 
 
     let code = run.results.finish("test");
     if resumes {
-        println!("{}", record.conclusion(&catalog::all_names()));
+        let mut left = parts::all();
+        left.retain(|part| !part.units.iter().all(|unit| record.has_passed(unit)));
+
+        let left: Vec<_> = left.iter().map(|part| part.name).collect();
+        println!("{}", record.conclusion(&left));
     }
     Ok(code)
 }
@@ -108,9 +133,9 @@ fn test_package(
 ) -> Result<ExitCode> {
     progress.step("packages", |step| packages::ensure(step, Purpose::Build))?;
     progress.step("conda packages", |step| conda::ensure(workspace, step))?;
-    progress.step("compile RocksDB", |step| rocksdb::ensure(workspace, step))?;
+    progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
     // Releases are not built here: that takes longer than a change of one package should. A test that needs one says so.
-    let tests = cargo_tests::cargo_test(workspace)?.args(["--package", package]).args(arguments);
+    let tests = cargo_tests::of_package(workspace, package, arguments)?;
     // Cargo and the tests have printed what is wrong.
     Ok(if tests.shown().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -121,6 +146,8 @@ struct TestRun<'a> {
     progress: &'a Progress,
     chosen: Vec<&'static Stage>,
     tier: Tier,
+    /// The units of the chosen parts, if the run is limited to parts.
+    units: Option<Vec<String>>,
     /// The scenarios to run instead of those of the tier.
     scenarios: Vec<String>,
     record: &'a Record,
@@ -179,6 +206,7 @@ impl TestRun<'_> {
         let is_as_in_long_tier = !stage.grows || self.tier == Tier::Long;
         let units =
             if is_as_in_long_tier { self.record.units(stage.name) } else { Units::default() };
+        let units = units.limited_to(self.units.as_deref());
         let scope = Scope { tier: self.tier, scenarios: &self.scenarios, units };
 
         match stage.action {
@@ -224,10 +252,10 @@ impl TestRun<'_> {
         let kubernetes = || {
             up::prepare(workspace, progress)?;
             cluster::prepare(workspace, progress)?;
-            progress.step("compile helm", |step| gotools::ensure_helm(workspace, step))
+            progress.step("helm", |step| gotools::ensure_helm(workspace, step))
         };
         let flin = || {
-            progress.step("compile RocksDB", |step| rocksdb::ensure(workspace, step))?;
+            progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
             if self.chosen.iter().any(|stage| stage.phase == Phase::Build) {
                 progress.step("compile tests", |step| cargo_tests::compile(workspace, step))?;
             }
@@ -263,6 +291,9 @@ mod tests {
             command.try_get_matches_from(line.split(' ')).is_ok()
         };
         assert!(is_accepted("test --long --only soak --restart --stop-after 45"));
+        assert!(is_accepted("test --part fuzz,mutants --restart --stop-after 45 --release"));
+        assert!(!is_accepted("test --part fuzz --only soak"));
+        assert!(!is_accepted("test --part fuzz --fast"));
         assert!(!is_accepted("test --restart"));
         assert!(!is_accepted("test --fast --stop-after 45"));
         assert!(!is_accepted("test --long --scenario scale --stop-after 45"));

@@ -1,20 +1,18 @@
-//! RocksDB as one static library that every build links.
+//! Compiles RocksDB into a static library, once per version, set of features and compiler.
 //!
-//! Cargo would compile it anew for every profile, and file by file: most of that time goes into reading the same headers
-//! again. Here it is compiled once per version, set of features and compiler, as a unity build (a few source files that
-//! include all others, as in RocksDB's own Makefile), and kept.
+//! Cargo would compile it file by file, and spend most of that time reading the same headers again.
+//! This is a unity build instead: a few source files include all others, as in RocksDB's Makefile.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
+use super::{PACKAGE, package_folder, package_version};
 use crate::architecture::Architecture;
 use crate::progress::Step;
 use crate::shell::run;
 use crate::workspace::{Key, Workspace, files_below};
 
-/// The package that compiles the library.
-const PACKAGE: &str = "librocksdb-sys";
 /// The library, as the linker looks for it.
 const LIBRARY: &str = "librocksdb.a";
 /// The package's list of the source files to compile, which its build script reads.
@@ -23,11 +21,8 @@ const SOURCE_LIST: &str = "rocksdb_lib_sources.txt";
 const UNITY_FILES: usize = 8;
 
 /// The folder that the library is kept in, whether or not it is there yet.
-pub(crate) fn folder(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf> {
-    let lock =
-        std::fs::read_to_string(workspace.root.join("Cargo.lock")).context("read Cargo.lock")?;
-    let version =
-        locked_version(&lock, PACKAGE).with_context(|| format!("Cargo.lock names no {PACKAGE}"))?;
+pub(super) fn folder(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf> {
+    let version = package_version(workspace)?;
     let features = features(workspace)?.join(",");
     let compiler =
         run(architecture.cross_target().map_or("c++".to_owned(), |_| architecture.tool("g++")))
@@ -38,11 +33,8 @@ pub(crate) fn folder(workspace: &Workspace, architecture: Architecture) -> Resul
     Ok(workspace.cache.join("rocksdb").join(key))
 }
 
-/// Whether another version of Flin, with this `Cargo.lock`, can link the same library.
-pub(crate) fn is_locked_in(workspace: &Workspace, other_lock: &str) -> Result<bool> {
-    let lock =
-        std::fs::read_to_string(workspace.root.join("Cargo.lock")).context("read Cargo.lock")?;
-    Ok(locked_version(&lock, PACKAGE) == locked_version(other_lock, PACKAGE))
+pub(super) fn is_compiled(workspace: &Workspace, architecture: Architecture) -> Result<bool> {
+    Ok(folder(workspace, architecture)?.join(LIBRARY).is_file())
 }
 
 /// The features that the workspace selects; the package that compiles the library has the same names for them.
@@ -56,17 +48,8 @@ fn features(workspace: &Workspace) -> Result<Vec<String>> {
         .context("Cargo.toml names no features of rocksdb")
 }
 
-/// Compiles the library for this machine if it is not there yet.
-pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
-    ensure_for(workspace, step, Architecture::HOST)
-}
-
-/// As [`ensure`], for any architecture.
-pub(crate) fn ensure_for(
-    workspace: &Workspace,
-    step: &Step,
-    architecture: Architecture,
-) -> Result<()> {
+/// Compiles the library if it is not there yet.
+pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architecture) -> Result<()> {
     let folder = folder(workspace, architecture)?;
     let library = folder.join(LIBRARY);
     if library.is_file() {
@@ -99,19 +82,7 @@ pub(crate) fn ensure_for(
 
 /// Copies the package with RocksDB's sources out of cargo's registry, as a workspace with the locked dependencies.
 fn copy_package(workspace: &Workspace, to: &Path) -> Result<()> {
-    let metadata = run("cargo")
-        .dir(&workspace.root)
-        .args(["metadata", "--format-version", "1", "--locked"])
-        .output()?;
-    let metadata: serde_json::Value = serde_json::from_str(&metadata)?;
-    let manifest = metadata["packages"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .find(|package| package["name"] == PACKAGE)
-        .and_then(|package| package["manifest_path"].as_str())
-        .with_context(|| format!("cargo knows no package {PACKAGE}"))?;
-    let from = Path::new(manifest).parent().context("a manifest is in a folder")?;
+    let from = &package_folder(workspace)?;
     for file in files_below(from)? {
         let copy = to.join(file.strip_prefix(from)?);
         std::fs::create_dir_all(copy.parent().unwrap_or(to))?;
@@ -169,23 +140,9 @@ fn newest_library(target: &Path) -> Result<PathBuf> {
     }
 }
 
-fn locked_version<'a>(lock: &'a str, package: &str) -> Option<&'a str> {
-    let name = format!("name = \"{package}\"");
-    let mut lines = lock.lines().skip_while(|line| *line != name).skip(1);
-    lines.next()?.strip_prefix("version = \"")?.strip_suffix('"')
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn locked_version_is_found() {
-        let lock = "[[package]]\nname = \"a\"\nversion = \"1.0.0\"\n\n\
-                    [[package]]\nname = \"librocksdb-sys\"\nversion = \"0.19.0+11.8.1\"\n";
-        assert_eq!(locked_version(lock, "librocksdb-sys"), Some("0.19.0+11.8.1"));
-        assert_eq!(locked_version(lock, "b"), None);
-    }
 
     #[test]
     fn files_are_split_by_size_in_their_order() {

@@ -1,0 +1,37 @@
+//! The tests with `#[ignore = "long: ..."]`, which only the long tier runs.
+
+/// The parts of the stage `long-tests`, with the names of their test functions.
+pub(super) const PARTS: [(&str, &[&str]); 3] = [
+    (
+        "power-failures",
+        &[
+            "power_failure_after_any_change_leaves_the_state_after_a_step_and_everything_durable",
+            "power_failure_after_any_change_leaves_whole_batches_and_everything_durable",
+            "power_failure_after_any_change_loses_no_acknowledged_write",
+        ],
+    ),
+    (
+        "node-faults",
+        &[
+            "five_processes_keep_their_word_in_a_long_storm",
+            "new_node_gets_one_large_group_although_its_sender_is_killed_half_way",
+            "no_damage_of_one_file_loses_a_write_in_any_order_of_starts",
+            "node_that_is_cut_off_closes_the_connections_of_users",
+            "node_that_was_away_catches_up_from_the_log_under_steady_load",
+        ],
+    ),
+    (
+        "large-inputs",
+        &[
+            "new_cluster_of_100_nodes_serves_without_elections",
+            "new_seeds_are_answered_as_redis_does",
+            "trim_beyond_the_limit_of_flin_is_complete",
+            "upgraded_cluster_of_100_nodes_serves_without_elections",
+        ],
+    ),
+];
+
+/// The names of all their test functions.
+pub(super) fn names() -> impl Iterator<Item = &'static str> {
+    PARTS.into_iter().flat_map(|(_, tests)| tests).copied()
+}

@@ -1,0 +1,71 @@
+//! The programs of Kubernetes, from conda-forge or compiled from source.
+
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+
+use super::programs;
+use crate::conda;
+use crate::progress::Step;
+use crate::versions::Versions;
+use crate::workspace::Workspace;
+
+/// The programs that kubeadm runs in containers.
+pub(super) const IN_CONTAINERS: [&str; 4] =
+    ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"];
+
+/// The programs that run on the node itself.
+pub(super) const ON_THE_NODE: [&str; 3] = ["kubelet", "kubeadm", "kubectl"];
+
+/// The packages of conda-forge that have these programs.
+const PACKAGES: [&str; 3] = ["kubernetes-server", "kubernetes-node", "kubernetes-client"];
+
+/// Where Kubernetes comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kubernetes {
+    Prebuilt,
+    /// One executable, `kube`, which acts as the program that it is called by.
+    Compiled,
+}
+
+impl Kubernetes {
+    pub(super) fn version(self, versions: &Versions) -> &str {
+        match self {
+            Self::Prebuilt => &versions.prebuilt.kubernetes,
+            Self::Compiled => &versions.kubernetes,
+        }
+    }
+
+    /// Installs the packages of conda-forge unless they are there. Returns whether that worked.
+    pub(super) fn try_prebuilt(workspace: &Workspace, step: &Step) -> Result<bool> {
+        let prefix = prebuilt_folder(workspace)?;
+        let version = Versions::read(workspace)?.prebuilt.kubernetes;
+        let packages = PACKAGES.map(|package| format!("{package}={version}"));
+
+        let install = || conda::install(&prefix, &packages, step);
+        Ok(conda::try_prebuilt("Kubernetes", &prefix, step, install))
+    }
+
+    /// Returns the directory that has a file or a link for each program, and compiles them first if
+    /// necessary.
+    pub(super) fn ensure(self, workspace: &Workspace, step: &Step) -> Result<PathBuf> {
+        if self == Self::Prebuilt {
+            step.note("from conda-forge");
+            return Ok(prebuilt_folder(workspace)?.join("bin"));
+        }
+
+        programs::build_once(workspace, step, "kubernetes", |dir: &Path| {
+            programs::build(workspace, step, &["./cmd/kube"], dir)?;
+            for name in IN_CONTAINERS.iter().chain(&ON_THE_NODE) {
+                symlink("kube", dir.join(name))?;
+            }
+            Ok(())
+        })
+    }
+}
+
+fn prebuilt_folder(workspace: &Workspace) -> Result<PathBuf> {
+    let version = Versions::read(workspace)?.prebuilt.kubernetes;
+    Ok(conda::prebuilt_folder(workspace, "kubernetes", &version))
+}

@@ -1,0 +1,131 @@
+//! The shared RocksDB library of conda-forge.
+//!
+//! Programs must find the library at run time, also when plain cargo has linked them. An rpath
+//! would need compiler flags, which a user's `RUSTFLAGS` replace. So the library gets its own
+//! absolute path as its soname, and the linker copies that path into every program.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+
+use super::{library_version, package_folder};
+use crate::architecture::Architecture;
+use crate::conda;
+use crate::progress::Step;
+use crate::shell::run;
+use crate::workspace::{Workspace, is_filled};
+
+/// The directory for the linker, inside the environment. It contains nothing but RocksDB, so that
+/// the linker takes no other library from conda-forge.
+const LINK_FOLDER: &str = "link";
+
+/// The library, as the linker looks for it.
+const LIBRARY: &str = "librocksdb.so";
+
+/// Where an image keeps the library and its dependencies.
+const IMAGE_FOLDER: &str = "/usr/local/lib/rocksdb";
+
+/// The headers that must equal those of the crate: the C API, and the version.
+const HEADERS: [&str; 2] = ["include/rocksdb/c.h", "include/rocksdb/version.h"];
+
+/// The directory for the linker, if the library is installed.
+pub(super) fn installed(workspace: &Workspace) -> Result<Option<PathBuf>> {
+    let prefix = prefix(workspace)?;
+    Ok(is_filled(&prefix).then(|| prefix.join(LINK_FOLDER)))
+}
+
+/// Installs the library unless it is there. Returns false if conda-forge has no suitable one.
+pub(super) fn try_install(workspace: &Workspace, step: &Step) -> Result<bool> {
+    let prefix = prefix(workspace)?;
+
+    // The other variant of the package links its own jemalloc, next to that of the node.
+    let rocksdb = format!("rocksdb={}=*_default", library_version(workspace)?);
+
+    Ok(conda::try_prebuilt("RocksDB", &prefix, step, || {
+        conda::install(&prefix, &[&rocksdb, "patchelf"], step)?;
+        compare_headers(&prefix, &package_folder(workspace)?.join("rocksdb"))?;
+        prepare_for_linker(&prefix, step)
+    }))
+}
+
+fn prefix(workspace: &Workspace) -> Result<PathBuf> {
+    Ok(conda::prebuilt_folder(workspace, "rocksdb", &library_version(workspace)?))
+}
+
+/// Fails unless the installed library is the one that the crate generates its bindings for.
+fn compare_headers(prefix: &Path, sources: &Path) -> Result<()> {
+    let read = |path: PathBuf| std::fs::read(&path).with_context(|| format!("read {path:?}"));
+    for header in HEADERS {
+        ensure!(
+            read(prefix.join(header))? == read(sources.join(header))?,
+            "the library of conda-forge does not match Cargo.lock ({header} differs)"
+        );
+    }
+    Ok(())
+}
+
+fn prepare_for_linker(prefix: &Path, step: &Step) -> Result<()> {
+    // The installed file is a hard link into the package cache, so patch a copy. The copy stays in
+    // `lib`, because the library looks for its dependencies in its own directory.
+    let library = prefix.join("lib/librocksdb-flin.so");
+    std::fs::copy(prefix.join("lib").join(LIBRARY), &library)
+        .with_context(|| format!("write {}", library.display()))?;
+    run(prefix.join("bin/patchelf"))
+        .arg("--set-soname")
+        .args([&library, &library])
+        .logged(step.log())?;
+
+    let folder = prefix.join(LINK_FOLDER);
+    std::fs::create_dir(&folder)?;
+    Ok(std::os::unix::fs::symlink(&library, folder.join(LIBRARY))?)
+}
+
+/// The path of the shared RocksDB library that `program` needs, if it needs one.
+pub(crate) fn shared_library_of(
+    program: &Path,
+    architecture: Architecture,
+) -> Result<Option<PathBuf>> {
+    let libraries = architecture.libraries(program)?;
+    let rocksdb = libraries.into_iter().find(|library| library.path.contains("/librocksdb"));
+    Ok(rocksdb.map(|library| library.file))
+}
+
+/// Makes `program`, a copy for an image, load the shared library `rocksdb` from a fixed directory.
+/// Returns that directory, which must receive all libraries from the directory of `rocksdb`.
+///
+/// The path in the cache would not do, because a pod can mount a volume over it.
+pub(crate) fn relocate(program: &Path, rocksdb: &Path) -> Result<&'static str> {
+    let name = rocksdb.file_name().context("a library has a name")?;
+    let prefix = rocksdb.ancestors().nth(2).context("a library is in an environment")?;
+
+    run(prefix.join("bin/patchelf"))
+        .arg("--replace-needed")
+        .args([rocksdb, &Path::new(IMAGE_FOLDER).join(name), program])
+        .quiet()?;
+    Ok(IMAGE_FOLDER)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn library_of_another_version_is_rejected() {
+        let root = std::env::temp_dir().join(format!("xtask-headers-{}", std::process::id()));
+        let with_version = |name: &str, version: &str| {
+            let folder = root.join(name);
+            std::fs::create_dir_all(folder.join("include/rocksdb")).unwrap();
+            std::fs::write(folder.join(HEADERS[0]), "the C API").unwrap();
+            std::fs::write(folder.join(HEADERS[1]), version).unwrap();
+            folder
+        };
+        let sources = with_version("sources", "11.8.1");
+
+        let same = compare_headers(&with_version("same", "11.8.1"), &sources);
+        let other = compare_headers(&with_version("other", "11.8.0"), &sources);
+        std::fs::remove_dir_all(&root).unwrap();
+
+        assert!(same.is_ok());
+        assert!(other.unwrap_err().to_string().contains("version.h differs"));
+    }
+}
