@@ -29,7 +29,7 @@ const TEST_TOOLS: [&str; 4] =
 const VALKEY: [&str; 1] = ["valkey-server=9.1"];
 
 /// An installation that takes longer than this has probably lost its connection.
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(900);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Steps run in parallel, but all installations share the package cache of `micromamba`.
 static PACKAGE_CACHE: Mutex<()> = Mutex::new(());

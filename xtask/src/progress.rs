@@ -154,9 +154,10 @@ impl Progress {
             return println!("{line}");
         }
 
-        // Wrapping is turned off, so that the line stays one row on a narrow terminal.
+        // Wrapping is turned off, so that the line stays one row on a narrow terminal. Its last
+        // column then shows the last character, which is a space.
         let mut stdout = std::io::stdout().lock();
-        write!(stdout, "\x1b[?7l{line}\x1b[?7h").and_then(|()| stdout.flush()).ok();
+        write!(stdout, "\x1b[?7l{line} \x1b[?7h").and_then(|()| stdout.flush()).ok();
 
         // This stays in the buffer, and erases the line just before anything else is printed.
         write!(stdout, "{ERASE_LINE}").ok();

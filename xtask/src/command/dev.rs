@@ -32,7 +32,7 @@ pub(crate) fn dev(workspace: &Workspace, options: Options) -> Result<()> {
         for program in PROGRAMS {
             workspace.link_tool(program, &workspace.binary(program))?;
         }
-        println!("For `flin`: export PATH={}:$PATH", workspace.cache.join("bin").display());
+        println!("For `flin`: export PATH=\"{}:$PATH\"", workspace.cache.join("bin").display());
     }
     Err(run(workspace.binary("flin-node")).arg("dev").args(options.options).replace())
 }

@@ -22,6 +22,10 @@ const LINK_FOLDER: &str = "link";
 /// The library, as the linker looks for it.
 const LIBRARY: &str = "librocksdb.so";
 
+/// The copy with the new soname. It stays in `lib`, because the library looks for its dependencies
+/// in its own directory.
+const PATCHED_LIBRARY: &str = "lib/librocksdb-flin.so";
+
 /// Where an image keeps the library and its dependencies.
 const IMAGE_FOLDER: &str = "/usr/local/lib/rocksdb";
 
@@ -31,12 +35,25 @@ const HEADERS: [&str; 2] = ["include/rocksdb/c.h", "include/rocksdb/version.h"];
 /// The directory for the linker, if the library is installed.
 pub(super) fn installed(workspace: &Workspace) -> Result<Option<PathBuf>> {
     let prefix = prefix(workspace)?;
-    Ok(is_filled(&prefix).then(|| prefix.join(LINK_FOLDER)))
+    Ok(is_intact(&prefix).then(|| prefix.join(LINK_FOLDER)))
+}
+
+/// Whether the library is complete and still at the path in its soname. The cache may have moved.
+fn is_intact(prefix: &Path) -> bool {
+    let library = prefix.join(PATCHED_LIBRARY);
+    let target = std::fs::read_link(prefix.join(LINK_FOLDER).join(LIBRARY));
+    let is_in_place = target.is_ok_and(|target| {
+        target.canonicalize().is_ok_and(|file| library.canonicalize().ok() == Some(file))
+    });
+    is_filled(prefix) && is_in_place
 }
 
 /// Installs the library unless it is there. Returns false if conda-forge has no suitable one.
 pub(super) fn try_install(workspace: &Workspace, step: &Step) -> Result<bool> {
     let prefix = prefix(workspace)?;
+    if !is_intact(&prefix) {
+        std::fs::remove_dir_all(&prefix).ok();
+    }
 
     // The other variant of the package links its own jemalloc, next to that of the node.
     let rocksdb = format!("rocksdb={}=*_default", library_version(workspace)?);
@@ -54,7 +71,8 @@ fn prefix(workspace: &Workspace) -> Result<PathBuf> {
 
 /// Fails unless the installed library is the one that the crate generates its bindings for.
 fn compare_headers(prefix: &Path, sources: &Path) -> Result<()> {
-    let read = |path: PathBuf| std::fs::read(&path).with_context(|| format!("read {path:?}"));
+    let read =
+        |path: PathBuf| std::fs::read(&path).with_context(|| format!("cannot read {path:?}"));
     for header in HEADERS {
         ensure!(
             read(prefix.join(header))? == read(sources.join(header))?,
@@ -65,9 +83,8 @@ fn compare_headers(prefix: &Path, sources: &Path) -> Result<()> {
 }
 
 fn prepare_for_linker(prefix: &Path, step: &Step) -> Result<()> {
-    // The installed file is a hard link into the package cache, so patch a copy. The copy stays in
-    // `lib`, because the library looks for its dependencies in its own directory.
-    let library = prefix.join("lib/librocksdb-flin.so");
+    // The installed file is a hard link into the package cache, so patch a copy.
+    let library = prefix.join(PATCHED_LIBRARY);
     std::fs::copy(prefix.join("lib").join(LIBRARY), &library)
         .with_context(|| format!("write {}", library.display()))?;
     run(prefix.join("bin/patchelf"))
@@ -108,6 +125,31 @@ pub(crate) fn relocate(program: &Path, rocksdb: &Path) -> Result<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn library_that_was_moved_or_deleted_is_not_intact() {
+        let root = std::env::temp_dir().join(format!("xtask-intact-{}", std::process::id()));
+        let prefix = root.join("first");
+        let library = prefix.join(PATCHED_LIBRARY);
+        let install = || {
+            std::fs::create_dir(prefix.join("lib"))?;
+            std::fs::create_dir(prefix.join(LINK_FOLDER))?;
+            std::fs::write(&library, "")?;
+            Ok(std::os::unix::fs::symlink(&library, prefix.join(LINK_FOLDER).join(LIBRARY))?)
+        };
+        crate::workspace::fill_once(&prefix, install).unwrap();
+        assert!(is_intact(&prefix));
+
+        let moved = root.join("second");
+        std::fs::rename(&prefix, &moved).unwrap();
+        assert!(!is_intact(&moved));
+
+        std::fs::rename(&moved, &prefix).unwrap();
+        std::fs::remove_file(&library).unwrap();
+        assert!(!is_intact(&prefix));
+
+        std::fs::remove_dir_all(&root).unwrap();
+    }
 
     #[test]
     fn library_of_another_version_is_rejected() {

@@ -79,6 +79,11 @@ pub(super) struct Stage {
 }
 
 impl Stage {
+    /// Whether it runs without servers, other languages, a browser and Docker.
+    pub(super) fn needs_only_a_compiler(&self) -> bool {
+        self.tier == Tier::Fast || ["mutants", "fuzz"].contains(&self.name)
+    }
+
     const fn growing(self) -> Self {
         Self { grows: true, ..self }
     }

@@ -63,6 +63,7 @@ pub(crate) struct Options {
     package: Option<String>,
     /// With --package: more arguments for `cargo test`, such as the name of a test
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, requires = "package")]
+    #[arg(conflicts_with_all = ["fast", "long", "part", "only", "scenario", "release"])]
     arguments: Vec<String>,
 }
 
@@ -187,7 +188,7 @@ impl TestRun<'_> {
         self.chosen.iter().any(|stage| stage.phase >= phase) && !self.record.is_time_up()
     }
 
-    /// Whether all stages are of the fast tier, which needs no servers, other languages, browser or Docker.
+    /// Whether all stages are of the fast tier, which runs no program but the simulation.
     fn is_fast(&self) -> bool {
         self.chosen.iter().all(|stage| stage.tier == Tier::Fast)
     }
@@ -236,7 +237,7 @@ impl TestRun<'_> {
 
     /// Installs what the stages need. Returns whether that worked.
     fn install(&self) -> bool {
-        if self.is_fast() {
+        if self.chosen.iter().all(|stage| stage.needs_only_a_compiler()) {
             return self.results.check("packages", |step| packages::ensure(step, Purpose::Build));
         }
         let purpose = if self.scenarios.is_empty() { Purpose::Test } else { Purpose::Cluster };
@@ -294,6 +295,8 @@ mod tests {
         assert!(is_accepted("test --part fuzz,mutants --restart --stop-after 45 --release"));
         assert!(!is_accepted("test --part fuzz --only soak"));
         assert!(!is_accepted("test --part fuzz --fast"));
+        assert!(!is_accepted("test --part fuzz mutants"));
+        assert!(!is_accepted("test --fast --deny-skip"));
         assert!(!is_accepted("test --restart"));
         assert!(!is_accepted("test --fast --stop-after 45"));
         assert!(!is_accepted("test --long --scenario scale --stop-after 45"));
