@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 automountServiceAccountToken: false
 
 ---
@@ -24,9 +24,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -1557,7 +1557,6 @@ spec:
         specReplicasPath: .spec.replicas
         statusReplicasPath: .status.replicas
       status: {}
-
 ---
 # Source: flin/templates/crd.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -1568,9 +1567,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -1806,7 +1805,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: flin/templates/crd.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -1817,9 +1815,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -2037,7 +2035,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: flin/templates/crd.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -2048,9 +2045,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -2274,7 +2271,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: flin/templates/crd.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -2285,9 +2281,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -2585,7 +2581,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: flin/templates/crd.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -2596,9 +2591,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -2910,7 +2905,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -2921,9 +2915,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
@@ -2989,7 +2983,6 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-
 ---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3000,9 +2993,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 rules:
   # The zones of machines, and whether volumes can grow.
   - apiGroups: [""]
@@ -3016,7 +3009,6 @@ rules:
     resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
     resourceNames: [protect-clusters.flin.io, protect-namespaces.flin.io]
     verbs: [get]
-
 ---
 # Source: flin/templates/user-roles.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3027,15 +3019,14 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [flin.io]
     resources: [flinclusters, flinclusters/scale, flinqueues, flintopics, flinusers, flinbackups, flinbackupschedules]
     verbs: [create, update, patch, delete, deletecollection]
-
 ---
 # Source: flin/templates/user-roles.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3046,9 +3037,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [flin.io]
@@ -3065,9 +3056,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -3076,7 +3067,6 @@ subjects:
   - kind: ServiceAccount
     name: flin-operator
     namespace: "flin-system"
-
 ---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3087,9 +3077,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -3098,7 +3088,6 @@ subjects:
   - kind: ServiceAccount
     name: flin-operator
     namespace: "flin-system"
-
 ---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3110,9 +3099,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 rules:
   # The lease, which the active operator holds.
   - apiGroups: [coordination.k8s.io]
@@ -3122,7 +3111,6 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]
-
 ---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3134,9 +3122,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -3157,9 +3145,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 spec:
   replicas: 1
   selector:
@@ -3174,8 +3162,8 @@ spec:
         app.kubernetes.io/instance: flin
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: flin
-        app.kubernetes.io/version: 0.4.0
-        helm.sh/chart: flin-0.4.0
+        app.kubernetes.io/version: 0.5.0
+        helm.sh/chart: flin-0.5.0
       annotations:
         prometheus.io/path: /metrics
         prometheus.io/port: "8080"
@@ -3193,7 +3181,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "flin-operator:0.4.0"
+          image: "flin-operator:0.5.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: FLIN_OPERATOR_NAMESPACE
@@ -3210,7 +3198,7 @@ spec:
                 fieldRef:
                   fieldPath: status.podIPs
             - name: FLIN_OPERATOR_NODE_IMAGE
-              value: "flin-node:0.4.0"
+              value: "flin-node:0.5.0"
             - name: FLIN_OPERATOR_WATCH_NAMESPACE
               value: ""
             - name: FLIN_OPERATOR_CLUSTER_DOMAIN
@@ -3261,9 +3249,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -3274,7 +3262,6 @@ spec:
     - expression: "!oldObject.spec.?deletionProtection.orValue(false)"
       message: the FlinCluster has spec.deletionProtection; set it to false first
       reason: Forbidden
-
 ---
 # Source: flin/templates/crd.yaml
 # The deletion of a namespace would delete the volumes. Each FlinCluster in it is a parameter.
@@ -3286,9 +3273,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -3302,7 +3289,6 @@ spec:
     - expression: "params.metadata.namespace != oldObject.metadata.name || !params.spec.?deletionProtection.orValue(false)"
       message: a FlinCluster in the namespace has spec.deletionProtection; set it to false first
       reason: Forbidden
-
 ---
 # Source: flin/templates/crd.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -3313,15 +3299,14 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     helm.sh/resource-policy: keep
 spec:
   policyName: protect-clusters.flin.io
   validationActions: [Deny]
-
 ---
 # Source: flin/templates/crd.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -3332,9 +3317,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     helm.sh/resource-policy: keep
 spec:

@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 spec:
   podSelector:
     matchLabels:
@@ -25,7 +25,6 @@ spec:
             matchLabels:
               kubernetes.io/metadata.name: monitoring
       ports: [{port: http}]
-
 ---
 # Source: flin/templates/networkpolicy.yaml
 apiVersion: networking.k8s.io/v1
@@ -37,9 +36,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: node}
@@ -69,7 +68,6 @@ spec:
             matchLabels:
               kubernetes.io/metadata.name: monitoring
       ports: [{port: 6382}]
-
 ---
 # Source: flin/templates/networkpolicy.yaml
 apiVersion: networking.k8s.io/v1
@@ -81,9 +79,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: node}
@@ -125,9 +123,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
   annotations:
     example.com/role: flin
 automountServiceAccountToken: false
@@ -143,9 +141,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
@@ -214,7 +212,6 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-
 ---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -226,9 +223,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 rules:
   # The resources that the operator reconciles, and their status.
   - apiGroups: [flin.io]
@@ -297,7 +294,6 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-
 ---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -309,9 +305,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 rules:
   # The lease, which the active operator holds.
   - apiGroups: [coordination.k8s.io]
@@ -321,7 +317,6 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]
-
 ---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -333,9 +328,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -344,7 +339,6 @@ subjects:
   - kind: ServiceAccount
     name: flin-operator
     namespace: "flin-system"
-
 ---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -356,9 +350,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -367,7 +361,6 @@ subjects:
   - kind: ServiceAccount
     name: flin-operator
     namespace: "flin-system"
-
 ---
 # Source: flin/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -379,9 +372,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -402,9 +395,9 @@ metadata:
     app.kubernetes.io/name: flin
     app.kubernetes.io/instance: "flin"
     app.kubernetes.io/component: operator
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "flin-0.4.0"
+    helm.sh/chart: "flin-0.5.0"
 spec:
   replicas: 2
   selector:
@@ -419,8 +412,8 @@ spec:
         app.kubernetes.io/instance: flin
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: flin
-        app.kubernetes.io/version: 0.4.0
-        helm.sh/chart: flin-0.4.0
+        app.kubernetes.io/version: 0.5.0
+        helm.sh/chart: flin-0.5.0
         team: storage
       annotations:
         example.com/team: storage
@@ -531,8 +524,8 @@ metadata:
     app.kubernetes.io/instance: flin
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: flin
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: flin-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: flin-0.5.0
     release: prometheus
 spec:
   selector:
@@ -557,8 +550,8 @@ metadata:
     app.kubernetes.io/instance: flin
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: flin
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: flin-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: flin-0.5.0
     release: prometheus
 spec:
   groups:
