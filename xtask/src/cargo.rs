@@ -28,6 +28,9 @@ pub(crate) const PACKAGES: [&str; 3] = ["--workspace", "--exclude", "xtask"];
 /// A small example that every build includes, because it enables the features that tests need.
 pub(crate) const EXAMPLE: [&str; 2] = ["--example", "commands"];
 
+/// The arguments that select every program: the product, its end-to-end tests, and the examples.
+pub(crate) const ALL_PROGRAMS: [&str; 2] = ["--bins", "--examples"];
+
 /// A command of cargo, such as `build`, with the profile and the environment of tests and tools.
 pub(crate) fn cargo(workspace: &Workspace, command: &str) -> Result<Run> {
     let profile = workspace.mode.profile();
@@ -149,12 +152,13 @@ pub(crate) fn package_of(program: &str) -> &str {
     if program == "flin" { "flin-cli" } else { program }
 }
 
-/// Builds every program: the product, its end-to-end tests, and those that print documents.
+/// Builds [`ALL_PROGRAMS`].
 pub(crate) fn build_all(workspace: &Workspace, step: &Step) -> Result<()> {
-    build_targets(workspace, step, ["--bins", "--examples"])
+    build_targets(workspace, step, ALL_PROGRAMS)
 }
 
-fn build_targets<'a>(
+/// Builds the targets that these arguments of cargo select.
+pub(crate) fn build_targets<'a>(
     workspace: &Workspace,
     step: &Step,
     targets: impl IntoIterator<Item = &'a str>,

@@ -23,11 +23,6 @@ const PROCESSES: &str = "processes::";
 /// How many of those tests run at a time on each core. They mostly wait for elections and timeouts.
 const PROCESS_TESTS_PER_CORE: usize = 2;
 
-/// Compiles the tests of all packages but `xtask`.
-pub(super) fn compile(workspace: &Workspace, step: &Step) -> Result<()> {
-    of_workspace(workspace)?.args(["--no-run", "--timings"]).logged(step.log())
-}
-
 /// The tests that start no server, and the examples in comments.
 pub(super) fn unit(workspace: &Workspace, step: &Step) -> Result<Tests> {
     libtest::run(of_workspace(workspace)?, &["--skip", PROCESSES], step)

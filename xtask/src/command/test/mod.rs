@@ -14,7 +14,7 @@ use clap::{ArgGroup, Args};
 
 use self::catalog::{Action, Phase, Scope, Stage, Tier};
 use super::{sim, up};
-use crate::cargo::Profile;
+use crate::cargo::{ALL_PROGRAMS, Profile};
 use crate::libtest::Tests;
 use crate::packages::{self, Purpose};
 use crate::progress::Progress;
@@ -257,9 +257,15 @@ impl TestRun<'_> {
         };
         let flin = || {
             progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
+
+            // One build of programs and tests keeps all cores busy until its end.
+            let mut targets =
+                if self.is_fast() { vec!["--bin", "flin-sim"] } else { ALL_PROGRAMS.into() };
             if self.chosen.iter().any(|stage| stage.phase == Phase::Build) {
-                progress.step("compile tests", |step| cargo_tests::compile(workspace, step))?;
+                targets.push("--tests");
             }
+            progress.step("compile Flin", |step| cargo::build_targets(workspace, step, targets))?;
+
             if self.chosen.iter().any(|stage| stage.name == "process-tests") {
                 progress.step("compile the last release", |step| {
                     released::ensure_last(workspace, step)
@@ -270,10 +276,7 @@ impl TestRun<'_> {
                 // If it fails here, it fails again in its stage, and counts then.
                 progress.step("compile mutants", |step| sim::compile_mutants(workspace, step)).ok();
             }
-            progress.step("compile programs", |step| match self.is_fast() {
-                true => cargo::build(workspace, step, &["flin-sim"]),
-                false => cargo::build_all(workspace, step),
-            })
+            Ok(())
         };
         // If Kubernetes fails here, it fails again when the cluster starts, and counts then.
         let kubernetes = || self.will_run(Phase::Cluster).then(kubernetes);
