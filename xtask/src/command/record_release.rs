@@ -201,7 +201,7 @@ fn write_samples(root: &Path, step: &Step, checkout: &Checkout, samples: &[Sampl
         // A test that fails leaves nothing in the repository.
         let written = checkout.work.join(sample.test);
         fs::create_dir(&written).with_context(|| format!("make {}", written.display()))?;
-        let test = checkout.cargo_test("samples").arg(sample.test);
+        let test = checkout.cargo_test("samples").args([sample.test, "--", "--include-ignored"]);
         let test = test.env("STORED_BACKUPS", root.join(STORED_BACKUPS));
         test.env("NEW_SAMPLE", written.join(&sample.name)).logged(step.log())?;
         run("mv").dir(&written).args(sample.files()).arg(root.join(sample.folder)).quiet()?;

@@ -29,6 +29,7 @@ async fn in_multi(wire: &mut Wire, requests: &[&str]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn clients_of_other_nodes_are_listed_unblocked_and_closed() {
     let (cluster, [mut admin, mut second, mut third]) = start().await;
     assert_eq!(admin.ask("CLIENT LIST").await.matches("name=worker-").count(), 3);
@@ -57,6 +58,7 @@ async fn clients_of_other_nodes_are_listed_unblocked_and_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn transactions_count_the_subscribers_of_all_nodes() {
     let (mut cluster, [mut publisher, mut second, mut third]) = start().await;
     second.ask("SUBSCRIBE news").await;
@@ -81,6 +83,7 @@ async fn transactions_count_the_subscribers_of_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn node_that_does_not_answer_is_named_within_two_seconds() {
     let (cluster, [mut admin, mut second, mut third]) = start().await;
     let kill = format!("CLIENT KILL ID {}", &second.ask("CLIENT ID").await[1..]);
@@ -109,6 +112,7 @@ async fn node_that_does_not_answer_is_named_within_two_seconds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn pause_holds_back_the_clients_of_all_nodes() {
     let (_cluster, [mut admin, mut second, mut third]) = start().await;
     third.ask("MULTI").await;
@@ -127,6 +131,7 @@ async fn pause_holds_back_the_clients_of_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn idle_time_ends_with_a_use_on_any_node() {
     let (_cluster, [mut admin, mut second, _]) = start().await;
     assert_eq!(admin.ask("OBJECT IDLETIME a").await, "nil");
@@ -153,6 +158,7 @@ async fn idle_time_ends_with_a_use_on_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn blocked_consumer_claims_an_entry_once_it_is_idle() {
     let (_cluster, [mut first, mut second, _]) = start().await;
     for request in ["XADD s 1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g one STREAMS s >"] {

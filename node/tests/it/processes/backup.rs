@@ -105,6 +105,7 @@ impl<F: Fn() + Sync> Source for Delayed<'_, F> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partitions() {
     let ((cluster, source, redis), folder) = (start(3, 8).await, tempfile::tempdir().unwrap());
     say_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
@@ -156,6 +157,7 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
     let ((_cluster, remote, redis), folder) = (start(1, 4).await, tempfile::tempdir().unwrap());
     let repository = encrypted(folder.path());
@@ -172,6 +174,7 @@ async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn archive_follows_partitions_through_splits_and_merges() {
     let ((cluster, remote, redis), folder) = (start(1, 4).await, tempfile::tempdir().unwrap());
     let (repository, mut moments) = (encrypted(folder.path()), Vec::new());
@@ -192,6 +195,7 @@ async fn archive_follows_partitions_through_splits_and_merges() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals() {
     let small = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
     let (_cluster, remote, redis) = connect(Cluster::start(1, 1, &small).await, 1).await;
@@ -216,6 +220,7 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn users_come_back_with_their_passwords_except_default_and_managed_ones() {
     let ((cluster, source, redis), folder) = (start(1, 1).await, tempfile::tempdir().unwrap());
     say_all(&redis, &["ACL SETUSER shop on >secret allkeys +get", "ACL SETUSER gone off nopass"])
@@ -256,6 +261,7 @@ async fn nodes_of_the_last_release_are_backed_up_and_restored() {
 
 /// Each sample is a folder, and beside it a file with requests and their replies.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn stored_backups_of_every_format_are_restored() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/backup/tests/stored-data");
     let entries = std::fs::read_dir(samples).unwrap().map(|entry| entry.unwrap().path());

@@ -40,6 +40,7 @@ async fn member_names(cluster: &Cluster) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn cli_forms_a_cluster_and_removes_a_node_once_it_is_drained() {
     let places = (0..4).map(|_| Place::default()).collect();
     let mut cluster = Cluster::new(Version::Current, places, 4, &[]);

@@ -93,6 +93,7 @@ fn reasons(answer: &Answer) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn leader_whose_clock_jumps_ends_no_key_and_leads_again_once_it_is_right() {
     let (clocks, cluster) = Clocks::start().await;
     let leader = cluster.leader(0).await;
@@ -112,6 +113,7 @@ async fn leader_whose_clock_jumps_ends_no_key_and_leads_again_once_it_is_right()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn time_that_all_clocks_have_taken_ahead_is_reported_and_can_be_reset() {
     let (clocks, cluster) = Clocks::start().await;
     lock(&cluster, 0, "{app}session", 3_600_000).await;

@@ -11,6 +11,7 @@ async fn get(mut redis: MultiplexedConnection) -> RedisResult<Option<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn every_replica_answers_after_readonly_and_only_the_leader_after_readwrite() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;

@@ -68,6 +68,7 @@ impl Nodes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn leader_runs_the_scripts_and_transactions_of_a_pipeline_in_order() {
     let mut nodes = Nodes::start().await;
     let mut pipeline = redis::pipe();
@@ -93,6 +94,7 @@ async fn leader_runs_the_scripts_and_transactions_of_a_pipeline_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn reply_has_the_protocol_of_the_client() {
     let nodes = Nodes::start().await;
     let mut wire = Wire::connect(nodes.cluster.resp_address(nodes.follower).parse().unwrap()).await;
@@ -105,6 +107,7 @@ async fn reply_has_the_protocol_of_the_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn script_that_publishes_or_has_a_large_reply_runs_on_the_leader() {
     let nodes = Nodes::start().await;
     let _subscriber = nodes.subscribe(nodes.follower).await;
@@ -118,6 +121,7 @@ async fn script_that_publishes_or_has_a_large_reply_runs_on_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn messages_of_scripts_from_two_nodes_arrive_in_the_order_of_their_counts() {
     const EACH: usize = 50;
     let nodes = Nodes::start().await;
@@ -139,6 +143,7 @@ async fn messages_of_scripts_from_two_nodes_arrive_in_the_order_of_their_counts(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn script_that_needs_the_node_of_its_client_takes_effect_once() {
     let nodes = Nodes::start().await;
     let user = ["ACL", "SETUSER", "app", "on", ">secret", "~k", "+@all"];
@@ -156,6 +161,7 @@ async fn script_that_needs_the_node_of_its_client_takes_effect_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn slow_script_on_the_leader_is_killed_through_any_node() {
     let nodes = Nodes::start().await;
     for node in [nodes.third(), nodes.follower, nodes.leader] {
@@ -169,6 +175,7 @@ async fn slow_script_on_the_leader_is_killed_through_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn flushed_script_is_gone_although_the_leader_has_cached_it() {
     let nodes = Nodes::start().await;
     let digest: String = nodes.ask(&["SCRIPT", "LOAD", INCREMENT]).await.unwrap();

@@ -198,6 +198,7 @@ async fn replies(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn reply_of_every_command_is_the_same_through_every_node() {
     let cluster = Cluster::start(NODES, PARTITIONS, &[]).await;
     cluster.ready().await;

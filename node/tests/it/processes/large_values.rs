@@ -16,6 +16,7 @@ async fn ask<T: FromRedisValue>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn whatever_setbit_makes_can_be_combined_appended_to_dumped_and_restored() {
     let cluster = Cluster::start(3, 8, &[]).await;
     for (node, bytes) in [(0, 25_000_000_u64), (1, (512 << 20) - 1)] {
@@ -36,6 +37,7 @@ async fn whatever_setbit_makes_can_be_combined_appended_to_dumped_and_restored()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn payload_longer_than_any_other_argument_is_restored() {
     let cluster = Cluster::start(1, 8, &[]).await;
     let (redis, bytes) = (&mut cluster.redis(0).await, 40_000_000_u64);
@@ -49,6 +51,7 @@ async fn payload_longer_than_any_other_argument_is_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn large_result_appears_at_once_also_within_a_transaction() {
     const MEMBERS: u64 = 20_000;
     let cluster = Cluster::start(3, 8, &[]).await;
@@ -81,6 +84,7 @@ async fn large_result_appears_at_once_also_within_a_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn whole_pops_of_large_collections_lose_nothing_beside_a_writer() {
     const ELEMENTS: u64 = 20_000;
     let cluster = Cluster::start(3, 8, &[]).await;
@@ -105,6 +109,7 @@ async fn whole_pops_of_large_collections_lose_nothing_beside_a_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn string_that_bitfield_has_made_too_long_is_not_combined() {
     let cluster = Cluster::start(1, 8, &[]).await;
     let redis = &mut cluster.redis(0).await;

@@ -157,6 +157,7 @@ impl Recorded {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn acknowledged_writes_survive_the_kill_of_every_node_at_once() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     let mut redis = cluster.redis(1).await;
@@ -173,6 +174,7 @@ async fn acknowledged_writes_survive_the_kill_of_every_node_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn writes_go_on_after_the_kill_of_one_node_and_nothing_acknowledged_is_lost() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     let stop = Arc::new(AtomicBool::new(false));
@@ -196,6 +198,7 @@ async fn writes_go_on_after_the_kill_of_one_node_and_nothing_acknowledged_is_los
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_node_told_to_stop_hands_over_and_no_client_elsewhere_notices() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     let stop = Arc::new(AtomicBool::new(false));
@@ -211,6 +214,7 @@ async fn a_node_told_to_stop_hands_over_and_no_client_elsewhere_notices() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn nodes_restarted_one_after_the_other_hand_over_each_time() {
     let mut cluster = Cluster::start(3, 64, &[]).await;
     let stop = Arc::new(AtomicBool::new(false));
@@ -235,6 +239,7 @@ async fn nodes_restarted_one_after_the_other_hand_over_each_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_follower_that_the_log_no_longer_reaches_gets_a_snapshot() {
     let small = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
     let mut cluster = Cluster::start(3, 2, &small).await;
@@ -263,6 +268,7 @@ async fn a_follower_that_the_log_no_longer_reaches_gets_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_log_that_was_removed_is_noticed() {
     let mut cluster = Cluster::start(1, 2, &[]).await;
     cluster.kill(0);
@@ -273,6 +279,7 @@ async fn a_log_that_was_removed_is_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_second_process_on_one_data_directory_is_refused() {
     let cluster = Cluster::start(1, 2, &[]).await;
     let mut process = cluster.command(0).spawn().expect("flin-node starts");
@@ -282,6 +289,7 @@ async fn a_second_process_on_one_data_directory_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn keys_expire_alike_on_every_node() {
     let cluster = Cluster::start(3, 4, &[]).await;
     let mut redis = cluster.redis(0).await;

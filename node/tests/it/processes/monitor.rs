@@ -6,6 +6,7 @@ use super::cluster::{Cluster, TIMEOUT};
 use crate::resp::wire::{Wire, shown};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn monitor_sees_the_requests_to_other_nodes_until_it_is_reset() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;

@@ -115,6 +115,7 @@ impl Bystander {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn largest_values_of_many_clients_at_once_fit_into_the_memory_of_a_node() {
     const CLIENTS: usize = 12;
     let (cluster, address) = start(3, "1GiB").await;
@@ -143,6 +144,7 @@ async fn largest_values_of_many_clients_at_once_fit_into_the_memory_of_a_node() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn clients_that_read_nothing_take_a_bounded_part_of_the_memory() {
     const CLIENTS: usize = 100;
     let (cluster, address) = start(1, "512MiB").await;
@@ -167,6 +169,7 @@ async fn clients_that_read_nothing_take_a_bounded_part_of_the_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn endless_pipelines_are_slowed_and_nobody_else_is_stopped() {
     const CLIENTS: usize = 32;
     let (cluster, address) = start(1, "256MiB").await;
@@ -229,6 +232,7 @@ async fn refusal_of_large_transaction(memory: &'static str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn transaction_of_300_mib_is_refused_at_its_limit_while_others_go_on() {
     const TOO_LARGE: &str = "-ERR the transaction is too large: its commands exceed 256 MiB";
     let refusal = refusal_of_large_transaction("2GiB").await;
@@ -240,6 +244,7 @@ async fn transaction_of_300_mib_is_refused_at_its_limit_while_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn five_thousand_connections_are_served() {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })

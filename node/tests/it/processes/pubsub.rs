@@ -19,6 +19,7 @@ pub(super) async fn wait_for_reply(wire: &mut Wire, request: &str, expected: &st
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn messages_reach_other_nodes_in_order_while_one_stands_still() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
@@ -68,6 +69,7 @@ const EVENTS: &[(&str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn keyspace_events_come_once_and_stay_enabled_after_a_restart() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
@@ -99,6 +101,7 @@ async fn keyspace_events_come_once_and_stay_enabled_after_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn blocked_client_is_unblocked_with_a_timeout_or_an_error() {
     let cluster = Cluster::start(1, 4, &[]).await;
     cluster.ready().await;

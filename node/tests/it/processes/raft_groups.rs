@@ -43,6 +43,7 @@ async fn spanning(cluster: &Cluster) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn three_nodes_begin_with_one_group_and_split_and_merge_it_without_copying_rows() {
     let cluster = Cluster::start(3, 16, &[]).await;
     let first = cluster.ask(0, |answer| settled(answer, 3)).await;
@@ -73,6 +74,7 @@ async fn three_nodes_begin_with_one_group_and_split_and_merge_it_without_copying
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn split_waits_for_a_node_that_is_down_and_more_groups_than_partitions_are_refused() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 200).await;
@@ -96,6 +98,7 @@ async fn split_waits_for_a_node_that_is_down_and_more_groups_than_partitions_are
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn nodes_that_are_killed_during_splits_come_back_with_all_keys() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;

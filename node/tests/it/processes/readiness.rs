@@ -23,6 +23,7 @@ async fn wait_until_not_ready(cluster: &Cluster, node: usize, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn node_that_hears_the_leader_but_cannot_connect_to_it_is_not_ready_until_it_can() {
     // Only connections to the leader pass the proxy. Its own ones, which carry its reports, do not.
     let mut cluster = Cluster::new(Version::Current, vec![Place::default()], 4, &[]);

@@ -53,6 +53,7 @@ fn lose(cluster: &mut Cluster, node: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn the_last_of_three_nodes_goes_on_and_others_join_it() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
@@ -94,6 +95,7 @@ async fn the_last_of_three_nodes_goes_on_and_others_join_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn hand_overs_that_lose_their_quorum_are_settled() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
@@ -111,6 +113,7 @@ async fn hand_overs_that_lose_their_quorum_are_settled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_keys() {
     let mut cluster = Cluster::start(5, 16, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;

@@ -47,6 +47,7 @@ async fn assert_node_0_came_back(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn the_only_founder_that_lost_its_disk_joins_those_that_came_later() {
     let mut cluster = founder_that_lost_its_disk().await;
     cluster.launch(0);
@@ -54,6 +55,7 @@ async fn the_only_founder_that_lost_its_disk_joins_those_that_came_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn the_only_founder_does_not_found_again_when_its_bootstrap_file_is_old() {
     let mut cluster = founder_that_lost_its_disk().await;
     cluster.write_bootstrap("Forming");
@@ -63,6 +65,7 @@ async fn the_only_founder_does_not_found_again_when_its_bootstrap_file_is_old() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_node_that_was_away_until_all_it_knew_were_gone_finds_the_others() {
     let mut cluster = Cluster::start(1, PARTITIONS, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 100).await;

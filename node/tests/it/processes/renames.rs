@@ -16,6 +16,7 @@ async fn length(redis: &MultiplexedConnection, key: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn backlog_of_70_mb_is_taken_away_from_a_writer_that_keeps_pushing() {
     let cluster = Cluster::start(1, 8, &[]).await;
     cluster.ready().await;
@@ -59,6 +60,7 @@ async fn backlog_of_70_mb_is_taken_away_from_a_writer_that_keeps_pushing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn set_of_several_pages_is_copied_and_renamed_through_every_node() {
     let cluster = Cluster::start(3, 8, &[]).await;
     cluster.ready().await;

@@ -24,6 +24,7 @@ pub(crate) fn settled(answer: &Answer, members: usize) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn nodes_that_join_get_their_share_while_clients_write() {
     let mut cluster = Cluster::start(3, 15, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
@@ -52,6 +53,7 @@ async fn nodes_that_join_get_their_share_while_clients_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
@@ -82,6 +84,7 @@ async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_drained_node_is_emptied_retires_and_joins_anew_with_the_same_directory() {
     let mut cluster = Cluster::start(3, 8, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
@@ -112,6 +115,7 @@ async fn a_drained_node_is_emptied_retires_and_joins_anew_with_the_same_director
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_node_removed_while_it_was_away_learns_so_and_retires() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     let node = cluster.add();
@@ -131,6 +135,7 @@ async fn a_node_removed_while_it_was_away_learns_so_and_retires() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_node_that_crashes_while_it_joins_becomes_one_member_and_not_two() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.pause(0, true).await;
@@ -161,6 +166,7 @@ async fn a_node_that_crashes_while_it_joins_becomes_one_member_and_not_two() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_node_that_cannot_reach_the_cluster_is_alive_and_not_ready_until_it_can() {
     let mut cluster = Cluster::start(1, 2, &[]).await;
     cluster.kill(0);
@@ -181,6 +187,7 @@ async fn a_node_that_cannot_reach_the_cluster_is_alive_and_not_ready_until_it_ca
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_new_node_that_does_not_say_where_it_is_is_told_what_to_set() {
     let mut cluster = Cluster::start(1, 2, &[]).await;
     let node = cluster.reserve();
@@ -192,6 +199,7 @@ async fn a_new_node_that_does_not_say_where_it_is_is_told_what_to_set() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn swapped_volumes_are_refused_by_name() {
     let mut cluster = Cluster::start(3, 2, &[]).await;
     cluster.kill(1);

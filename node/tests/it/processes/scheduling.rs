@@ -10,6 +10,7 @@ use super::pubsub::connect;
 use crate::resp::wire::shown;
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn only_drains_flushes_and_compactions_have_a_lower_priority() {
     let cluster = Cluster::start(1, 1, &[]).await;
     let process = cluster.pid(0);
@@ -27,6 +28,7 @@ async fn only_drains_flushes_and_compactions_have_a_lower_priority() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn bulk_script_leaves_the_only_loop_to_others_and_can_be_killed() {
     let cluster = Cluster::start(1, 1, &[("event-loops", "1")]).await;
     let (mut busy, mut other) = (connect(&cluster, 0).await, connect(&cluster, 0).await);

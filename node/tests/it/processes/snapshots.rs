@@ -41,6 +41,7 @@ fn limit(answer: &flin_proto::admin::Cluster) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn no_node_sends_more_than_it_may() {
     let mut cluster = three_slow_nodes().await;
     let began = Instant::now();
@@ -60,6 +61,7 @@ async fn no_node_sends_more_than_it_may() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_receiver_that_stands_still_holds_up_nobody() {
     let mut cluster = three_slow_nodes().await;
     let node = cluster.add();
@@ -103,6 +105,7 @@ async fn one_full_node(values: usize) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_transfer_whose_connection_is_cut_goes_on_from_where_it_was() {
     const VALUES: usize = 192;
     let state_bytes = (VALUES * VALUE_BYTES) as f64;
@@ -138,6 +141,7 @@ async fn a_transfer_whose_connection_is_cut_goes_on_from_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn a_newcomer_completes_while_another_stands_still() {
     const PARTITIONS: u16 = 16;
     let mut cluster = Cluster::start(3, PARTITIONS, &[]).await;

@@ -22,6 +22,7 @@ fn half_way(answer: &Answer) -> Option<&Transfer> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_its_cause() {
     let mut cluster = Cluster::start(3, 1, &[]).await;
     cluster.regroup(1).await;

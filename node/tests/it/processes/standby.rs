@@ -75,6 +75,7 @@ fn follow_until(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_again() {
     let ((old, old_remote, old_redis), folder) =
         (start(1, PARTITIONS).await, tempfile::tempdir().unwrap());
@@ -148,6 +149,7 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn planned_promotion_does_not_take_a_demotion_that_was_undone() {
     let ((source, remote, redis), folder) =
         (start(1, PARTITIONS).await, tempfile::tempdir().unwrap());

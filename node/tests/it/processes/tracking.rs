@@ -49,6 +49,7 @@ const SCENARIOS: &str = "\
     CLIENT TRACKING ON | GET K | other FLUSHALL | told all";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn clients_are_told_of_the_keys_that_their_mode_selects() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
@@ -65,6 +66,7 @@ async fn clients_are_told_of_the_keys_that_their_mode_selects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn receiver_of_a_redirect_is_told_to_flush_when_its_node_is_cut_off() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
@@ -79,6 +81,7 @@ async fn receiver_of_a_redirect_is_told_to_flush_when_its_node_is_cut_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn user_tracks_only_its_own_keys_for_its_own_connections() {
     let cluster = Cluster::start(1, 1, &[]).await;
     cluster.ready().await;

@@ -38,6 +38,7 @@ fn draining(answer: &Answer) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn concurrent_updates_all_hold() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.pause(0, true).await;

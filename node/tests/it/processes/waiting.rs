@@ -13,6 +13,7 @@ use super::retried;
 use crate::resp::wire::{Wire, shown};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn whoever_waits_gets_what_is_pushed_at_another_node() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
@@ -32,6 +33,7 @@ async fn whoever_waits_gets_what_is_pushed_at_another_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn nothing_is_taken_for_a_client_that_is_gone() {
     let cluster = Cluster::start(1, 4, &[]).await;
     cluster.ready().await;
@@ -92,6 +94,7 @@ async fn assert_holds(scenario: impl AsyncFn(&Cluster, String) -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn longest_waiter_is_served_before_a_pop_that_follows_the_push() {
     assert_holds(async |cluster, key| {
         let mut waiters = Vec::new();
@@ -119,6 +122,7 @@ async fn longest_waiter_is_served_before_a_pop_that_follows_the_push() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn value_is_in_another_partition_when_its_push_returns() {
     assert_holds(async |cluster, key| {
         let mut is_gone = true;
@@ -137,6 +141,7 @@ async fn value_is_in_another_partition_when_its_push_returns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn waiting_consumer_gets_an_entry_before_a_later_one() {
     assert_holds(async |cluster, key| {
         connect(cluster, 0).await.ask(&format!("XGROUP CREATE {key} g $ MKSTREAM")).await;
@@ -149,6 +154,7 @@ async fn waiting_consumer_gets_an_entry_before_a_later_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn waiter_outlasts_another_type_and_a_lost_quorum() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
@@ -176,6 +182,7 @@ struct Ledger {
 
 /// Everything pushed is taken, and nothing again after it was acknowledged, though a node is killed meanwhile.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn workers_lose_nothing_when_a_node_is_killed() {
     const MESSAGES: usize = 300;
     const WORKERS: usize = 4;
@@ -243,6 +250,7 @@ async fn work(redis: MultiplexedConnection, ledger: Arc<Mutex<Ledger>>, messages
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn waiter_is_served_before_a_pop_that_follows_a_script() {
     assert_holds(async |cluster, key| {
         let push = format!(

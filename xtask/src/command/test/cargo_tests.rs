@@ -3,7 +3,7 @@
 //! Every run selects the whole workspace and chooses tests by their names. With fewer packages
 //! cargo would unify features differently, and compile most crates once more.
 //!
-//! Tests that need root, another server or an old release are marked as ignored, so that a plain
+//! Tests that need root, a server or an old release are marked as ignored, so that a plain
 //! `cargo test` passes. They run here with all others.
 
 use anyhow::{Context, Result};

@@ -13,6 +13,7 @@ mod consumer_group;
 mod first_steps;
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn first_steps() {
     let (cluster, client) = Cluster::client().await;
     first_steps::run(&cluster.url).await.unwrap();
@@ -20,6 +21,7 @@ async fn first_steps() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn consumer_does_all_orders() {
     let topics = Topics::default();
     let url = format!("redis://{}", topics.serve().address);

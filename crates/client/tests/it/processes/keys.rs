@@ -10,6 +10,7 @@ use futures::{StreamExt, TryStreamExt};
 use crate::processes::cluster::Cluster;
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn conditions_decide_whether_a_key_is_set() {
     let (_cluster, client) = Cluster::client().await;
     let set = |condition| Set { ttl: Some(Duration::from_secs(60)), condition };
@@ -24,6 +25,7 @@ async fn conditions_decide_whether_a_key_is_set() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn key_is_gone_when_its_time_has_come() {
     let (_cluster, client) = Cluster::client().await;
     let brief = Set { ttl: Some(Duration::from_millis(1)), ..Set::default() };
@@ -32,6 +34,7 @@ async fn key_is_gone_when_its_time_has_come() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn many_keys_are_set_read_and_found_on_all_nodes() {
     let (_cluster, client) = Cluster::client().await;
     let names: BTreeSet<String> = (0..2_500).map(|number| format!("many/{number}")).collect();
@@ -43,6 +46,7 @@ async fn many_keys_are_set_read_and_found_on_all_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn key_of_another_kind_is_told() {
     let (_cluster, client) = Cluster::client().await;
     client.set("keys/text", "words").await.unwrap();
@@ -54,6 +58,7 @@ async fn key_of_another_kind_is_told() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn reader_of_a_stream_gets_what_was_there_and_what_comes() {
     let (_cluster, client) = Cluster::client().await;
     let stream = client.stream("streams/numbers");
@@ -74,6 +79,7 @@ async fn reader_of_a_stream_gets_what_was_there_and_what_comes() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn transaction_writes_all_its_keys_or_none() {
     let (_cluster, client) = Cluster::client().await;
     let keys @ [a, b, c] = ["transaction/a", "transaction/b", "transaction/c"];

@@ -11,6 +11,7 @@ use crate::processes::cluster::Cluster;
 const WAIT: Take = Take { lease: None, wait: Duration::from_secs(30) };
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn message_carries_what_it_was_pushed_with() {
     let (_cluster, client) = Cluster::client().await;
     let queue = client.queue("queues/carry");
@@ -34,6 +35,7 @@ async fn message_carries_what_it_was_pushed_with() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn worker_that_waits_holds_up_nobody_and_gets_what_comes() {
     let (_cluster, client) = Cluster::client().await;
     let queue = client.queue("queues/wait");
@@ -46,6 +48,7 @@ async fn worker_that_waits_holds_up_nobody_and_gets_what_comes() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn message_that_never_works_is_dead_until_it_is_redriven() {
     let (_cluster, client) = Cluster::client().await;
     let queue = client.queue("queues/dead");
@@ -62,6 +65,7 @@ async fn message_that_never_works_is_dead_until_it_is_redriven() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn worker_gives_back_what_fails_or_panics_and_finishes_its_jobs_when_it_is_stopped() {
     let (_cluster, client) = Cluster::client().await;
     let queue = client.queue("queues/worker");

@@ -10,6 +10,7 @@ use crate::processes::cluster::Cluster;
 const KEYS: [&str; 5] = ["ada", "bob", "eve", "joe", "zoe"];
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn whoever_remembers_other_shards_publishes_all_the_same() {
     let (_cluster, client) = Cluster::client().await;
     let (topic, other) = (client.topic("topics/anew"), client.topic("topics/anew"));
@@ -26,6 +27,7 @@ async fn whoever_remembers_other_shards_publishes_all_the_same() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn what_is_published_together_is_read_by_everybody() {
     let (_cluster, client) = Cluster::client().await;
     let topic = client.topic("topics/many");
@@ -57,6 +59,7 @@ async fn what_is_published_together_is_read_by_everybody() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn what_is_published_together_again_is_there_once() {
     let (_cluster, client) = Cluster::client().await;
     let topic = client.topic("topics/again");

@@ -91,6 +91,7 @@ async fn transcript(redis: &mut MultiplexedConnection, lines: &[&str]) -> String
 
 /// With `NEW_SAMPLE` this keeps the backup as a sample.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn new_backup_is_complete() {
     let directory = TempDir::new().expect("a temporary directory");
     let data = directory.path().join(FOLDER);

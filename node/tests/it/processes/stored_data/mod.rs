@@ -167,6 +167,7 @@ fn assert_same(found: &[String], expected: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn data_of_every_format_are_all_there() {
     for format in stored_formats() {
         assert_all_there(&extract(format, false), format).await;
@@ -174,6 +175,7 @@ async fn data_of_every_format_are_all_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn data_of_every_format_are_all_there_after_the_nodes_were_killed() {
     for format in stored_formats() {
         let mut expected = expected(format);
@@ -192,6 +194,7 @@ async fn data_of_every_format_are_all_there_after_the_nodes_were_killed() {
 
 /// With `NEW_SAMPLE` this keeps the data as a sample.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn new_data_have_the_content_of_stored_data() {
     let directory = TempDir::new().expect("a temporary directory");
     let data = directory.path().join(FOLDER);

@@ -269,6 +269,7 @@ impl Target for CutOffAfterDecision<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn stored_standbys_and_their_sources_keep_their_roles_and_data() {
     for format in stored_formats().into_iter().filter(|format| *format >= FIRST_FORMAT) {
         let archive = stored_data().join(format!("format-{format}-standby.tar.zst"));
@@ -280,6 +281,7 @@ async fn stored_standbys_and_their_sources_keep_their_roles_and_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn new_standby_has_the_content_of_stored_ones() {
     let directory = TempDir::new().expect("a temporary directory");
     write(directory.path(), timers::SHORT_DELAY_MS).await;

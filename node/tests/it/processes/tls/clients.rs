@@ -76,6 +76,7 @@ async fn clients_with_tls_are_served_beside_unfinished_handshakes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn pipeline_larger_than_the_buffers_of_sockets_is_answered_to_its_last_byte() {
     let (cluster, _) = closed_node().await;
     let reply = format!("$100000\r\n{}\r\n", "x".repeat(100_000));
@@ -92,6 +93,7 @@ async fn pipeline_larger_than_the_buffers_of_sockets_is_answered_to_its_last_byt
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn plain_clients_are_told_to_use_tls_except_for_health_checks() {
     let (cluster, _) = closed_node().await;
     let ([resp, grpc, _, peer, cluster_resp], plain) = (cluster.addresses(0), Connector::plain());
@@ -111,6 +113,7 @@ async fn plain_clients_are_told_to_use_tls_except_for_health_checks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn wrong_certificates_are_refused_with_the_reason() {
     let (cluster, pem) = closed_node().await;
     let ([resp, _, _, peer, _], tls) = (cluster.addresses(0), cluster.connector());
@@ -137,6 +140,7 @@ async fn wrong_certificates_are_refused_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn client_learns_that_tls_is_off_or_that_the_certificate_has_expired() {
     let cluster = start(1).await;
     let (resp, tls, plain) = (cluster.resp_address(0), cluster.connector(), Connector::plain());

@@ -35,6 +35,7 @@ async fn under_load(cluster: &Cluster, connector: Connector, change: impl Future
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn plain_cluster_is_closed_and_gets_a_new_ca_without_an_error() {
     let mut cluster = start(3).await;
     let (old, new) = (certificate(), certificate());
@@ -71,6 +72,7 @@ async fn plain_cluster_is_closed_and_gets_a_new_ca_without_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn node_that_restarts_with_a_new_peer_secret_stays_with_the_others() {
     let mut cluster = start(3).await;
     cluster.terminate(2).await;
@@ -87,6 +89,7 @@ async fn node_that_restarts_with_a_new_peer_secret_stays_with_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn old_password_is_valid_beside_the_new_one_until_its_grace_time_ends() {
     let mut cluster = start(1).await;
     let address = cluster.resp_address(0);

@@ -167,6 +167,7 @@ fn every_command_has_a_sample() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn no_command_shows_or_changes_what_its_user_has_no_right_to() {
     let cluster = Cluster::start(1, 1, &[("slowlog-threshold-ms", "0")]).await;
     let mut admin = connect(&cluster, 0).await;

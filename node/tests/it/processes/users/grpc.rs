@@ -58,6 +58,7 @@ async fn allowed_methods(channel: &Channel) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn every_method_checks_its_caller() {
     let (cluster, mut admin, _) = with_user("role:write ~a").await;
     let channel = cluster.channel(0);
@@ -76,6 +77,7 @@ async fn every_method_checks_its_caller() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn calls_on_several_keys_touch_only_those_of_their_user() {
     let (cluster, mut admin, _) = with_user("role:write ~a").await;
     expect(&mut admin, "MSET a 1 b 2 => OK").await;
@@ -99,6 +101,7 @@ async fn calls_on_several_keys_touch_only_those_of_their_user() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn taking_messages_for_good_needs_the_right_to_pop() {
     let (cluster, mut admin, _) = with_user("~jobs").await;
     let mut queues = QueuesClient::new(cluster.channel(0));
@@ -113,6 +116,7 @@ async fn taking_messages_for_good_needs_the_right_to_pop() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn revocation_ends_waiting_calls_and_streams() {
     let (cluster, mut admin, _) = with_user("role:admin ~*").await;
     let mut queues = QueuesClient::new(cluster.channel(0));
@@ -134,6 +138,7 @@ async fn revocation_ends_waiting_calls_and_streams() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn managed_user_is_changed_only_by_its_manager() {
     let (cluster, mut admin, mut ada) = with_user("role:admin ~*").await;
     let mut users = UsersClient::new(cluster.channel(0));

@@ -33,6 +33,7 @@ async fn next(wire: &mut Wire) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn listings_find_the_few_keys_of_a_user() {
     let (_cluster, mut admin, mut ada) = with_user("role:read ~z*").await;
     fill(&mut admin).await;
@@ -45,6 +46,7 @@ async fn listings_find_the_few_keys_of_a_user() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn ordered_walks_are_complete_and_their_cursors_name_no_forbidden_key() {
     let (cluster, mut admin, _) = with_user("role:read").await;
     fill(&mut admin).await;
@@ -73,6 +75,7 @@ async fn ordered_walks_are_complete_and_their_cursors_name_no_forbidden_key() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn page_is_the_same_whether_its_range_ends_before_or_after_forbidden_keys() {
     let (cluster, mut admin, _) = with_user("role:read ~[^s]*").await;
     fill(&mut admin).await;
@@ -88,6 +91,7 @@ async fn page_is_the_same_whether_its_range_ends_before_or_after_forbidden_keys(
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn console_shows_slow_requests_and_refusals_without_forbidden_keys() {
     let cluster = Cluster::start(1, 1, &[("slowlog-threshold-ms", "0")]).await;
     let mut admin = connect(&cluster, 0).await;
@@ -101,6 +105,7 @@ async fn console_shows_slow_requests_and_refusals_without_forbidden_keys() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn monitor_without_all_channels_sees_no_messages() {
     let (_cluster, mut admin, mut ada) = with_user("+get +monitor %R~* &a").await;
     expect(&mut ada, "MONITOR => OK").await;
@@ -117,6 +122,7 @@ async fn monitor_without_all_channels_sees_no_messages() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn notifications_follow_the_rights_and_the_login_of_their_connection() {
     let (_cluster, mut admin, mut ada) = with_user("role:read ~a ~b &*").await;
     wait_for_reply(&mut admin, "CONFIG SET notify-keyspace-events E$", "OK").await;
@@ -143,6 +149,7 @@ async fn notifications_follow_the_rights_and_the_login_of_their_connection() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn running_function_of_another_user_is_shown_without_its_arguments() {
     let (_cluster, mut admin, mut ada) = with_user("+@all ~a").await;
     let library =

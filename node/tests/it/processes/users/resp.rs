@@ -6,6 +6,7 @@ use super::{PASSWORD, expect, log_in, set_user, wait_for_reply, with_user};
 use crate::resp::wire::shown;
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn rights_hold_in_transactions_scripts_and_pipelines() {
     let (_cluster, mut admin, mut ada) = with_user("role:write ~a* &a").await;
     let script = r#"ACL WHOAMI => "ada"
@@ -33,6 +34,7 @@ async fn rights_hold_in_transactions_scripts_and_pipelines() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn waiting_clients_get_nothing_after_they_lose_the_right() {
     let (_cluster, mut admin, mut ada) = with_user("role:write &a &b").await;
     for request in ["BLPOP a 0", "Q.TAKE a WAIT 50000", "XREAD BLOCK 0 STREAMS a $"] {
@@ -50,6 +52,7 @@ async fn waiting_clients_get_nothing_after_they_lose_the_right() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn monitor_needs_its_right_and_is_disconnected_without_it() {
     let (_cluster, mut admin, mut ada) = with_user("role:write ~a*").await;
     expect(&mut ada, "MONITOR => -NOPERM User ada has no permissions to run").await;
@@ -63,6 +66,7 @@ async fn monitor_needs_its_right_and_is_disconnected_without_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn export_needs_the_right_to_read_all_keys() {
     let (_cluster, mut admin, mut ada) = with_user("role:read ~a*").await;
     expect(&mut ada, "EXPORT 0 => -NOPERM EXPORT needs the right to read all keys").await;
@@ -72,6 +76,7 @@ async fn export_needs_the_right_to_read_all_keys() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn users_are_described_and_bad_changes_refused() {
     let (_cluster, mut admin, _) = with_user("role:read").await;
     let script = r#"ACL SETUSER bob nopass %R~a &b +get (+set ~c) => OK
@@ -97,6 +102,7 @@ async fn users_are_described_and_bad_changes_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs running nodes"]
 async fn refusals_are_logged_and_counted_without_secrets() {
     let (cluster, mut admin, _) = with_user("role:read ~a").await;
     let mut ada = log_in(&cluster, 0, "ada", PASSWORD).await;
