@@ -3,6 +3,9 @@
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 name: flin
+featureGates:
+  # Copies the zone of a machine to its pods. Kubernetes 1.35 and later do this by default.
+  PodTopologyLabelsAdmission: true
 networking:
   apiServerAddress: 127.0.0.1
 nodes:
