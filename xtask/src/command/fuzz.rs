@@ -109,6 +109,7 @@ pub(crate) fn stage(
 pub(crate) fn lint(workspace: &Workspace, step: &Step) -> Result<()> {
     cargo(workspace)
         .args(["clippy", "--locked", "--all-features", "--", "-D", "warnings"])
+        .when_idle()
         .logged(step.log())
 }
 

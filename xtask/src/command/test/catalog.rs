@@ -124,8 +124,9 @@ pub(super) const STAGES: &[Stage] = {
             sim::stage(workspace, step, scope.tier.seeds(), scope.units)
         })
         .growing(),
+        // It has its own target directory, so no other stage waits for cargo's lock.
+        check("fuzz-sources", Default, Background, fuzz::lint),
         check("clippy", Default, Build, lint::clippy),
-        check("fuzz-sources", Default, Build, fuzz::lint),
         tests("dependencies", Default, Build, |workspace, step, _| {
             lint::dependencies(workspace, step)
         }),
