@@ -9,7 +9,7 @@ use crate::images::{NODE, OPERATOR};
 use crate::progress::Step;
 use crate::rocksdb::Library;
 use crate::shell::{Run, run};
-use crate::workspace::Workspace;
+use crate::workspace::{BuildMode, Workspace};
 
 /// Variables that cargo sets for a program that it runs, such as this one.
 ///
@@ -38,6 +38,11 @@ pub(crate) fn cargo(workspace: &Workspace, command: &str) -> Result<Run> {
         .args([command, "--profile", profile])
         // After a change in one crate, the crates above it keep most of their optimized code.
         .env(&format!("CARGO_PROFILE_{}_INCREMENTAL", profile.to_uppercase()), "true");
+
+    if workspace.mode == BuildMode::Unchecked {
+        let cargo = cargo.env("CARGO_PROFILE_LOCAL_DEBUG_ASSERTIONS", "false");
+        return Ok(cargo.env("CARGO_PROFILE_LOCAL_OVERFLOW_CHECKS", "false"));
+    }
     Ok(cargo)
 }
 

@@ -48,7 +48,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-use crate::workspace::Workspace;
+use crate::workspace::{BuildMode, Workspace};
 
 /// Build Flin, run it, test it.
 #[derive(Debug, Parser)]
@@ -112,7 +112,10 @@ fn main() -> ExitCode {
 fn act(command: Command) -> Result<ExitCode> {
     let workspace = Workspace::open()?;
     match command {
-        Command::Dev(options) => command::dev::dev(&workspace, options).map(|()| ExitCode::SUCCESS),
+        Command::Dev(options) => {
+            command::dev::dev(&workspace.in_mode(BuildMode::Unchecked), options)
+                .map(|()| ExitCode::SUCCESS)
+        }
         Command::Tidy(options) => command::tidy::tidy(&workspace, &options),
         Command::WithServer(options) => {
             command::with_server::with_server(&workspace, &options).map(|()| ExitCode::SUCCESS)
@@ -121,14 +124,17 @@ fn act(command: Command) -> Result<ExitCode> {
             let _lock = workspace.lock()?;
             match command {
                 Command::Up(options) => {
-                    command::up::up(&workspace, options).map(|()| ExitCode::SUCCESS)
+                    command::up::up(&workspace.in_mode(BuildMode::Unchecked), options)
+                        .map(|()| ExitCode::SUCCESS)
                 }
                 Command::Down(options) => {
                     command::down::down(&workspace, options).map(|()| ExitCode::SUCCESS)
                 }
                 Command::Test(options) => command::test::test(&workspace, options),
-                Command::Bench(options) => command::bench::bench(&workspace.for_release(), options)
-                    .map(|()| ExitCode::SUCCESS),
+                Command::Bench(options) => {
+                    command::bench::bench(&workspace.in_mode(BuildMode::Release), options)
+                        .map(|()| ExitCode::SUCCESS)
+                }
                 Command::Clients(options) => command::clients::clients(&workspace, options),
                 Command::Frameworks(options) => {
                     command::frameworks::frameworks(&workspace, &options)
@@ -150,9 +156,8 @@ fn act(command: Command) -> Result<ExitCode> {
                 Command::Monitoring(options) => progress::Progress::start(&workspace)
                     .step("monitoring", |step| monitoring::check(&workspace, step, &options))
                     .map(|()| ExitCode::SUCCESS),
-                Command::Images => {
-                    command::images::images(&workspace.for_release()).map(|()| ExitCode::SUCCESS)
-                }
+                Command::Images => command::images::images(&workspace.in_mode(BuildMode::Release))
+                    .map(|()| ExitCode::SUCCESS),
                 Command::Dev(_) | Command::Tidy(_) | Command::WithServer(_) => {
                     Ok(ExitCode::SUCCESS)
                 }

@@ -274,6 +274,7 @@ mod tests {
     use anyhow::anyhow;
 
     use super::*;
+    use crate::workspace::BuildMode;
 
     /// A repository with one commit, and a cache.
     struct Checkout(Workspace);
@@ -483,6 +484,6 @@ mod tests {
     fn local_build_does_not_count_for_a_release() {
         let checkout = Checkout::new("release");
         assert!(runs(&checkout.resume(), "1"));
-        assert!(runs(&Record::resume(&checkout.0.for_release(), None), "1"));
+        assert!(runs(&Record::resume(&checkout.0.in_mode(BuildMode::Release), None), "1"));
     }
 }

@@ -25,9 +25,11 @@ pub(crate) struct Workspace {
 /// How tests and tools are built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BuildMode {
-    /// As quickly as possible: with the profile `local`, and with RocksDB and Kubernetes from
-    /// conda-forge if they are available.
+    /// With the profile `local`, and with RocksDB and Kubernetes from conda-forge if they are
+    /// available.
     Local,
+    /// The same without debug assertions and overflow checks, for nodes that people may benchmark.
+    Unchecked,
     /// With the profile `release`, and with RocksDB and Kubernetes compiled from source.
     Release,
 }
@@ -36,7 +38,7 @@ impl BuildMode {
     /// The name of cargo's profile, and of its directory.
     pub(crate) fn profile(self) -> &'static str {
         match self {
-            Self::Local => "local",
+            Self::Local | Self::Unchecked => "local",
             Self::Release => "release",
         }
     }
@@ -64,9 +66,9 @@ impl Workspace {
         Ok(Self { root, cache, version, mode: BuildMode::Local })
     }
 
-    /// The same checkout and cache in [`BuildMode::Release`].
-    pub(crate) fn for_release(&self) -> Self {
-        Self { mode: BuildMode::Release, ..self.clone() }
+    /// The same checkout and cache with another build mode.
+    pub(crate) fn in_mode(&self, mode: BuildMode) -> Self {
+        Self { mode, ..self.clone() }
     }
 
     /// The one `CARGO_TARGET_DIR` of all builds except that of `xtask` itself.

@@ -36,7 +36,7 @@ impl Library {
     /// The library that tests and tools link once [`ensure`] has run.
     pub(crate) fn chosen(workspace: &Workspace) -> Result<Self> {
         match prebuilt::installed(workspace)? {
-            Some(folder) if workspace.mode == BuildMode::Local => Ok(Self::Shared(folder)),
+            Some(folder) if workspace.mode != BuildMode::Release => Ok(Self::Shared(folder)),
             _ => Self::for_release(workspace, Architecture::HOST),
         }
     }

@@ -20,7 +20,7 @@ use crate::packages::{self, Purpose};
 use crate::progress::Progress;
 use crate::record::{Record, Units, stage_of};
 use crate::stages::Stages;
-use crate::workspace::Workspace;
+use crate::workspace::{BuildMode, Workspace};
 use crate::{cargo, cluster, conda, gotools, released, rocksdb};
 
 /// The options that choose a run which skips nothing.
@@ -68,7 +68,8 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn test(workspace: &Workspace, options: Options) -> Result<ExitCode> {
-    let workspace = &if options.release { workspace.for_release() } else { workspace.clone() };
+    let mode = if options.release { BuildMode::Release } else { BuildMode::Local };
+    let workspace = &workspace.in_mode(mode);
     let progress = Progress::start(workspace);
     if let Some(package) = &options.package {
         return test_package(workspace, &progress, package, &options.arguments);
