@@ -31,6 +31,13 @@ pub(crate) const EXAMPLE: [&str; 2] = ["--example", "commands"];
 /// The arguments that select every program: the product, its end-to-end tests, and the examples.
 pub(crate) const ALL_PROGRAMS: [&str; 2] = ["--bins", "--examples"];
 
+/// What [`BuildMode::FullSpeed`] changes in the profile `local`.
+const FULL_SPEED: [&str; 3] = [
+    "profile.local.debug-assertions=false",
+    "profile.local.overflow-checks=false",
+    "profile.local.package.flin-node.opt-level=3",
+];
+
 /// A command of cargo, such as `build`, with the profile and the environment of tests and tools.
 pub(crate) fn cargo(workspace: &Workspace, command: &str) -> Result<Run> {
     let profile = workspace.mode.profile();
@@ -39,9 +46,8 @@ pub(crate) fn cargo(workspace: &Workspace, command: &str) -> Result<Run> {
         // After a change in one crate, the crates above it keep most of their optimized code.
         .env(&format!("CARGO_PROFILE_{}_INCREMENTAL", profile.to_uppercase()), "true");
 
-    if workspace.mode == BuildMode::Unchecked {
-        let cargo = cargo.env("CARGO_PROFILE_LOCAL_DEBUG_ASSERTIONS", "false");
-        return Ok(cargo.env("CARGO_PROFILE_LOCAL_OVERFLOW_CHECKS", "false"));
+    if workspace.mode == BuildMode::FullSpeed {
+        return Ok(cargo.args(FULL_SPEED.iter().flat_map(|setting| ["--config", setting])));
     }
     Ok(cargo)
 }

@@ -113,7 +113,7 @@ fn act(command: Command) -> Result<ExitCode> {
     let workspace = Workspace::open()?;
     match command {
         Command::Dev(options) => {
-            command::dev::dev(&workspace.in_mode(BuildMode::Unchecked), options)
+            command::dev::dev(&workspace.in_mode(BuildMode::FullSpeed), options)
                 .map(|()| ExitCode::SUCCESS)
         }
         Command::Tidy(options) => command::tidy::tidy(&workspace, &options),
@@ -124,7 +124,7 @@ fn act(command: Command) -> Result<ExitCode> {
             let _lock = workspace.lock()?;
             match command {
                 Command::Up(options) => {
-                    command::up::up(&workspace.in_mode(BuildMode::Unchecked), options)
+                    command::up::up(&workspace.in_mode(BuildMode::FullSpeed), options)
                         .map(|()| ExitCode::SUCCESS)
                 }
                 Command::Down(options) => {

@@ -28,8 +28,9 @@ pub(crate) enum BuildMode {
     /// With the profile `local`, and with RocksDB and Kubernetes from conda-forge if they are
     /// available.
     Local,
-    /// The same without debug assertions and overflow checks, for nodes that people may benchmark.
-    Unchecked,
+    /// The same for nodes that people may benchmark: fully optimized, without debug assertions and
+    /// overflow checks.
+    FullSpeed,
     /// With the profile `release`, and with RocksDB and Kubernetes compiled from source.
     Release,
 }
@@ -38,7 +39,7 @@ impl BuildMode {
     /// The name of cargo's profile, and of its directory.
     pub(crate) fn profile(self) -> &'static str {
         match self {
-            Self::Local | Self::Unchecked => "local",
+            Self::Local | Self::FullSpeed => "local",
             Self::Release => "release",
         }
     }
