@@ -25,7 +25,7 @@ pub(crate) fn compare(workspace: &Workspace, step: &Step) -> Result<Tests> {
         .arg(".")
         .logged(step.log())?;
     let seed = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |since| since.as_secs());
-    let histories = workspace.target().join("release/examples/histories");
+    let histories = workspace.binary("examples/histories");
     let (histories, judge) = (histories.display(), judge.display());
     let both = format!("'{histories}' --seed {seed} --count {HISTORIES} | '{judge}'");
     run("sh").args(["-c", &both]).logged(step.log())?;
