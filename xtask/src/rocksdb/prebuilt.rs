@@ -4,6 +4,7 @@
 //! would need compiler flags, which a user's `RUSTFLAGS` replace. So the library gets its own
 //! absolute path as its soname, and the linker copies that path into every program.
 
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -15,8 +16,8 @@ use crate::progress::Step;
 use crate::shell::run;
 use crate::workspace::{Workspace, is_filled};
 
-/// The directory for the linker, inside the environment. It contains nothing but RocksDB, so that
-/// the linker takes no other library from conda-forge.
+/// The directory for the linker, inside the environment. It contains only RocksDB and its C++
+/// runtime, so that the linker takes no other library from conda-forge.
 const LINK_FOLDER: &str = "link";
 
 /// The library, as the linker looks for it.
@@ -26,10 +27,15 @@ const LIBRARY: &str = "librocksdb.so";
 /// in its own directory.
 const PATCHED_LIBRARY: &str = "lib/librocksdb-flin.so";
 
+/// A program that only starts if the library can be linked and loaded.
+const PROBE: &str = "void *rocksdb_options_create(void);
+int main(void) { return !rocksdb_options_create(); }
+";
+
 /// Where an image keeps the library and its dependencies.
 const IMAGE_FOLDER: &str = "/usr/local/lib/rocksdb";
 
-/// The headers that must equal those of the crate: the C API, and the version.
+/// The headers that must be identical to the crate's: the C API, and the version.
 const HEADERS: [&str; 2] = ["include/rocksdb/c.h", "include/rocksdb/version.h"];
 
 /// The directory for the linker, if the library is installed.
@@ -40,12 +46,12 @@ pub(super) fn installed(workspace: &Workspace) -> Result<Option<PathBuf>> {
 
 /// Whether the library is complete and still at the path in its soname. The cache may have moved.
 fn is_intact(prefix: &Path) -> bool {
-    let library = prefix.join(PATCHED_LIBRARY);
-    let target = std::fs::read_link(prefix.join(LINK_FOLDER).join(LIBRARY));
-    let is_in_place = target.is_ok_and(|target| {
-        target.canonicalize().is_ok_and(|file| library.canonicalize().ok() == Some(file))
-    });
-    is_filled(prefix) && is_in_place
+    let Ok(library) = prefix.join(PATCHED_LIBRARY).canonicalize() else { return false };
+
+    let script = std::fs::read_to_string(prefix.join(LINK_FOLDER).join(LIBRARY));
+    let input =
+        script.ok().and_then(|script| Path::new(script.split('"').nth(1)?).canonicalize().ok());
+    is_filled(prefix) && input == Some(library)
 }
 
 /// Installs the library unless it is there. Returns false if conda-forge has no suitable one.
@@ -55,13 +61,15 @@ pub(super) fn try_install(workspace: &Workspace, step: &Step) -> Result<bool> {
         std::fs::remove_dir_all(&prefix).ok();
     }
 
-    // The other variant of the package links its own jemalloc, next to that of the node.
+    // The other variant of the package links its own jemalloc, in addition to the node's.
     let rocksdb = format!("rocksdb={}=*_default", library_version(workspace)?);
 
     Ok(conda::try_prebuilt("RocksDB", &prefix, step, || {
         conda::install(&prefix, &[&rocksdb, "patchelf"], step)?;
         compare_headers(&prefix, &package_folder(workspace)?.join("rocksdb"))?;
-        prepare_for_linker(&prefix, step)
+        set_soname(&prefix, step)?;
+        fill_link_folder(&prefix)?;
+        probe(&prefix, step)
     }))
 }
 
@@ -82,7 +90,7 @@ fn compare_headers(prefix: &Path, sources: &Path) -> Result<()> {
     Ok(())
 }
 
-fn prepare_for_linker(prefix: &Path, step: &Step) -> Result<()> {
+fn set_soname(prefix: &Path, step: &Step) -> Result<()> {
     // The installed file is a hard link into the package cache, so patch a copy.
     let library = prefix.join(PATCHED_LIBRARY);
     std::fs::copy(prefix.join("lib").join(LIBRARY), &library)
@@ -90,11 +98,35 @@ fn prepare_for_linker(prefix: &Path, step: &Step) -> Result<()> {
     run(prefix.join("bin/patchelf"))
         .arg("--set-soname")
         .args([&library, &library])
-        .logged(step.log())?;
+        .logged(step.log())
+}
 
+/// Creates the [`LINK_FOLDER`].
+///
+/// Unlike lld, GNU ld also checks the dependencies of the library. It would look for them next to
+/// a symbolic link, so a linker script names the library instead. The C++ runtime of the system may
+/// be too old for that check.
+fn fill_link_folder(prefix: &Path) -> Result<()> {
     let folder = prefix.join(LINK_FOLDER);
     std::fs::create_dir(&folder)?;
-    Ok(std::os::unix::fs::symlink(&library, folder.join(LIBRARY))?)
+
+    let script = format!("INPUT(\"{}\")\n", prefix.join(PATCHED_LIBRARY).display());
+    std::fs::write(folder.join(LIBRARY), script)?;
+    Ok(symlink(prefix.join("lib/libstdc++.so.6"), folder.join("libstdc++.so"))?)
+}
+
+/// Fails unless this machine can link and load the library.
+fn probe(prefix: &Path, step: &Step) -> Result<()> {
+    let source = prefix.join("probe.c");
+    let program = prefix.join("probe");
+    std::fs::write(&source, PROBE)?;
+
+    let compile = run("cc").arg(&source).arg("-o").arg(&program);
+    let compile = compile.arg("-L").arg(prefix.join(LINK_FOLDER)).args(["-lrocksdb", "-lstdc++"]);
+    compile
+        .logged(step.log())
+        .and_then(|()| run(&program).logged(step.log()))
+        .context("the library of conda-forge does not work on this machine")
 }
 
 /// The path of the shared RocksDB library that `program` needs, if it needs one.
@@ -133,9 +165,8 @@ mod tests {
         let library = prefix.join(PATCHED_LIBRARY);
         let install = || {
             std::fs::create_dir(prefix.join("lib"))?;
-            std::fs::create_dir(prefix.join(LINK_FOLDER))?;
             std::fs::write(&library, "")?;
-            Ok(std::os::unix::fs::symlink(&library, prefix.join(LINK_FOLDER).join(LIBRARY))?)
+            fill_link_folder(&prefix)
         };
         crate::workspace::fill_once(&prefix, install).unwrap();
         assert!(is_intact(&prefix));
