@@ -7,6 +7,18 @@ pub(crate) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
+/// Runs two functions concurrently, and returns both results.
+pub(crate) fn join<A: Send, B>(
+    one: impl FnOnce() -> A + Send,
+    other: impl FnOnce() -> B,
+) -> (A, B) {
+    std::thread::scope(|scope| {
+        let one = scope.spawn(one);
+        let other = other();
+        (one.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), other)
+    })
+}
+
 /// Calls `act` for all jobs in their order, as many at a time as there are processors. Returns each job with its result, in that order.
 pub(crate) fn on_each_core<J: Sync, T: Send>(
     jobs: &[J],

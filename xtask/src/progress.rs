@@ -54,6 +54,13 @@ impl Step {
         &self.log
     }
 
+    /// A concurrent branch of this step, whose log has the suffix `name`.
+    pub(crate) fn branch(&self, name: &str) -> Self {
+        let log = self.log.with_extension(format!("{name}.log"));
+        std::fs::remove_file(&log).ok();
+        Self { log, note: Mutex::default() }
+    }
+
     /// The length of the log, in bytes.
     pub(crate) fn log_len(&self) -> usize {
         self.log.metadata().map_or(0, |log| log.len() as usize)

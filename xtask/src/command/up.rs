@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::cargo::{self, Profile};
@@ -16,6 +16,7 @@ use crate::images::{self, E2E, NODE, OPERATOR, Program};
 use crate::ip_family::IpFamily;
 use crate::loaded_images;
 use crate::packages::{self, Purpose};
+use crate::parallel;
 use crate::progress::{Progress, Step, format_duration};
 use crate::rocksdb;
 use crate::shell::{find, run};
@@ -78,12 +79,7 @@ pub(super) fn both<A: Send, B>(
     if available_memory_bytes()? < PARALLEL_MEMORY_BYTES {
         return Ok((one(), other()));
     }
-    std::thread::scope(|scope| {
-        let one = scope.spawn(one);
-        let other = other();
-        let one = one.join().map_err(|_| anyhow!("a thread panicked; its message is above"))?;
-        Ok((one, other))
-    })
+    Ok(parallel::join(one, other))
 }
 
 /// As [`bring_up`], with what end-to-end tests and benchmarks run inside the cluster.

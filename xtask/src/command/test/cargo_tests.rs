@@ -23,18 +23,39 @@ const PROCESSES: &str = "processes::";
 /// How many of those tests run at a time on each core. They mostly wait for elections and timeouts.
 const PROCESS_TESTS_PER_CORE: usize = 2;
 
+/// The modules whose nodes run from stored data. The data fixes their ports, so these tests run
+/// one at a time.
+const FIXED_PORTS: [&str; 2] = ["processes::stored_data::", "processes::upgrade::old_data::"];
+
 /// The tests that start no server, and the examples in comments.
 pub(super) fn unit(workspace: &Workspace, step: &Step) -> Result<Tests> {
     libtest::run(of_workspace(workspace)?, &["--skip", PROCESSES], step)
 }
 
 /// The tests that [`unit`] leaves out, except the long ones.
+///
+/// The tests with [`FIXED_PORTS`] run in a second process. In the first one they would occupy all
+/// threads while they wait for each other.
 pub(super) fn processes(workspace: &Workspace, step: &Step) -> Result<Tests> {
-    let threads = format!("--test-threads={}", parallel::cores() * PROCESS_TESTS_PER_CORE);
-    let mut harness = vec![PROCESSES, &threads];
-    harness.extend(all_but_long_tests());
+    let tests = of_workspace(workspace)?.arg("--tests");
+    let run = |filters: &[&str], threads: usize, step: &Step| {
+        let threads = format!("--test-threads={threads}");
+        let mut harness = [filters, &[threads.as_str()]].concat();
+        harness.extend(all_but_long_tests());
+        libtest::run(tests.clone(), &harness, step)
+    };
 
-    libtest::run(of_workspace(workspace)?.arg("--tests"), &harness, step)
+    let mut others = vec![PROCESSES];
+    others.extend(FIXED_PORTS.into_iter().flat_map(|module| ["--skip", module]));
+
+    let (fixed_ports, others) = parallel::join(
+        || run(&FIXED_PORTS, 1, &step.branch("fixed-ports")),
+        || run(&others, parallel::cores() * PROCESS_TESTS_PER_CORE, step),
+    );
+
+    let mut all = others?;
+    all += &fixed_ports?;
+    Ok(all)
 }
 
 /// The tests with `#[ignore = "long: ..."]`, each as a unit. Their output goes to the log

@@ -21,7 +21,7 @@ use crate::progress::Progress;
 use crate::record::{Record, Units, stage_of};
 use crate::stages::Stages;
 use crate::workspace::{BuildMode, Workspace};
-use crate::{cargo, cluster, conda, gotools, released, rocksdb};
+use crate::{cargo, cluster, conda, gotools, parallel, released, rocksdb};
 
 /// The options that choose a run which skips nothing.
 const NOT_RESUMED: [&str; 3] = ["fast", "scenario", "package"];
@@ -36,7 +36,7 @@ pub(crate) struct Options {
     /// Every stage, with more seeds and all scenarios. Skips what has passed on this commit
     #[arg(long)]
     long: bool,
-    /// Only these parts of the long tier, separated by commas; docs/internals/development.md lists them
+    /// Only these parts of the long tier, separated by commas (see docs/internals/development.md)
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     #[arg(conflicts_with_all = ["only", "scenario", "package"])]
     part: Vec<String>,
@@ -46,7 +46,7 @@ pub(crate) struct Options {
     /// With --long or --part: begin nothing after this time, and fail if something is left
     #[arg(long, value_name = "MINUTES", requires = "long_tier", conflicts_with_all = NOT_RESUMED)]
     stop_after: Option<u32>,
-    /// Test as for a release: optimize everything, and compile RocksDB and Kubernetes from source
+    /// Test as for a release: fully optimized, without conda-forge's RocksDB and Kubernetes
     #[arg(long, conflicts_with = "package")]
     release: bool,
     /// Only these stages, separated by commas; docs/internals/development.md lists them
@@ -171,10 +171,7 @@ impl TestRun<'_> {
             return self.results.not_run("everything else", "there is no build to test");
         }
 
-        std::thread::scope(|scope| {
-            scope.spawn(|| self.run_phase(Phase::Background));
-            self.run_phase(Phase::Build);
-        });
+        parallel::join(|| self.run_phase(Phase::Background), || self.run_phase(Phase::Build));
 
         // The cluster comes last. It takes processor time even while it is idle, and the priority of the background stages does not
         // count against containers.
@@ -189,9 +186,9 @@ impl TestRun<'_> {
         self.chosen.iter().any(|stage| stage.phase >= phase) && !self.record.is_time_up()
     }
 
-    /// Whether all stages are of the fast tier, which runs no program but the simulation.
-    fn is_fast(&self) -> bool {
-        self.chosen.iter().all(|stage| stage.tier == Tier::Fast)
+    /// Whether the chosen stages need no servers, and no program but the simulation.
+    fn needs_only_a_compiler(&self) -> bool {
+        self.chosen.iter().all(|stage| stage.needs_only_a_compiler())
     }
 
     fn run_phase(&self, phase: Phase) {
@@ -238,7 +235,7 @@ impl TestRun<'_> {
 
     /// Installs what the stages need. Returns whether that worked.
     fn install(&self) -> bool {
-        if self.chosen.iter().all(|stage| stage.needs_only_a_compiler()) {
+        if self.needs_only_a_compiler() {
             return self.results.check("packages", |step| packages::ensure(step, Purpose::Build));
         }
         let purpose = if self.scenarios.is_empty() { Purpose::Test } else { Purpose::Cluster };
@@ -250,7 +247,12 @@ impl TestRun<'_> {
 
     /// Compiles Flin and its tests, and at the same time Kubernetes if it is needed. Returns whether tests can run.
     fn compile(&self) -> bool {
-        let (workspace, progress) = (self.workspace, self.progress);
+        // The fuzz targets have their own build.
+        if self.chosen.iter().all(|stage| stage.name == "fuzz") {
+            return true;
+        }
+
+        let Self { workspace, progress, .. } = *self;
         let kubernetes = || {
             up::prepare(workspace, progress)?;
             cluster::prepare(workspace, progress)?;
@@ -260,8 +262,11 @@ impl TestRun<'_> {
             progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
 
             // One build of programs and tests keeps all cores busy until its end.
-            let mut targets =
-                if self.is_fast() { vec!["--bin", "flin-sim"] } else { ALL_PROGRAMS.into() };
+            let mut targets = if self.needs_only_a_compiler() {
+                vec!["--bin", "flin-sim"]
+            } else {
+                ALL_PROGRAMS.into()
+            };
             if self.chosen.iter().any(|stage| stage.phase == Phase::Build) {
                 targets.push("--tests");
             }
