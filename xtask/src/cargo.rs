@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::architecture::Architecture;
 use crate::images::{NODE, OPERATOR};
@@ -13,7 +13,7 @@ use crate::workspace::{BuildMode, Workspace};
 
 /// Variables that cargo sets for a program that it runs, such as this one.
 ///
-/// Build scripts (that of `ring`, for one) watch some of these and would run again each time that
+/// Build scripts (in `ring`, for example) watch some of these and would run again each time that
 /// cargo is called from here after it was called by hand, or the other way round. The variables for
 /// RocksDB come from the configuration that an earlier run has written, and may be outdated.
 const INHERITED: [&str; 5] =
@@ -72,15 +72,6 @@ pub(crate) fn cargo_without_rocksdb(workspace: &Workspace) -> Run {
         }
     }
     cargo
-}
-
-/// The definition of the profile `local` in `Cargo.toml`.
-pub(crate) fn local_profile(workspace: &Workspace) -> Result<toml::Table> {
-    let manifest = std::fs::read_to_string(workspace.root.join("Cargo.toml"))?;
-    let manifest: toml::Table = toml::from_str(&manifest).context("read Cargo.toml")?;
-
-    let profile = manifest.get("profile").and_then(|profiles| profiles.get("local")?.as_table());
-    profile.cloned().context("Cargo.toml has no profile `local`")
 }
 
 /// Builds these programs of the workspace, and nothing that they do not need.

@@ -24,8 +24,7 @@ pub(crate) const REMEDY: &str = "install micromamba, with which `cargo xtask` fe
 const TEST_TOOLS: [&str; 4] =
     ["redis-server=8.8", "rclone>=1.65", "cargo-deny=0.19", "actionlint=1.7"];
 
-/// Valkey has its own environment inside that of the other tools, because it also installs a
-/// `redis-server`.
+/// Valkey has its own environment in a subdirectory, because it also installs a `redis-server`.
 const VALKEY: [&str; 1] = ["valkey-server=9.1"];
 
 /// An installation that takes longer than this has probably lost its connection.

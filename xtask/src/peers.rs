@@ -42,7 +42,7 @@ pub(crate) fn postgres_cache(workspace: &Workspace) -> PathBuf {
     workspace.cache.clone()
 }
 
-/// Installs a package unless it is there, and returns the folder of its programs.
+/// Installs a package unless it is there, and returns the directory of its programs.
 /// These packages are large and no test needs them, so each has an environment of its own.
 fn ensure_conda(cache: &Path, step: &Step, package: &str, version: &str) -> Result<PathBuf> {
     let prefix = cache.join(format!("peers/{package}-{version}"));

@@ -410,7 +410,7 @@ mod tests {
 
         checkout.git(&["reset", "--soft", "HEAD~"]);
         assert!(runs(&record, "3"));
-        assert_eq!(Vec::from_iter(checkout.resume().passed().keys()), ["soak/1"]);
+        assert_eq!(checkout.resume().passed().keys().collect::<Vec<_>>(), ["soak/1"]);
         assert!(record.conclusion(&["soak"]).ends_with("after the working tree changed."));
     }
 
@@ -477,7 +477,7 @@ mod tests {
         checkout.resume().units("soak").finish(pass()).unwrap();
 
         checkout.resume().forget(&["soak/2"]).unwrap();
-        assert_eq!(Vec::from_iter(checkout.resume().passed().keys()), ["soak/1"]);
+        assert_eq!(checkout.resume().passed().keys().collect::<Vec<_>>(), ["soak/1"]);
     }
 
     #[test]

@@ -1,13 +1,12 @@
 //! The released versions and their programs, which tests run beside those of this version. They are built once and kept.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use crate::cargo::{
-    EXAMPLE, OPTIMIZED, PACKAGES, cargo_without_rocksdb, local_profile, optimized_selection,
-};
+use crate::cargo::{EXAMPLE, OPTIMIZED, PACKAGES, cargo_without_rocksdb, optimized_selection};
 use crate::cluster;
 use crate::images::{self, NODE, OPERATOR};
 use crate::progress::Step;
@@ -172,7 +171,7 @@ impl Checkout {
 
         let lock = std::fs::read_to_string(source.join("Cargo.lock")).context("read Cargo.lock")?;
         let profile = work.join("profile.toml");
-        std::fs::write(&profile, profile_for_tests(local_profile(workspace)?, &lock)?)
+        std::fs::write(&profile, profile_for_tests(workspace, &lock)?)
             .with_context(|| format!("write {}", profile.display()))?;
 
         // The build directory is shared, so that the third-party crates are compiled once for both
@@ -231,7 +230,9 @@ impl Checkout {
 /// Third-party crates keep the settings of `local`, so that their builds are reused. The release's
 /// own crates are not optimized, because no test depends on their speed. Like the released
 /// programs, they have no debug assertions and no overflow checks.
-fn profile_for_tests(mut local: toml::Table, lock: &str) -> Result<String> {
+fn profile_for_tests(workspace: &Workspace, lock: &str) -> Result<String> {
+    let mut local: toml::Table = workspace.manifest_value(&["profile", PROFILE])?;
+
     let lock: toml::Table = lock.parse().context("understand Cargo.lock")?;
     let packages = lock.get("package").and_then(toml::Value::as_array).into_iter().flatten();
     let own_packages = packages.filter(|package| package.get("source").is_none());
@@ -247,8 +248,7 @@ fn profile_for_tests(mut local: toml::Table, lock: &str) -> Result<String> {
         overrides.insert(name.to_owned(), settings.into());
     }
 
-    let profiles = toml::Table::from_iter([(PROFILE.into(), local.into())]);
-    Ok(toml::Table::from_iter([("profile".into(), profiles.into())]).to_string())
+    Ok(toml::to_string(&BTreeMap::from([("profile", BTreeMap::from([(PROFILE, local)]))]))?)
 }
 
 /// Git in the repository.
@@ -295,9 +295,10 @@ mod tests {
 
     #[test]
     fn release_shares_optimized_dependencies_but_is_not_optimized_itself() {
-        let local = local_profile(&Workspace::open().unwrap()).unwrap();
+        let workspace = Workspace::open().unwrap();
+        let local: toml::Table = workspace.manifest_value(&["profile", PROFILE]).unwrap();
         let lock = "[[package]]\nname = 'flin-data'\n[[package]]\nname = 'h2'\nsource = 'registry'";
-        let config: toml::Table = profile_for_tests(local.clone(), lock).unwrap().parse().unwrap();
+        let config: toml::Table = profile_for_tests(&workspace, lock).unwrap().parse().unwrap();
 
         let mut profile = config["profile"][PROFILE].as_table().unwrap().clone();
         let own = profile["package"].as_table_mut().unwrap().remove("flin-data").unwrap();

@@ -5,9 +5,10 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
-/// The file that marks a folder in the cache as complete.
+/// The file that marks a directory in the cache as complete.
 const COMPLETE: &str = "complete";
 
 /// The checkout and its cache folder.
@@ -31,7 +32,7 @@ pub(crate) enum BuildMode {
     /// The same for nodes that people may benchmark: fully optimized, without debug assertions and
     /// overflow checks.
     FullSpeed,
-    /// With the profile `release`, and with RocksDB and Kubernetes compiled from source.
+    /// With the profile `release`, and without the RocksDB and Kubernetes of conda-forge.
     Release,
 }
 
@@ -70,6 +71,16 @@ impl Workspace {
     /// The same checkout and cache with another build mode.
     pub(crate) fn in_mode(&self, mode: BuildMode) -> Self {
         Self { mode, ..self.clone() }
+    }
+
+    /// The value at this `path` of keys in the workspace's `Cargo.toml`.
+    pub(crate) fn manifest_value<T: DeserializeOwned>(&self, path: &[&str]) -> Result<T> {
+        let manifest = std::fs::read_to_string(self.root.join("Cargo.toml"))?;
+        let manifest = toml::Value::Table(toml::from_str(&manifest).context("read Cargo.toml")?);
+
+        let value = path.iter().try_fold(&manifest, |value, key| value.get(key));
+        let value = value.with_context(|| format!("Cargo.toml has no {}", path.join(".")))?;
+        Ok(value.clone().try_into()?)
     }
 
     /// The one `CARGO_TARGET_DIR` of all builds except that of `xtask` itself.
@@ -182,7 +193,7 @@ pub(crate) fn fill_once(folder: &Path, fill: impl FnOnce() -> Result<()>) -> Res
     Ok(true)
 }
 
-/// Whether [`fill_once`] has completed a folder.
+/// Whether [`fill_once`] has completed a directory.
 pub(crate) fn is_filled(folder: &Path) -> bool {
     folder.join(COMPLETE).is_file()
 }

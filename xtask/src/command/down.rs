@@ -18,7 +18,7 @@ use crate::workspace::Workspace;
 /// What else to remove.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Also remove everything that is kept to be fast next time (the next build starts from scratch)
+    /// Also remove the caches, so that the next build starts from scratch
     #[arg(long)]
     caches: bool,
 }

@@ -1,8 +1,8 @@
 //! Our own kind node image, for machines that reach no container registry.
 //!
-//! It consists of a base file system from Debian (`base`), Kubernetes (`kubernetes`) and a few other
-//! programs (`programs`), put together with their container images preloaded (`assemble`). Each part
-//! is kept in the cache under a key of its inputs, so a second run takes seconds.
+//! It consists of a base file system from Debian (`base`), Kubernetes (`kubernetes`) and a few
+//! other programs (`programs`), put together with their container images preloaded (`assemble`).
+//! Each part is kept in the cache under a key of its inputs, so a second run takes seconds.
 
 mod assemble;
 mod base;

@@ -43,7 +43,7 @@ pub(crate) fn ensure_etcd(workspace: &Workspace, step: &Step) -> Result<PathBuf>
     Ok(build_once(workspace, step, "etcd", etcd)?.join("etcd"))
 }
 
-/// Fills the folder `name` with programs of the Go module, unless it is up to date.
+/// Fills the directory `name` with programs of the Go module, unless it is up to date.
 pub(super) fn build_once(
     workspace: &Workspace,
     step: &Step,

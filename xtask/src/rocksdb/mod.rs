@@ -87,7 +87,7 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
 
 /// Writes the file that `.cargo/config.toml` includes.
 ///
-/// The file lies beside the library, and the checkout only has a link to it. If the library is
+/// The file is in the library's directory, and the checkout only links to it. If the library is
 /// deleted, the link dangles, and cargo compiles RocksDB itself as in a fresh clone.
 fn share_with_cargo(workspace: &Workspace, library: &Library) -> Result<()> {
     let (Library::Shared(folder) | Library::Static(folder)) = library;

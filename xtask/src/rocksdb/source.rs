@@ -11,7 +11,7 @@ use super::{PACKAGE, package_folder, package_version};
 use crate::architecture::Architecture;
 use crate::progress::Step;
 use crate::shell::run;
-use crate::workspace::{Key, Workspace, files_below};
+use crate::workspace::{Key, Workspace, files_below, remove_older};
 
 /// The library, as the linker looks for it.
 const LIBRARY: &str = "librocksdb.a";
@@ -39,13 +39,7 @@ pub(super) fn is_compiled(workspace: &Workspace, architecture: Architecture) -> 
 
 /// The features that the workspace selects; the package that compiles the library has the same names for them.
 fn features(workspace: &Workspace) -> Result<Vec<String>> {
-    let manifest = std::fs::read_to_string(workspace.root.join("Cargo.toml"))?;
-    let manifest: toml::Table = toml::from_str(&manifest).context("read Cargo.toml")?;
-    ["workspace", "dependencies", "rocksdb", "features"]
-        .iter()
-        .try_fold(&toml::Value::Table(manifest), |value, name| value.get(name))
-        .and_then(|features| features.clone().try_into().ok())
-        .context("Cargo.toml names no features of rocksdb")
+    workspace.manifest_value(&["workspace", "dependencies", "rocksdb", "features"])
 }
 
 /// Compiles the library if it is not there yet.
@@ -56,9 +50,14 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architect
         step.note("cached");
         return Ok(());
     }
-    let build = workspace.cache.join("rocksdb/build");
-    std::fs::remove_dir_all(&build).ok();
-    let (source, target) = (build.join("source"), build.join("target"));
+
+    // The compiler of a killed run may still be writing, so each run has its own directory.
+    let libraries = workspace.cache.join("rocksdb");
+    let build = libraries.join(format!("build-{}", std::process::id()));
+    remove_older(&libraries, "build", &libraries).ok();
+
+    let source = build.join("source");
+    let target = build.join("target");
     copy_package(workspace, &source)?;
     merge_sources(&source)?;
     let cargo = run("cargo")

@@ -187,7 +187,7 @@ mod tests {
         assert_eq!(assigned, expected, "a part names a unit that does not exist");
     }
 
-    /// The default tier leaves out every test whose name contains that of a long test.
+    /// The default tier leaves out every test whose name contains the name of a long test.
     #[test]
     fn no_other_function_contains_the_name_of_a_long_test() {
         for name in long_tests::names() {
