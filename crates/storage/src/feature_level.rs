@@ -5,8 +5,8 @@
 //! state, has risen to that of the addition. It rises once every node runs a version that knows
 //! the level and has marked its data directory with it. From then on an older version refuses to start there.
 //!
-//! [`LEVELS`] has a line for each level. A cluster below [`FeatureLevel::OLDEST_SERVED`] raises its level before it serves,
-//! and a node runs only beside versions that know [`FeatureLevel::OLDEST_PEER`] (ADR 58).
+//! [`LEVELS`] has a line for each level. A cluster below [`FeatureLevel::OLDEST_SERVED`] raises its
+//! level before it serves, and every member must know [`FeatureLevel::OLDEST_PEER`] (ADR 58).
 
 pub use crate::ids::FeatureLevel;
 
@@ -49,7 +49,8 @@ impl FeatureLevel {
     pub const FOURTH: FeatureLevel = FeatureLevel(4);
     /// The oldest level at which this version serves clients. It still applies the log entries of older ones.
     pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::THIRD;
-    /// The level that every other node must know, whichever level the cluster has. A rolling upgrade begins at its version.
+    /// The level that every other node must know, whichever level the cluster has. A rolling
+    /// upgrade begins at the version that introduced it.
     pub const OLDEST_PEER: FeatureLevel = FeatureLevel::FOURTH;
     /// The newest level that this version knows.
     pub const NEWEST: FeatureLevel = FeatureLevel(LEVELS.len() as u32);

@@ -16,7 +16,7 @@ pub(crate) struct ReleasedVersion {
     /// The newest feature level that it knows.
     #[serde(rename = "format")]
     pub(crate) level: i64,
-    /// The release that its nodes have to be upgraded to next, if they are too old for this version.
+    /// The next release to upgrade to, if this one is too old for a direct upgrade.
     pub(crate) upgrades_through: Option<String>,
 }
 

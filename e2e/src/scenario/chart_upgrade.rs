@@ -71,7 +71,8 @@ async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str)
     Ok(format!("{} pods unchanged after {PASSES} passes of the new operator", after.len()))
 }
 
-/// The image of this version is refused with the advice to upgrade to `next`, and the pod template does not get it.
+/// Checks that the operator rejects the image of this version, advises an upgrade to `next`, and
+/// leaves the pod template unchanged.
 async fn refuse_image(cluster: &FlinCluster, next: &str) -> Result<()> {
     let image = format!("flin-node:{}", env!("CARGO_PKG_VERSION"));
     cluster.change(json!({"image": image})).await?;

@@ -408,7 +408,7 @@ const SCENARIOS: &[Scenario] = &[
         name: "chart-upgrade",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "helm upgrade from the released chart leaves every pod as it is; an image that skips 0.4.0 is refused",
+        about: "helm upgrade from a released chart restarts no pod; skipping 0.4.0 is rejected",
         run: |kubernetes| chart_upgrade::run(kubernetes).boxed_local(),
     },
     Scenario {

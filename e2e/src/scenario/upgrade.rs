@@ -1,5 +1,7 @@
-//! An upgrade from each release since 0.4.0 under load: half of the way and back, then forward. If finalizing it raises the feature level,
-//! the release is refused afterwards and the cluster serves on. Otherwise the cluster goes back to the release once more.
+//! Upgrades each release since 0.4.0 under load: halfway and back, then all the way.
+//!
+//! If finalizing raises the feature level, the operator then rejects the release, and the cluster
+//! keeps serving. Otherwise the cluster goes back to the release once more.
 
 use std::time::Duration;
 

@@ -160,16 +160,18 @@ async fn join_at(
     Ok(Joined { node, state })
 }
 
-/// Checks the version of a node by its answer to a [`quorum_probe`]. Versions before 0.4.0 say nothing
-/// about the quorum. They would admit this node, which would then exit and leave a dead member behind (ADR 58).
+/// Checks the version of a node by its answer to a [`quorum_probe`].
+///
+/// Versions before 0.4.0 say nothing about the quorum. They would admit this node, which would then
+/// exit and leave a dead member behind (ADR 58).
 fn check_seed_version(probed: &JoinResponse, level: FeatureLevel) -> Result<(), Status> {
     if probed.lacking_quorum.is_some() {
         return Ok(());
     }
 
     Err(Status::failed_precondition(format!(
-        "it runs a version before 0.4.0, which this version cannot run beside. Start this node with \
-         the version of the others. To use this version, {}",
+        "it runs a version before 0.4.0, which is incompatible with this version. Start this node \
+         with the version of the others. To use this version, {}",
         upgrade_advice(level)
     )))
 }

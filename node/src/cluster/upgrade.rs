@@ -27,8 +27,8 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a new cluster waits for the reports of its nodes, which come every second.
 const FIRST_REPORTS_TIME: Duration = Duration::from_secs(2);
-/// How long a node exits if it finds a member that is too old, counted from when it first knows a
-/// leader of the meta group. Every live member reports well within this time.
+/// A node exits if it finds a member that is too old within this time after it first knows a leader
+/// of the meta group. Every live member reports much sooner.
 const VERSION_CHECK_TIME: Duration = Duration::from_secs(10);
 /// The pause before a level that has to rise is looked at again.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -89,14 +89,14 @@ impl UpgradeCoordinator {
         self.finalize(state).await.map(drop)
     }
 
-    /// Checks the versions of the members for as long as the cluster's level lets too old a version
-    /// start. Raises a level below [`FeatureLevel::OLDEST_SERVED`] once all members know a newer one.
+    /// Checks the versions of the members until the cluster's level keeps old versions out. Raises
+    /// a level below [`FeatureLevel::OLDEST_SERVED`] once all members know a newer one.
     ///
-    /// Returns only if this node has to exit, because it was started beside a member that is too old.
+    /// Returns only if this node has to exit, because another member is too old.
     pub(crate) async fn upgrade_old_cluster(&self) -> UnsupportedUpgrade {
         // This node may have stopped in the middle of a finalization, and have an outdated state.
-        let is_prepared =
-            self.directory.identity().is_some_and(|it| it.format >= FeatureLevel::OLDEST_PEER);
+        let format = self.directory.identity().map(|identity| identity.format);
+        let is_prepared = format.is_some_and(|format| format >= FeatureLevel::OLDEST_PEER);
         let view = &self.cluster_view;
         let mut connected_at = None;
         let mut logged = String::new();
@@ -104,7 +104,7 @@ impl UpgradeCoordinator {
         while !view.topology().allows(FeatureLevel::OLDEST_PEER) {
             let state = view.topology().cluster.clone();
             if let Some(state) =
-                state.filter(|it| it.formed && !it.allows(FeatureLevel::OLDEST_PEER))
+                state.filter(|state| state.formed && !state.allows(FeatureLevel::OLDEST_PEER))
             {
                 let leader = view.leadership(GroupId::META).leader;
                 connected_at = connected_at.or_else(|| leader.map(|_| Instant::now()));
@@ -117,10 +117,10 @@ impl UpgradeCoordinator {
                 let obstacle = match check_versions(view, &state, self.clock.monotonic_ms()) {
                     Err(unsupported) if !is_prepared && !is_established => return unsupported,
                     Err(UnsupportedUpgrade { name, version, .. }) => Some(format!(
-                        "{name} runs Flin {version}, which cannot run beside this version; upgrade it"
+                        "{name} runs Flin {version}, which is too old for this version; upgrade it"
                     )),
                     Ok(()) if !is_served && leader == Some(view.node()) => {
-                        self.finalize(&state).await.err().map(|it| it.to_string())
+                        self.finalize(&state).await.err().map(|error| error.to_string())
                     }
                     Ok(()) => None,
                 };

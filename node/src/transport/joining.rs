@@ -55,8 +55,8 @@ pub(super) async fn admit(
     if !state.allows(FeatureLevel::OLDEST_PEER) {
         if FeatureLevel(request.feature_level) < FeatureLevel::OLDEST_PEER {
             return Err(Status::failed_precondition(format!(
-                "{} runs a version before 0.4.0, which cannot run beside Flin {}; start it with \
-                 0.4.0 or later",
+                "{} runs a version before 0.4.0, which is incompatible with Flin {}; start it \
+                 with 0.4.0 or later",
                 request.name,
                 env!("CARGO_PKG_VERSION")
             )));

@@ -319,7 +319,7 @@ fn plan_pod_config(input: PlanInput<'_>, default_image: &str) -> (PodConfig, Opt
     }
 
     // A deleted StatefulSet may have left its pods running. If it has not, a start of all nodes
-    // with a newer version could finalize the upgrade at once, with no way back.
+    // with a newer version could finalize the upgrade immediately, with no way back.
     let recorded_version = cluster.recorded.version.as_deref().and_then(Version::parse);
     let versions = rejection::ClusterVersions {
         current: current_image.map_or(recorded_version, Version::of_image),

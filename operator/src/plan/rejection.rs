@@ -10,7 +10,7 @@ use crate::version::Version;
 const V0_3_0: Version = Version::new(0, 3, 0);
 /// The first version that serves no clients below feature level 3.
 const V0_4_0: Version = Version::new(0, 4, 0);
-/// The first version that cannot run beside versions before 0.4.0, at any feature level.
+/// The first version that cannot share a cluster with versions before 0.4.0, at any feature level.
 const V0_5_0: Version = Version::new(0, 5, 0);
 
 /// The steps that a rolling upgrade would skip.
@@ -37,8 +37,8 @@ impl SkippedUpgrade {
     fn advice(self) -> &'static str {
         match self {
             Self::To030 => {
-                "Set spec.image to version 0.3.0 and spec.upgrade.finalizeVersion to 0.3.0, and set \
-                 this image when status.upgrade.featureLevel is 3"
+                "Set spec.image to version 0.3.0 and spec.upgrade.finalizeVersion to 0.3.0, and \
+                 set this image when status.upgrade.featureLevel is 3"
             }
             Self::To040 => {
                 "Set spec.image to version 0.4.0, and set this image when all nodes run 0.4.0"
@@ -95,12 +95,12 @@ pub enum Rejection {
         /// The oldest version that can.
         oldest: String,
     },
-    /// The image has a version that can read the data, but is too old to run beside the nodes.
+    /// The image has a version that can read the data, but is too old for a rolling downgrade.
     SkippedDowngrade {
         /// The image.
         image: String,
     },
-    /// The image has a version that is too new to run beside the nodes.
+    /// The image has a version that is too new for a rolling upgrade.
     VersionTooNew {
         /// The image.
         image: String,
@@ -158,8 +158,8 @@ impl Rejection {
                  last upgrade became final: no node was changed. Set spec.image to version {oldest} or newer"
             ),
             Self::SkippedDowngrade { image } => format!(
-                "a rolling downgrade to the image {image} begins at 0.4.0: no node was changed. Set spec.image to \
-                 version 0.4.0, and set this image when all nodes run 0.4.0"
+                "a rolling downgrade to the image {image} begins at 0.4.0: no node was changed. \
+                 Set spec.image to version 0.4.0, and set this image when all nodes run 0.4.0"
             ),
             Self::VersionTooNew { image, has_statefulset, skipped } => {
                 let effect = match has_statefulset {
@@ -168,7 +168,9 @@ impl Rejection {
                 };
                 let start = skipped.start();
                 let advice = skipped.advice();
-                format!("a rolling upgrade to the image {image} begins at {start}: {effect}. {advice}")
+                format!(
+                    "a rolling upgrade to the image {image} begins at {start}: {effect}. {advice}"
+                )
             }
         }
     }
@@ -202,9 +204,9 @@ impl ClusterVersions {
     pub(super) fn skipped_upgrade(self, image: &str) -> Option<SkippedUpgrade> {
         let target = Version::of_image(image)?;
         // A version that the cluster has reached is not rejected: its nodes may all have started
-        // with that version at once.
+        // with that version together.
         let reaches = |version| target >= version && self.current < Some(version);
-        let is_before = |known: Option<Version>, version| known.is_some_and(|it| it < version);
+        let is_before = |known: Option<Version>, limit| known.is_some_and(|known| known < limit);
 
         let lacks_level_3 =
             self.feature_level.map_or(is_before(self.current, V0_3_0), |level| level < 3);

@@ -11,8 +11,8 @@ use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::GroupId;
 use flin_storage::log::{Entry, EntryKind};
 
-/// The newest feature level that the older version knows. Real nodes that know no more cannot run beside
-/// this version, but a cluster may stay at this level, and nothing of a later level may be used then.
+/// The newest feature level that the older version knows. This version rejects real nodes that are
+/// so old, but a cluster may stay at this level, and must then use nothing from a later one.
 pub(crate) const LEVEL: FeatureLevel = FeatureLevel::OLDEST_SERVED;
 
 /// The feature level that a node needs to read a committed entry; one that does not know it stops there.

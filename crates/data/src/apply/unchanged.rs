@@ -1,9 +1,9 @@
 //! Keeps a write that changes no value from changing the version of its key.
 //!
 //! `WATCH` aborts for a new version, and Redis only for a change. Most operations leave a record
-//! alone if they have nothing to do. A few give it a new version all the same, and must go on doing
-//! so: followers of older versions and archived logs rely on their rows. So the node that executes such a
-//! write first finds out whether it has anything to do, and otherwise neither logs nor applies it.
+//! alone if they have nothing to do. A few give it a new version anyway, and must keep doing so,
+//! because followers of older versions and archived logs rely on their rows. So the node that
+//! executes such a write first checks for a change, and otherwise neither logs nor applies it.
 
 use bytes::Bytes;
 

@@ -64,7 +64,7 @@ pub fn next_raise(
     Ok((level > state.feature_level).then_some(Raise { level, members }))
 }
 
-/// A member whose version is too old to run beside this one.
+/// A member whose version is too old to share a cluster with this version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{name} runs Flin {version}, and a rolling upgrade to this version begins at 0.4.0. Start the \
@@ -80,7 +80,7 @@ pub struct UnsupportedUpgrade {
     pub level: FeatureLevel,
 }
 
-/// How to bring a cluster at `level` to this version, if some of its nodes are too old for a rolling upgrade.
+/// How to upgrade a cluster at `level` whose nodes are too old for a rolling upgrade.
 pub fn upgrade_advice(level: FeatureLevel) -> String {
     let steps = if level < FeatureLevel::THIRD {
         "upgrade all nodes to 0.3.0, run `flin cluster finalize`, and then upgrade to 0.4.0"

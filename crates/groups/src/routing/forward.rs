@@ -67,8 +67,8 @@ pub async fn serve<F: Future<Output = BatchResult>>(
                 Err(error) => malformed(error.to_string()),
             }
         }
-        // Below feature level 4, a node of 0.4.0 falls back to a retired kind of request if it has no
-        // report from this node. This reply makes it retry, and with the report it sends a part.
+        // Below feature level 4, a node of 0.4.0 falls back to a retired kind of request until it
+        // has a report from this node. This reply makes it retry, and it then sends a part.
         (Some(_), None) => outcome(Err(RequestError::NotLeader { leader: None })),
         _ => malformed("no operation of a known kind".into()),
     }

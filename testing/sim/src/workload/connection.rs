@@ -30,7 +30,8 @@ pub(crate) enum Request {
 struct Way {
     /// Whether its operation may be forwarded to the leader.
     route: Route,
-    /// Whether it goes into a part. Otherwise it goes straight to its partition, as the steps of a commit do.
+    /// Whether the request goes into a part. Otherwise it goes straight to its partition, like the
+    /// steps of a commit.
     in_part: bool,
     /// Whether a leader gives a read to its executor, as it does a script.
     as_script: bool,

@@ -241,5 +241,5 @@ async fn keep_sample(cluster: DevCluster, directory: &Path, sample: &Path) {
     tar(&CREATE, &file("-killed.tar.zst"), directory, &[FOLDER]);
 
     standby::write(directory, timers::SAMPLE_DELAY_MS).await;
-    tar(&CREATE, &file("-standby.tar.zst"), directory, &standby::FOLDERS);
+    tar(&CREATE, &file("-standby.tar.zst"), directory, &standby::DIRECTORIES);
 }

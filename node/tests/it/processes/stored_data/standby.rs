@@ -1,8 +1,8 @@
 //! The clusters of a planned switch to a standby, as a released version has stored them.
 //!
-//! From format 4 on, `format-N-standby.tar.zst` has these folders:
+//! From format 4 on, `format-N-standby.tar.zst` has these directories:
 //!
-//! | folder | content |
+//! | directory | content |
 //! |---|---|
 //! | `demoted` | the source, which wrote in three phases and was then demoted |
 //! | `archive` | its backup after the first phase, and its log up to the demotion |
@@ -38,15 +38,15 @@ use super::{fifo_groups, stored_data, stored_formats, tar, timers};
 
 /// The first format that has this sample.
 const FIRST_FORMAT: u32 = 4;
-/// The folders of a sample.
-pub const FOLDERS: [&str; 5] = ["demoted", "archive", "standby", "standby-killed", "promoted"];
+/// The directories of a sample.
+pub const DIRECTORIES: [&str; 5] = ["demoted", "archive", "standby", "standby-killed", "promoted"];
 
 /// The phases in which the source writes. Each appends its name to a list.
 const PHASES: [&str; 3] = ["loaded", "staged", "archived"];
 /// The database of the FIFO groups that reach the standby in its staged round.
 const STAGED_DATABASE: u8 = 1;
 
-/// Writes the [`FOLDERS`] into `directory`, with timers that are due after `timer_delay_ms`.
+/// Writes the [`DIRECTORIES`] into `directory`, with timers that are due after `timer_delay_ms`.
 pub async fn write(directory: &Path, timer_delay_ms: u64) {
     // The standby runs after its source, so it follows copies of the archive from earlier phases.
     let copies = TempDir::new().expect("a temporary directory");

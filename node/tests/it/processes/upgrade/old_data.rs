@@ -1,6 +1,6 @@
 //! Clusters below the newest feature level, from their stored data.
 //!
-//! Tests have only the programs of the last release, so they send the reports of older nodes themselves.
+//! Only the last release is built for tests, so they send the reports of older nodes themselves.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -36,7 +36,7 @@ const NODES: usize = 3;
 const ADDRESSES: [&str; 5] = ["resp", "grpc", "http", "peer", "cluster-resp"];
 /// The exit code of a node that was told something impossible.
 const USAGE: i32 = 64;
-/// A little longer than a new node exits if it finds a member that is too old.
+/// A little longer than the time in which a new node exits if it finds a member that is too old.
 const VERSION_CHECK_TIME: Duration = Duration::from_secs(12);
 
 /// The nodes of a stored cluster. Unlike those of `flin-node dev`, each starts and ends by itself.
@@ -111,7 +111,7 @@ impl StoredNodes {
         request
     }
 
-    /// Sends the first node the report that the last one would send if it ran the release of `level`.
+    /// Tells the first node that the last one runs the release that introduced `level`.
     async fn report_old_version(&self, level: FeatureLevel) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
         let report = LeaderReport {
@@ -315,12 +315,12 @@ async fn old_member_that_starts_later_does_not_stop_the_nodes_that_serve() {
     let mut nodes = StoredNodes::new(directory.path()).await;
     (0..2).for_each(|node| nodes.launch(node, Version::Current));
     wait_for_cluster(is_led).await;
-    // Nothing shows that this time is over.
+    // A node does not signal the end of this time, so there is no condition to wait for.
     tokio::time::sleep(VERSION_CHECK_TIME).await;
 
     let has_warned = async || {
         nodes.report_old_version(FeatureLevel::THIRD).await;
-        nodes.log(0).contains("node-2 runs Flin 0.3.0, which cannot run beside this version")
+        nodes.log(0).contains("node-2 runs Flin 0.3.0, which is too old for this version")
     };
     wait_until(has_warned).await;
 
