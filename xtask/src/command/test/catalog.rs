@@ -41,9 +41,13 @@ const FUZZ_SECONDS: u32 = 60;
 pub(super) enum Phase {
     /// It reads the sources, and needs no build.
     Sources,
-    /// It needs the build.
-    Build,
-    /// It only computes, so it runs beside the stages of `Build`, in the time that they spend waiting.
+    /// It needs the build, and keeps the CPUs busy. It runs concurrently with `Waiting`.
+    Busy,
+    /// It needs the build, and mostly waits for servers and other programs.
+    Waiting,
+    /// It needs the build, and runs alone: it holds cargo's lock, or many nodes depend on timeouts.
+    Exclusive,
+    /// It only computes, so it gets the CPU time that the three phases above leave.
     Background,
     /// It needs the kind cluster.
     Cluster,
@@ -84,6 +88,11 @@ impl Stage {
         self.tier == Tier::Fast || ["mutants", "fuzz"].contains(&self.name)
     }
 
+    /// Whether it runs the test programs of the workspace.
+    pub(super) fn runs_cargo_tests(&self) -> bool {
+        ["unit-tests", "process-tests", "long-tests"].contains(&self.name)
+    }
+
     const fn growing(self) -> Self {
         Self { grows: true, ..self }
     }
@@ -109,7 +118,7 @@ const fn tests(
 
 /// All stages. Those of one phase run in this order. `docs/internals/development.md` has the times from which the tiers were chosen.
 pub(super) const STAGES: &[Stage] = {
-    use Phase::{Background, Build, Cluster, Sources};
+    use Phase::{Background, Busy, Cluster, Exclusive, Sources, Waiting};
     use Tier::{Default, Fast, Long};
     &[
         check("format", Fast, Sources, lint::format),
@@ -117,7 +126,7 @@ pub(super) const STAGES: &[Stage] = {
         tests("xtask-tests", Fast, Sources, |workspace, step, _| {
             cargo_tests::xtask(workspace, step)
         }),
-        tests("unit-tests", Fast, Build, |workspace, step, _| cargo_tests::unit(workspace, step)),
+        tests("unit-tests", Fast, Busy, |workspace, step, _| cargo_tests::unit(workspace, step)),
         // Before the seeds, which take much longer and can be stopped between their units.
         tests("mutants", Long, Background, |workspace, step, _| sim::mutants(workspace, step)),
         tests("simulation", Fast, Background, |workspace, step, scope| {
@@ -126,27 +135,31 @@ pub(super) const STAGES: &[Stage] = {
         .growing(),
         // It has its own target directory, so no other stage waits for cargo's lock.
         check("fuzz-sources", Default, Background, fuzz::lint),
-        check("clippy", Default, Build, lint::clippy),
-        tests("dependencies", Default, Build, |workspace, step, _| {
+        check("clippy", Default, Exclusive, lint::clippy),
+        tests("dependencies", Default, Exclusive, |workspace, step, _| {
             lint::dependencies(workspace, step)
         }),
-        tests("workflows", Default, Build, |workspace, step, _| lint::workflows(workspace, step)),
-        check("generated-files", Default, Build, generated::compare),
-        check("chart", Default, Build, |workspace, step| {
+        tests("workflows", Default, Exclusive, |workspace, step, _| {
+            lint::workflows(workspace, step)
+        }),
+        check("generated-files", Default, Exclusive, generated::compare),
+        check("chart", Default, Exclusive, |workspace, step| {
             gotools::ensure_helm(workspace, step)?;
             chart::lint(workspace, step)?;
             chart::compare_snapshots(workspace)
         }),
-        check("console-sources", Default, Build, console::check),
-        tests("process-tests", Default, Build, |workspace, step, _| {
+        check("console-sources", Default, Exclusive, console::check),
+        tests("process-tests", Default, Exclusive, |workspace, step, _| {
             cargo_tests::processes(workspace, step)
         }),
-        tests("frameworks", Default, Build, |workspace, step, _| {
+        tests("frameworks", Default, Waiting, |workspace, step, _| {
             frameworks::stage(workspace, step, &frameworks::Options::default())
         }),
-        tests("workers", Default, Build, |workspace, step, _| workers::stage(workspace, step)),
-        tests("docs-site", Default, Build, |workspace, step, _| docs::site::test(workspace, step)),
-        tests("docs-commands", Default, Build, |workspace, step, _| {
+        tests("workers", Default, Waiting, |workspace, step, _| workers::stage(workspace, step)),
+        tests("docs-site", Default, Waiting, |workspace, step, _| {
+            docs::site::test(workspace, step)
+        }),
+        tests("docs-commands", Default, Waiting, |workspace, step, _| {
             docs::commands::local(workspace, step, &ServerOptions::default())
         }),
         tests("scenarios", Default, Cluster, |workspace, step, scope| match scope.tier {
@@ -154,22 +167,24 @@ pub(super) const STAGES: &[Stage] = {
             _ => scenarios::run(workspace, step, scope.scenarios),
         })
         .growing(),
-        tests("long-tests", Long, Build, |workspace, step, scope| {
+        tests("long-tests", Long, Exclusive, |workspace, step, scope| {
             cargo_tests::long(workspace, step, scope.units)
         }),
-        tests("porcupine", Long, Build, |workspace, step, _| porcupine::compare(workspace, step)),
-        tests("clients", Long, Build, |workspace, step, _| clients::stage(workspace, step)),
-        tests("framework-suites", Long, Build, |workspace, step, scope| {
+        tests("porcupine", Long, Exclusive, |workspace, step, _| {
+            porcupine::compare(workspace, step)
+        }),
+        tests("clients", Long, Exclusive, |workspace, step, _| clients::stage(workspace, step)),
+        tests("framework-suites", Long, Exclusive, |workspace, step, scope| {
             frameworks::suites_stage(workspace, step, &frameworks::Options::default(), scope.units)
         }),
-        tests("console", Long, Build, |workspace, step, _| {
+        tests("console", Long, Exclusive, |workspace, step, _| {
             console::test(workspace, step, &ServerOptions::default(), None)
         }),
-        check("monitoring", Long, Build, |workspace, step| {
+        check("monitoring", Long, Exclusive, |workspace, step| {
             gotools::ensure_helm(workspace, step)?;
             monitoring::check(workspace, step, &ServerOptions::default())
         }),
-        tests("fuzz", Long, Build, |workspace, step, scope| {
+        tests("fuzz", Long, Exclusive, |workspace, step, scope| {
             fuzz::stage(workspace, step, FUZZ_SECONDS, scope.units)
         }),
         tests("soak", Long, Cluster, |workspace, step, scope| {

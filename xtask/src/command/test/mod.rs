@@ -167,14 +167,18 @@ impl TestRun<'_> {
 
     fn run_all(&self) {
         self.run_phase(Phase::Sources);
-        if self.will_run(Phase::Build) && !(self.install() && self.compile()) {
+        if self.will_run(Phase::Busy) && !(self.install() && self.compile()) {
             return self.results.not_run("everything else", "there is no build to test");
         }
 
-        parallel::join(|| self.run_phase(Phase::Background), || self.run_phase(Phase::Build));
+        let foreground = || {
+            parallel::join(|| self.run_phase(Phase::Busy), || self.run_phase(Phase::Waiting));
+            self.run_phase(Phase::Exclusive);
+        };
+        parallel::join(|| self.run_phase(Phase::Background), foreground);
 
-        // The cluster comes last. It takes processor time even while it is idle, and the priority of the background stages does not
-        // count against containers.
+        // The cluster comes last. It takes CPU time even while it is idle, and the low priority of
+        // the background stages has no effect against containers.
         if self.will_run(Phase::Cluster) && !self.results.group("up", || self.bring_up()) {
             return self.results.not_run("tests in kind", "there is no cluster");
         }
@@ -267,7 +271,7 @@ impl TestRun<'_> {
             } else {
                 ALL_PROGRAMS.into()
             };
-            if self.chosen.iter().any(|stage| stage.phase == Phase::Build) {
+            if self.chosen.iter().any(|stage| stage.runs_cargo_tests()) {
                 targets.push("--tests");
             }
             progress.step("compile Flin", |step| cargo::build_targets(workspace, step, targets))?;
