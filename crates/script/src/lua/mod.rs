@@ -98,7 +98,7 @@ struct Shared {
     limits: Limits,
     /// Whether the innermost code is Lua's, so that an allocation may fail.
     runs_lua: Cell<bool>,
-    /// What has been allocated since [`Lua::pace_collector`].
+    /// What has been allocated since [`Shared::pace_collector`].
     fresh_bytes: Cell<usize>,
     panic: Cell<Option<Box<dyn Any + Send>>>,
 }

@@ -11,8 +11,6 @@ use super::{Lua, Native, Shared, Slot, Table, Value};
 use crate::errors::{Error, Result};
 use crate::limits::{Limits, MEMORY_BYTES_MAX, Stopped};
 
-/// How much allocated memory one step of the garbage collector makes up for.
-const COLLECTOR_STEP_BYTES: usize = 1_024;
 pub(super) const STACK_FULL: &str = "out of Lua stack, too many arguments to a Lua function or \
     too many return values from a callback";
 
@@ -163,28 +161,11 @@ impl Lua {
         }
         self.limits().ensure_running()?;
         operation();
-        if self.shared().fresh_bytes.get() >= 4 * COLLECTOR_STEP_BYTES {
-            self.pace_collector();
+        if self.shared().is_collector_behind() && self.reserve(1).is_ok() {
+            // SAFETY: There is a free slot, and no allocation fails while Rust runs (rule 1).
+            unsafe { self.shared().pace_collector(self.thread) };
         }
         self.limits().ensure_running()
-    }
-
-    /// Lua's collector takes at most one step for each new value, however large that is, so a loop
-    /// over large values would fill the memory with garbage. This offers it the missing steps.
-    #[cold]
-    fn pace_collector(&self) {
-        let bytes = self.shared().fresh_bytes.take().min(MEMORY_BYTES_MAX);
-        if self.reserve(1).is_err() {
-            return;
-        }
-        // Pushing a string takes a step only if one is due. `lua_gc` would also end a pause.
-        for _ in 0..bytes / COLLECTOR_STEP_BYTES {
-            // SAFETY: There is a free slot.
-            unsafe {
-                ffi::lua_pushlstring_(self.thread, c"".as_ptr(), 0);
-                ffi::lua_pop(self.thread, 1);
-            }
-        }
     }
 
     #[inline]

@@ -10,7 +10,10 @@ use mlua_sys::{self as ffi, lua_State};
 
 use super::{Lua, Shared};
 use crate::errors::Result;
-use crate::limits::{INSTRUCTIONS_PER_CHECK, Limits, Stopped};
+use crate::limits::{INSTRUCTIONS_PER_CHECK, Limits, MEMORY_BYTES_MAX, Stopped};
+
+/// How much allocated memory one step of the garbage collector makes up for.
+const COLLECTOR_STEP_BYTES: usize = 1_024;
 
 /// Lua makes these strings after a protected call has ended, and in a coroutine that has not
 /// begun. A failed allocation there would jump over Rust or end the process, so they always exist.
@@ -90,6 +93,31 @@ impl Shared {
         }
     }
 
+    /// Whether so much was allocated that [`Shared::pace_collector`] is due.
+    #[inline]
+    pub(super) fn is_collector_behind(&self) -> bool {
+        self.fresh_bytes.get() >= 4 * COLLECTOR_STEP_BYTES
+    }
+
+    /// Lua's collector takes at most one step for each new value, however large that is, so a loop
+    /// over large values would fill the memory with garbage. This offers it the missing steps.
+    ///
+    /// # Safety
+    /// `thread` belongs to this state and has a free slot, and `runs_lua` is false.
+    #[cold]
+    pub(super) unsafe fn pace_collector(&self, thread: *mut lua_State) {
+        let bytes = self.fresh_bytes.take().min(MEMORY_BYTES_MAX);
+
+        // Pushing a string takes a step only if one is due. `lua_gc` would also end a pause.
+        for _ in 0..bytes / COLLECTOR_STEP_BYTES {
+            // SAFETY: There is a free slot, and no allocation fails.
+            unsafe {
+                ffi::lua_pushlstring_(thread, c"".as_ptr(), 0);
+                ffi::lua_pop(thread, 1);
+            }
+        }
+    }
+
     /// If `work` panics, keeps the panic for later, stops the script and returns `None`.
     pub(super) fn catch_panic<T>(&self, work: impl FnOnce() -> Option<T>) -> Option<T> {
         panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|payload| {
@@ -134,11 +162,17 @@ unsafe extern "C" fn allocate(
     block.cast()
 }
 
-/// Raises an error if the script has to stop. Coroutines inherit the hook.
+/// Paces the collector, and raises an error if the script has to stop. Coroutines inherit the hook.
 unsafe extern "C-unwind" fn hook(thread: *mut lua_State, _: *mut ffi::lua_Debug) {
     // SAFETY: Lua passes a thread with free slots, and this frame owns nothing (rule 5).
     unsafe {
         let shared = Shared::of(thread);
+        if shared.is_collector_behind() {
+            let ran_lua = shared.runs_lua.replace(false);
+            shared.pace_collector(thread);
+            shared.runs_lua.set(ran_lua);
+        }
+
         if shared.catch_panic(|| shared.limits.check().ok()).is_none() {
             ffi::lua_pushnil(thread);
             ffi::lua_error(thread);

@@ -83,6 +83,14 @@ fn garbage_of_large_values_is_collected_in_time() {
 }
 
 #[test]
+fn garbage_of_a_loop_that_only_joins_text_is_collected_in_time() {
+    let script = "local live, line, report = {}, ('x'):rep(1000), ''
+         for i = 1, 80000 do live[i] = 'field:' .. i end
+         for i = 1, 1000 do report = report .. line .. '\\n' end return #report";
+    assert_eq!(run(script), Ok(Value::Integer(1_001_000)));
+}
+
+#[test]
 fn stack_overflow_cannot_be_caught() {
     for script in [
         "local function f() while true do pcall(f) end end f()",
