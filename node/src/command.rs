@@ -13,7 +13,7 @@ use tracing_subscriber::EnvFilter;
 use crate::cluster::JoinError;
 use crate::dev::{self, DevError, DevOptions};
 use crate::error_chain::error_chain;
-use crate::server::{self, ServerError};
+use crate::server::{self, ServerError, Signals};
 use crate::settings::{self, Given, Settings, SettingsError};
 
 /// A flag, setting, secret or bootstrap file is wrong (`EX_USAGE` of sysexits.h).
@@ -183,16 +183,26 @@ fn serve(flags: &ArgMatches) -> Result<(), Failure> {
     init_tracing(&settings);
     server::fit_open_files(&mut settings);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let ended = runtime.block_on(server::run(settings));
+    let mut signals = runtime.block_on(async { Signals::listen() })?;
+    let ended = runtime.block_on(server::run(settings, &mut signals));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
-    if matches!(ended, Err(ServerError::Recovering | ServerError::Repairing)) {
-        return Err(restart().into());
+
+    if matches!(ended, Err(ServerError::Recovering | ServerError::Restarting)) {
+        return if was_told_to_stop(&mut signals)? { Ok(()) } else { Err(restart().into()) };
     }
     ended.map_err(|error| {
         let failure = Failure { logged: true, ..Failure::from(error) };
         error!(exit_code = failure.code, reason = failure.words, "node ended");
         failure
     })
+}
+
+/// Whether a signal has come while the node was stopping. A restart would lose it.
+fn was_told_to_stop(signals: &mut Signals) -> io::Result<bool> {
+    // A runtime delivers a pending signal the first time that it waits.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let wait = async { tokio::time::sleep(Duration::from_millis(1)).await };
+    Ok(runtime.block_on(signals.unless_received(wait)).is_none())
 }
 
 /// Replaces this process by a new one of the same program; returns only if that fails.

@@ -5,15 +5,17 @@
 //! founding       exists while the node bootstraps its first groups; the node writes and removes it
 //! joining        the nonce with which a node without an identity asks to join its cluster
 //! retired        the node was removed or gives up its data; the next process empties the directory
-//! damaged        the node has found a file that it cannot read
+//! damaged        the node has found a corrupt file; a clean scrub removes the mark
 //! log-lost       the node has learned that its log lacks entries which it has acknowledged
 //! differs        the node has computed another result than a leader
+//! copy           the node is a copy of a running one; it lists the addresses of that cluster
 //! cluster.json   the last known state of the cluster; the node writes it
 //! recovery.json  what the node has to do first at its next start; the node writes and removes it
 //! secrets.json   the digests of secrets that were replaced; the node writes it
 //! lock           locked while a process uses the directory
 //! log/           the shared log
 //! state/         the engine
+//! set-aside/     the data from before a repair, until the node has caught up
 //! ```
 //!
 //! An embedded database has the same layout ([`EmbeddedDir`]). The identity tells which of the two
@@ -21,6 +23,7 @@
 
 mod embedded;
 mod identity;
+mod set_aside;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -35,6 +38,7 @@ use crate::disk::{self, DRAFT_SUFFIX, if_exists};
 pub use embedded::EmbeddedDir;
 pub use identity::Identity;
 use identity::{Owner, read_owner, write_identity_file};
+use set_aside::SET_ASIDE;
 
 const IDENTITY: &str = "identity";
 /// The file that exists while the node bootstraps its first groups. It may be older than the identity.
@@ -45,6 +49,8 @@ pub const CLUSTER_STATE_FILE: &str = "cluster.json";
 pub const RECOVERY_FILE: &str = "recovery.json";
 /// The file with the digests of the secrets that are still valid.
 pub const ROTATIONS_FILE: &str = "secrets.json";
+/// The file that marks the directory as a copy.
+pub const COPY_FILE: &str = "copy";
 const JOINING: &str = "joining";
 const RETIRED: &str = "retired";
 const LOCK: &str = "lock";
@@ -169,6 +175,15 @@ impl DataDir {
         Ok(DataDir { dir: take_lock(path.as_ref())?, identity: None, emptied: false })
     }
 
+    /// Reads the identity again, for a directory that [`Self::open`] has rejected.
+    ///
+    /// # Errors
+    /// Why it is still rejected.
+    pub fn check_identity(&self) -> Result<()> {
+        refuse_foreign(&self.path)?;
+        read_owner(&self.path).map(drop)
+    }
+
     /// The node that the directory belongs to; `None` if it is new.
     pub fn identity(&self) -> Option<Identity> {
         self.identity
@@ -232,14 +247,13 @@ impl DataDir {
         sync_dir(&self.path)
     }
 
-    /// Marks the directory as retired, durably: the next process that opens it deletes all data.
-    pub fn retire(&self) -> Result<()> {
-        self.retire_with_nonce("")
-    }
-
-    /// As [`Self::retire`], but the emptied directory has a `nonce`. So its node joins the cluster, and never forms one under its
-    /// old id.
-    pub fn retire_with_nonce(&self, nonce: &str) -> Result<()> {
+    /// Marks the directory as retired, durably. The next process that opens it sets the data aside
+    /// if there is room, and deletes it otherwise.
+    ///
+    /// The emptied directory has the `nonce`, so its node joins the cluster, and never forms one
+    /// under its old id.
+    pub fn retire(&self, nonce: &str) -> Result<()> {
+        self.delete_set_aside()?;
         write_atomically(&self.path, RETIRED, nonce, "write the mark in")
     }
 
@@ -255,11 +269,32 @@ impl DataDir {
         sync_dir(&self.path)
     }
 
+    /// Removes a mark, durably. It is no error if there is none.
+    pub fn unmark(&self, mark: Mark) -> Result<()> {
+        remove(&self.path.join(mark.file()))?;
+        sync_dir(&self.path)
+    }
+
     /// The cause of a mark, which is never empty; `None` if the directory does not have it.
-    pub fn marked(&self, mark: Mark) -> Option<String> {
-        let cause = fs::read(self.path.join(mark.file())).ok()?;
-        let cause = String::from_utf8_lossy(&cause).into_owned();
-        Some(if cause.is_empty() { "an unknown cause".to_owned() } else { cause })
+    pub fn marked(&self, mark: Mark) -> Result<Option<String>> {
+        let file = self.path.join(mark.file());
+        let cause = if_exists(fs::read(&file)).map_err(failed("read", &file))?;
+        Ok(cause.map(|cause| match &cause[..] {
+            [] => "an unknown cause".to_owned(),
+            cause => String::from_utf8_lossy(cause).into_owned(),
+        }))
+    }
+
+    /// The addresses of the cluster that this directory was copied from; none unless it is a copy.
+    pub fn original_addresses(&self) -> Result<Vec<String>> {
+        let file = self.path.join(COPY_FILE);
+        let text = if_exists(fs::read_to_string(&file)).map_err(failed("read", &file))?;
+        Ok(text.unwrap_or_default().split_whitespace().map(str::to_owned).collect())
+    }
+
+    /// Marks the directory durably as a copy from the cluster at these `addresses`.
+    pub fn mark_as_copy(&self, addresses: &[&str]) -> Result<()> {
+        write_atomically(&self.path, COPY_FILE, &addresses.join("\n"), "write the mark in")
     }
 }
 
@@ -298,6 +333,13 @@ fn empty_if_retired(path: &Path) -> Result<bool> {
 
     let file = |name: &str| path.join(name);
     let draft = |name: &str| path.join(format!("{name}{DRAFT_SUFFIX}"));
+    let mark = file(RETIRED);
+    let nonce = fs::read_to_string(&mark).map_err(failed("read", &mark))?;
+
+    // A removed node of 0.4.0 or earlier has left no nonce.
+    if !nonce.is_empty() {
+        set_aside::move_if_room(path).map_err(failed("set aside the data in", path))?;
+    }
     for dir in [LOG, STATE].map(file) {
         if_exists(fs::remove_dir_all(&dir)).map_err(failed("empty", &dir))?;
     }
@@ -313,8 +355,6 @@ fn empty_if_retired(path: &Path) -> Result<bool> {
     files.extend([draft(JOINING), draft(IDENTITY), file(IDENTITY)]);
     files.iter().try_for_each(|file| remove(file))?;
 
-    let mark = file(RETIRED);
-    let nonce = fs::read_to_string(&mark).map_err(failed("read", &mark))?;
     if !nonce.is_empty() {
         write_atomically(path, JOINING, &nonce, "write the nonce in")?;
     }
@@ -338,8 +378,15 @@ fn refuse_foreign(path: &Path) -> Result<()> {
     for entry in fs::read_dir(path).map_err(unreadable())? {
         let name = entry.map_err(unreadable())?.file_name().to_string_lossy().into_owned();
         let is_allowed = match name.as_str() {
-            BOOTSTRAP_MARKER_FILE | LOCK | JOINING => true,
-            draft if matches!(draft.strip_suffix(DRAFT_SUFFIX), Some(IDENTITY | JOINING)) => true,
+            BOOTSTRAP_MARKER_FILE | LOCK | JOINING | COPY_FILE | SET_ASIDE => true,
+            draft
+                if matches!(
+                    draft.strip_suffix(DRAFT_SUFFIX),
+                    Some(IDENTITY | JOINING | COPY_FILE)
+                ) =>
+            {
+                true
+            }
             LOG | STATE => is_empty_dir(&path.join(&name))?,
             other => OF_FILE_SYSTEMS.contains(&other),
         };
@@ -383,11 +430,10 @@ fn failed(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DataDirEr
     move |source| DataDirError::Disk { act, path, source }
 }
 
-/// Something that is wrong with the data of a directory. A file keeps what the node has found out,
-/// until the directory is emptied.
+/// Something that is wrong with the data of a directory. A file keeps it across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// A file cannot be read.
+    /// A file is corrupt.
     Damaged,
     /// The log lacks entries that the node has acknowledged, although it can be read. The node must not vote with it.
     LogLost,

@@ -13,8 +13,10 @@
 //! Peers send their wall clocks with their reports, never the agreed time, or a wrong one would keep itself alive. A report is
 //! late by an unknown time, so the latest boot time of the last seconds counts, as NTP takes the sample with the least delay.
 //!
-//! With an even number of clocks, such as two of three, there may be no majority. The last agreed time then decides. A node that
-//! has none takes the earlier side, because a time that is behind does no lasting harm. If most clocks are wrong alike, they win.
+//! With an even number of clocks, such as two of three, there may be no majority. The last agreed
+//! time then decides. A node that has none takes the earlier side, because a time that is ahead
+//! expires keys for good. But if only the later side is after the newest time in the node's own
+//! data, the earlier side must be wrong. If most clocks are wrong alike, they win.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -57,6 +59,10 @@ struct PeerClocks {
     clocks: BTreeMap<NodeId, PeerClock>,
     heard_ms: u64,
     off_since_ms: Option<u64>,
+    /// Whether a majority of the clocks has decided the agreed time, and not only a tie-break.
+    had_majority: bool,
+    /// The newest time in this node's data.
+    data_time: Timestamp,
 }
 
 struct PeerClock {
@@ -119,6 +125,10 @@ impl Clock for AgreedClock {
         ClockComparison { offset_ms, is_skewed }
     }
 
+    fn note_data_time(&self, newest: Timestamp) {
+        lock(&self.peers).data_time = newest;
+    }
+
     fn monotonic_us(&self) -> u64 {
         self.machine.monotonic_us()
     }
@@ -137,11 +147,21 @@ impl PeerClocks {
     fn agree(&mut self, own: i64, last: Option<i64>, now_ms: u64) -> Option<i64> {
         self.clocks.retain(|_, clock| now_ms <= clock.heard_ms + PEER_SILENCE_MS);
         if self.clocks.is_empty() {
-            return last.filter(|_| now_ms <= self.heard_ms + ALONE_MS);
+            let last = last.filter(|_| now_ms <= self.heard_ms + ALONE_MS);
+            self.had_majority &= last.is_some();
+            return last;
         }
+
         let mut times = Vec::from_iter(self.clocks.values().map(|it| it.boot_time_ms).chain([own]));
         times.sort_unstable();
         let (lower, upper) = (times[(times.len() - 1) / 2], times[times.len() / 2]);
+        self.had_majority |= lower.abs_diff(upper) <= TOLERANCE_MS;
+
+        let data_time = Timestamp(self.data_time.0.saturating_sub(PARTITION_TOLERANCE_MS));
+        let earliest = boot_time_ms(data_time, now_ms);
+        if !self.had_majority && lower < earliest && earliest <= upper {
+            return Some(upper);
+        }
         Some(last.unwrap_or(lower).clamp(lower, upper))
     }
 }
@@ -261,6 +281,22 @@ mod tests {
         }
         assert_eq!(Node::with_error(DAY_MS).hear(1, &[0]).error_ms(), 0);
         assert_eq!(Node::with_error(0).hear(1, &[DAY_MS]).error_ms(), 0);
+    }
+
+    #[test]
+    fn clock_that_is_before_the_data_loses_a_tie() {
+        for (own_ms, other_ms) in [(0, -DAY_MS), (-DAY_MS, 0), (0, DAY_MS), (DAY_MS, 0)] {
+            let node = Node::with_error(own_ms);
+            node.hear(1, &[other_ms]).1.note_data_time(Timestamp(EPOCH_MS - 60_000));
+            assert_eq!(node.hear(9, &[other_ms]).error_ms(), 0, "{own_ms} {other_ms}");
+        }
+    }
+
+    #[test]
+    fn data_from_the_future_does_not_overrule_a_majority() {
+        let node = Node::with_error(0);
+        node.hear(1, &[0, 0]).1.note_data_time(Timestamp(EPOCH_MS + 3_600_000));
+        assert_eq!(node.hear(100, &[DAY_MS]).error_ms(), 0);
     }
 
     #[test]

@@ -32,6 +32,9 @@ pub trait Clock: Send + Sync + 'static {
         ClockComparison { offset_ms: 0, is_skewed: false }
     }
 
+    /// Notes the newest time in this node's data. A wall clock that is before it is probably wrong.
+    fn note_data_time(&self, _newest: Timestamp) {}
+
     /// Milliseconds since an arbitrary moment; never goes back.
     fn monotonic_ms(&self) -> u64 {
         self.monotonic_us() / 1_000

@@ -36,6 +36,8 @@ pub struct Dependencies {
     pub timing: Timing,
     /// Whether leaders answer reads under a lease; else each read waits for a majority.
     pub lease_reads: bool,
+    /// Whether the data was copied from a node of another cluster, which has gone on since.
+    pub is_copy: bool,
     /// The most bytes of large values that may be in memory between the engine and the clients that read them.
     pub answer_bytes_max: u64,
     /// The most bytes of large writes that are executed and not committed yet: each is in memory several times

@@ -2,7 +2,7 @@
 
 use flin_replica::StepError;
 use flin_storage::engine::EngineError;
-use flin_storage::ids::{GroupId, LogIndex, ReplicaId};
+use flin_storage::ids::{GroupId, LogIndex, PartitionId, ReplicaId};
 use flin_storage::log::LogError;
 
 /// The result of work whose failure stops the node.
@@ -29,6 +29,10 @@ pub enum Fatal {
         /// What the leader has committed, and where the log ends.
         source: StepError,
     },
+    /// The node has confirmed the freeze of a partition that it no longer has, as after a rollback
+    /// of its disk. The replica could never apply the take-over.
+    #[error("group {group} takes over partition {partition}, which this disk has lost")]
+    LostPartition { group: GroupId, partition: PartitionId },
     /// Raft has accepted a snapshot whose content the engine does not have, which is a bug.
     #[error("the snapshot of group {group} was accepted before it was staged")]
     SnapshotNotStaged { group: GroupId },

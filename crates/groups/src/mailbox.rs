@@ -1,6 +1,6 @@
 //! What can be said to the raft worker and the executors, and the handle to say it with.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
@@ -53,6 +53,8 @@ pub enum Input {
     MakeRoom { message: Message, done: oneshot::Sender<()> },
     /// A transfer has reached its follower, or has failed for a reason that people read.
     SnapshotSent { group: GroupId, transfer: TransferId, result: Result<(), String> },
+    /// See [`Groups::prove_quorum`]. `proven` is dropped if the proof fails.
+    ProveQuorum { group: GroupId, without: BTreeSet<NodeId>, proven: oneshot::Sender<()> },
     /// Messages to this node are being lost.
     Unreachable(NodeId),
     /// The meta state changed: host what it places here.
@@ -225,6 +227,15 @@ impl Groups {
         let (answer, outcome) = oneshot::channel();
         self.ask(Input::Change { change, answer })?;
         outcome.await.unwrap_or_else(|_| Err(stopped(true)))
+    }
+
+    /// Whether this node leads `group` and is intact, and a majority that does not include the nodes
+    /// `without` has every entry that was committed before the call.
+    ///
+    /// A proof takes a little longer than an election timeout, and a failure at most three.
+    pub async fn prove_quorum(&self, group: GroupId, without: BTreeSet<NodeId>) -> bool {
+        let (proven, outcome) = oneshot::channel();
+        self.tell(Input::ProveQuorum { group, without, proven }) && outcome.await.is_ok()
     }
 
     /// Says something that needs no answer. A full mailbox loses it, which raft and its callers survive;

@@ -128,6 +128,14 @@ pub enum Bug {
     SplitPartsByPartition,
     /// A FIFO group goes on with its second blocked message, if it has one.
     ActivateOutOfOrder,
+    /// A node confirms a repair by the reports of leaders, however old they are.
+    RepairOnOldReports,
+    /// Every error of a disk counts as corruption.
+    TakeErrorsForCorruption,
+    /// A copy of a node may take the place of its running original.
+    AdmitCopies,
+    /// Two log positions with the same index and term count as the same history.
+    IgnoreForks,
 }
 
 #[cfg(feature = "deliberate")]

@@ -56,6 +56,12 @@ impl Message {
         self.bytes.get(1) == Some(&(MessageType::MsgAppend as u8))
     }
 
+    /// Whether it tells a replica that the sender would vote for it.
+    pub fn grants_pre_vote(&self) -> bool {
+        self.bytes.get(1) == Some(&(MessageType::MsgRequestPreVoteResponse as u8))
+            && decode(self).is_ok_and(|message| !message.reject)
+    }
+
     /// The kind of message, for logs and metrics.
     pub fn kind(&self) -> &'static str {
         let kind = self.bytes.get(1).and_then(|kind| MessageType::from_i32(i32::from(*kind)));

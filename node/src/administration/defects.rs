@@ -17,7 +17,8 @@ pub(super) fn describe(name: &str, defects: &Defects) -> Vec<Defect> {
         add("ReplicaDiffers", problem, remedy);
     }
     if !damage.is_empty() {
-        let remedy = "it repairs itself once the other replicas are a majority that is up to date";
+        let remedy = "it repairs itself once the other replicas are a majority that is up to date. If \
+                      no such majority is left, stop the damaged nodes and run `flin cluster recover`";
         add("DataDamaged", format!("{name} cannot read a file ({damage})"), remedy);
     }
     if *time_ahead_ms > 0 {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use flin_engine::disk::if_exists;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
-use flin_meta::{Change, ClusterState};
+use flin_meta::{Change, ClusterState, GenesisMember};
 use flin_storage::ids::NodeId;
 use serde::Deserialize;
 use tokio::fs::File;
@@ -50,6 +50,15 @@ impl AdvertisedMember {
             zone: settings.zone.clone(),
             name: settings.node_name.clone(),
             file: settings.advertise_file.clone(),
+        }
+    }
+
+    /// Takes the addresses that the settings lack from the bootstrap file.
+    pub(crate) fn or_listed(self, listed: &GenesisMember) -> Self {
+        AdvertisedMember {
+            peer_address: self.peer_address.or_else(|| Some(listed.peer_address.clone())),
+            client_address: self.client_address.or_else(|| Some(listed.client_address.clone())),
+            ..self
         }
     }
 
@@ -120,7 +129,7 @@ impl AdvertisedMember {
 
 #[cfg(test)]
 mod tests {
-    use flin_meta::{Genesis, GenesisMember};
+    use flin_meta::Genesis;
     use flin_storage::ids::ClusterId;
 
     use super::*;

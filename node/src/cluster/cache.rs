@@ -3,12 +3,17 @@
 use std::path::Path;
 use std::{fs, io};
 
-use flin_engine::disk::replace_file;
+use flin_engine::disk::{if_exists, replace_file};
 use flin_meta::ClusterState;
 
 /// The state in `path`; `None` if there is no file or it is damaged, for it is only a hint.
 pub(crate) fn load(path: &Path) -> Option<ClusterState> {
-    serde_json::from_slice(&fs::read(path).ok()?).ok()
+    try_load(path).ok()?
+}
+
+/// Like [`load`], but fails if the file exists and cannot be read.
+pub(crate) fn try_load(path: &Path) -> io::Result<Option<ClusterState>> {
+    Ok(if_exists(fs::read(path))?.and_then(|json| serde_json::from_slice(&json).ok()))
 }
 
 /// Replaces the state in `path`; a crash leaves the old one or the new one.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_groups::routing::cluster_view::ClusterView;
+use flin_membership::network::state_at;
 use flin_meta::{ClusterState, Genesis, MemberState};
 use flin_proto::peer::WatchClusterRequest;
 use flin_storage::ids::{GroupId, NodeId};
@@ -17,9 +18,8 @@ use futures::StreamExt as _;
 use tonic::Status;
 use tracing::debug;
 
-use super::join::state_at;
 use super::meta_nodes;
-use super::seeds::all_at;
+use super::network::{PeerNetwork, all_at};
 use crate::transport::RECONNECT_DELAY;
 use crate::transport::opening::open;
 use crate::transport::peers::Peers;
@@ -28,11 +28,8 @@ use crate::transport::peers::Peers;
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps the cluster state of this node up to date.
-pub(crate) async fn follow(genesis: Genesis, join_address: Option<String>, peers: Arc<Peers>) {
-    tokio::join!(
-        watch_meta_nodes(&genesis, &peers),
-        poll(&genesis, join_address.as_deref(), &peers)
-    );
+pub(crate) async fn follow(genesis: Genesis, network: Arc<PeerNetwork>, peers: Arc<Peers>) {
+    tokio::join!(watch_meta_nodes(&genesis, &peers), poll(&genesis, &network, &peers.cluster_view));
 }
 
 /// Watches any node that replicates the meta group, for as long as it does. A node with a replica of its own does so too, for
@@ -83,8 +80,8 @@ async fn watch(node: NodeId, peers: &Peers) -> Result<(), Status> {
 
 /// Polls one address after the other for its state: in turn one of the known addresses and one of the join address, so that
 /// many dead addresses do not delay those that answer. This node may be among them, which does no harm.
-async fn poll(genesis: &Genesis, join_address: Option<&str>, peers: &Peers) {
-    let view = &peers.cluster_view;
+async fn poll(genesis: &Genesis, network: &PeerNetwork, view: &ClusterView) {
+    let join_address = network.join_address();
     let lists = 1 + usize::from(join_address.is_some());
     for turn in 0_usize.. {
         let addresses = match join_address {
@@ -93,12 +90,9 @@ async fn poll(genesis: &Genesis, join_address: Option<&str>, peers: &Peers) {
         };
         if !addresses.is_empty() {
             let address = &addresses[turn / lists % addresses.len()];
-            match state_at(&peers.credentials, address).await {
-                Ok(Some(state)) => drop(view.set_cluster(Arc::new(state))),
-                Ok(None) => {}
-                Err(status) => {
-                    debug!(%address, reason = %status.message(), "cannot ask for the meta state here");
-                }
+            match state_at(network, address).await {
+                Ok(state) => drop(view.set_cluster(Arc::new(state))),
+                Err(reason) => debug!(%address, reason, "cannot ask for the meta state here"),
             }
         }
         tokio::time::sleep(POLL_INTERVAL).await;

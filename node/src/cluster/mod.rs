@@ -9,7 +9,7 @@ mod advertise;
 mod cache;
 mod follow;
 mod join;
-mod seeds;
+mod network;
 mod upgrade;
 
 use std::path::PathBuf;
@@ -24,11 +24,11 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 pub(crate) use advertise::AdvertisedMember;
-pub(crate) use cache::{load as load_cached, store as store_cached};
+pub(crate) use cache::{load as load_cached, store as store_cached, try_load as try_load_cached};
 pub(crate) use follow::follow;
 pub use join::JoinError;
-pub(crate) use join::{Joined, JoiningNode, is_formed, random_nonce};
-pub(crate) use seeds::Seeds;
+pub(crate) use join::{applicant, random_nonce};
+pub(crate) use network::PeerNetwork;
 pub(crate) use upgrade::UpgradeCoordinator;
 
 use crate::transport::peers::Peers;

@@ -1,24 +1,33 @@
-//! Reads all rows and log entries again and again, slowly, so that damage is found while other replicas are intact.
+//! Reads all rows and log entries again and again, so that damage is found while other replicas
+//! are intact, and so that a suspicion is either confirmed or cleared.
 
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
 use flin_groups::routing::cluster_view::ClusterView;
+use flin_membership::fault::Fault;
 use flin_storage::engine::Engine;
-use flin_storage::ids::GroupId;
+use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::{Log, LogError};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::sleep;
-use tracing::warn;
+use tracing::{error, info, warn};
 
-use super::detection::note_damage;
+use super::bad_block::{BadBlockWatch, Verdict};
 use crate::error_chain::error_chain;
 
-/// The pause before each pass. A node that has just started has other things to do.
+/// The pause before each regular pass. A node that has just started has other things to do.
 const PAUSE: Duration = Duration::from_secs(30);
-/// What is read at once.
+
+/// The pause before a read is repeated after an error.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The size of one step.
 const STEP_BYTES: usize = 1 << 20;
+
+/// The lowest rate of a pass that checks a suspicion. The node leads no group meanwhile.
+const URGENT_BYTES_PER_SECOND: u64 = 256 << 20;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -29,54 +38,154 @@ pub(crate) struct Scrubber {
     pub(crate) bytes_per_second: u64,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) passes: Counter,
+    pub(crate) bad_blocks: BadBlockWatch,
+}
+
+/// A part of the data that is read in one call.
+#[derive(Clone, Debug)]
+pub(crate) enum Step {
+    /// The rows from this key on.
+    Rows(Vec<u8>),
+    /// The entries of a group that are before `end`.
+    Entries { group: GroupId, from: LogIndex, end: LogIndex },
+}
+
+/// How a pass has ended.
+enum Pass {
+    Clean,
+    Damaged(Step),
+    /// An error has left the pass incomplete, and says nothing about the data.
+    Aborted,
 }
 
 impl Scrubber {
-    /// Runs until it finds damage.
-    pub(crate) async fn run(self) {
+    /// Runs passes until one finds damage, and returns the step that fails.
+    pub(crate) async fn find_damage(&mut self) -> Step {
+        let cluster_view = self.cluster_view.clone();
+        let defects = &cluster_view.defects;
         loop {
-            sleep(PAUSE).await;
-            match self.pass().await {
-                Ok(()) => drop(self.passes.inc()),
-                Err(error) if note_damage(&self.cluster_view, &*error) => return,
-                Err(error) => warn!(error = error_chain(&*error), "cannot check the files"),
+            let regular = async {
+                sleep(PAUSE).await;
+                self.pass(self.bytes_per_second).await
+            };
+            let pass = tokio::select! {
+                biased;
+                _ = defects.until(|own| !own.damage.is_empty()) => None,
+                pass = regular => Some(pass),
+            };
+
+            // Only a pass that began after the suspicion can clear it.
+            let is_urgent = pass.is_none();
+            let pass = match pass {
+                Some(pass) => pass,
+                None => self.pass(self.bytes_per_second.max(URGENT_BYTES_PER_SECOND)).await,
+            };
+
+            match pass {
+                Pass::Damaged(step) => return step,
+                Pass::Aborted => sleep(PAUSE).await,
+                Pass::Clean if is_urgent => {
+                    info!("all data can be read: the node is not damaged any more");
+                    defects.clear_damage();
+                    self.passes.inc();
+                }
+                Pass::Clean => drop(self.passes.inc()),
             }
         }
     }
 
-    async fn pass(&self) -> Result<(), Failure> {
-        let mut next = Some(Vec::new());
-        while let Some(from) = next {
-            let engine = self.engine.clone();
-            next = self.step(move || Ok(engine.scrub(&from, STEP_BYTES)?)).await?;
-        }
-        for (group, _) in self.log.groups() {
-            self.read_log(group).await?;
-        }
-        Ok(())
+    /// Reads a step that has failed before, and returns whether it is still damaged.
+    pub(crate) async fn is_damaged(&mut self, step: &Step) -> bool {
+        matches!(self.read_until_certain(step).await, Err(Pass::Damaged(_)))
     }
 
-    /// Reads the entries that a group has now, as far as they stay.
-    async fn read_log(&self, group: GroupId) -> Result<(), Failure> {
-        let (mut from, end) = (self.log.first_index(group), self.log.last_index(group).next());
-        while from < end {
-            let log = self.log.clone();
-            let read = move || match log.entries(group, from, end, STEP_BYTES as u64) {
-                Ok(entries) => Ok(entries.last().map_or(end, |last| last.index.next())),
-                Err(LogError::Compacted { .. } | LogError::Unavailable { .. }) => Ok(end),
-                Err(error) => Err(error.into()),
+    async fn pass(&mut self, bytes_per_second: u64) -> Pass {
+        let pause = Duration::from_secs_f64(STEP_BYTES as f64 / bytes_per_second as f64);
+        let entries = self.log.groups().into_iter().map(|(group, _)| Step::Entries {
+            group,
+            from: self.log.first_index(group),
+            end: self.log.last_index(group).next(),
+        });
+        let mut steps: Vec<_> = entries.chain([Step::Rows(Vec::new())]).collect();
+
+        while let Some(step) = steps.pop() {
+            sleep(pause).await;
+            match self.read_until_certain(&step).await {
+                Ok(next) => steps.extend(next),
+                Err(pass) => return pass,
+            }
+        }
+        Pass::Clean
+    }
+
+    /// Repeats a step until it succeeds or its damage is certain. Returns the step that follows.
+    async fn read_until_certain(&mut self, step: &Step) -> Result<Option<Step>, Pass> {
+        let mut last_fault = None;
+        loop {
+            let error = match self.read(step.clone()).await {
+                Ok(next) => {
+                    self.bad_blocks.forget();
+                    return Ok(next);
+                }
+                Err(error) => error,
             };
-            from = self.step(read).await?;
+
+            let fault = Fault::of(&*error);
+            let cause = error_chain(&*error);
+            let is_damaged = match fault {
+                Some(Fault::Corruption) => last_fault == fault,
+                Some(Fault::Transient) => self.bad_blocks.check(&cause).await == Verdict::Bad,
+                None => false,
+            };
+            if is_damaged {
+                note_damage(&self.cluster_view, &cause);
+                return Err(Pass::Damaged(step.clone()));
+            }
+
+            if fault.is_none() || fault != last_fault {
+                warn!(error = cause, "cannot check the files");
+            }
+            last_fault = Some(fault.ok_or(Pass::Aborted)?);
+            sleep(RETRY_PAUSE).await;
         }
-        Ok(())
     }
 
-    /// Reads after the pause that keeps the rate. A failure counts only if it repeats: it may cost the node its data.
-    async fn step<T: Send + 'static>(
-        &self,
-        read: impl Fn() -> Result<T, Failure> + Send + 'static,
-    ) -> Result<T, Failure> {
-        sleep(Duration::from_secs_f64(STEP_BYTES as f64 / self.bytes_per_second as f64)).await;
-        tokio::task::spawn_blocking(move || read().or_else(|_| read())).await?
+    async fn read(&self, step: Step) -> Result<Option<Step>, Failure> {
+        let engine = self.engine.clone();
+        let log = self.log.clone();
+        let read = move || match step {
+            Step::Rows(from) => Ok(engine.scrub(&from, STEP_BYTES)?.map(Step::Rows)),
+            Step::Entries { group, from, end } => {
+                // The log may have been compacted since the pass began.
+                let from = from.max(log.first_index(group));
+                if from >= end {
+                    return Ok(None);
+                }
+
+                match log.entries(group, from, end, STEP_BYTES as u64) {
+                    Ok(entries) => {
+                        let next = entries.last().map(|last| last.index.next());
+                        Ok(next.map(|from| Step::Entries { group, from, end }))
+                    }
+                    Err(LogError::Compacted { .. } | LogError::Unavailable { .. }) => Ok(None),
+                    Err(error) => Err(error.into()),
+                }
+            }
+        };
+        tokio::task::spawn_blocking(read).await?
+    }
+}
+
+/// Reports `error` to the cluster if it is corruption. The scrubber then checks that immediately.
+pub(crate) fn note_corruption(cluster_view: &ClusterView, error: &(dyn Error + 'static)) {
+    if Fault::of(error) == Some(Fault::Corruption) {
+        note_damage(cluster_view, &error_chain(error));
+    }
+}
+
+fn note_damage(cluster_view: &ClusterView, cause: &str) {
+    if cluster_view.defects.own().damage.is_empty() {
+        error!(cause, "a file is damaged: giving all leaderships away until the node is repaired");
+        cluster_view.defects.note_damage(cause);
     }
 }

@@ -1,4 +1,4 @@
-//! How a node with damaged data starts and ends. [`crate::self_repair`] has the whole picture.
+//! How a node starts and ends when its files fail. [`crate::self_repair`] has the whole picture.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,105 +7,231 @@ use flin_engine::data_dir::{CLUSTER_STATE_FILE, DataDir, Mark};
 use flin_groups::Fatal;
 use flin_groups::clock::Clock;
 use flin_groups::routing::cluster_view::ClusterView;
+use flin_membership::fault::Fault;
+use flin_membership::repair::{prove_spare, until_due};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
 
 use super::identity::run_blocking;
 use super::readiness::{Readiness, Stage};
 use super::{NodeContext, ServerError};
-use crate::cluster::{JoiningNode, load_cached, random_nonce};
+use crate::cluster::{PeerNetwork, applicant, load_cached, random_nonce};
 use crate::error_chain::error_chain;
-use crate::self_repair::{Repair, save_mark};
-use crate::transport::handshake::Credentials;
+use crate::self_repair::{BadBlockWatch, Scrubber, Verdict, save_mark};
 
-/// How long a node that can run waits for a majority of the others. They may need its vote.
-const ELECTION_TIME: Duration = Duration::from_secs(3);
-/// How long one waits that cannot run. The others may start later, and its end tells people of the damage.
+/// The pause before a failed start or read is repeated.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The pause before a node restarts that will probably fail again.
+const RESTART_PAUSE: Duration = Duration::from_secs(3);
+
+/// How long a node that cannot open its data waits for its repair. The others may start later, and
+/// its exit tells people of the damage.
 const WAIT_TIME: Duration = Duration::from_secs(60);
 
-/// Decides what becomes of a data directory that turns out to be damaged.
+/// How often a running node that waits for its repair checks that it is still damaged.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Decides what becomes of a data directory whose files fail.
 pub(super) struct DamageHandler {
     directory: Arc<DataDir>,
-    /// Or why the node could not join again.
-    repair: Result<Repair, String>,
+    network: Arc<PeerNetwork>,
+    name: String,
+    /// Whether the node knows how to join its cluster again.
+    can_rejoin: bool,
     readiness: Arc<Readiness>,
+    /// The corruption that the previous process has found.
+    earlier_cause: Option<String>,
 }
 
 impl DamageHandler {
-    pub(super) fn new(directory: Arc<DataDir>, context: &NodeContext) -> Self {
+    pub(super) fn new(
+        directory: Arc<DataDir>,
+        network: Arc<PeerNetwork>,
+        context: &NodeContext,
+    ) -> Self {
         let NodeContext { settings, bootstrap, readiness, .. } = context;
-        let credentials = Credentials::unjoined(bootstrap.genesis.cluster_id, settings);
-        let repair = JoiningNode::new(settings, bootstrap)
-            .map(|joining| Repair::new(joining, credentials))
-            .map_err(|_| "the node knows no way to join its cluster again".to_owned());
-        DamageHandler { directory, repair, readiness: readiness.clone() }
-    }
-
-    /// Returns once the running node is damaged, and should stop for its repair.
-    pub(super) async fn until_repair_is_due(&self, cluster_view: &ClusterView, clock: &dyn Clock) {
-        cluster_view.defects.until(|own| !own.damage.is_empty()).await;
-        loop {
-            match self.possible_repair() {
-                Ok(repair) => return repair.until_due(cluster_view, clock).await,
-                // The replication factor may be raised.
-                Err(_) => clock.sleep(WAIT_TIME).await,
-            }
+        DamageHandler {
+            can_rejoin: applicant(settings, bootstrap, &network).is_ok(),
+            earlier_cause: directory.marked(Mark::Damaged).ok().flatten(),
+            name: settings.node_name.clone(),
+            readiness: readiness.clone(),
+            directory,
+            network,
         }
     }
 
-    /// Gives up data that an earlier process has found damaged, if the cluster can do without them.
+    /// Repeats `open` until it succeeds, or until its error is lasting.
     ///
     /// # Errors
-    /// [`ServerError::Repairing`] then.
-    pub(super) async fn before_start(&self) -> Result<(), ServerError> {
-        let Some(cause) = self.directory.marked(Mark::Damaged) else { return Ok(()) };
-        match self.until_spared(ELECTION_TIME).await {
-            Ok(()) => Err(self.retire().await),
-            Err(reason) => {
-                warn!(cause, reason, "starting with damaged data, which cannot be repaired yet");
-                Ok(())
+    /// [`ServerError::Restarting`] if the node has given up its data.
+    pub(super) async fn open<T>(
+        &self,
+        mut open: impl AsyncFnMut() -> Result<T, ServerError>,
+    ) -> Result<T, ServerError> {
+        let mut bad_blocks = BadBlockWatch::new(self.directory.path());
+        let mut last_fault = None;
+        let mut deadline = None;
+        let mut last_lacking = None;
+
+        loop {
+            let error = match open().await {
+                Ok(opened) => return Ok(opened),
+                Err(error) => error,
+            };
+            let Some(fault) = error.fault() else { return Err(error) };
+            let cause = error_chain(&error);
+
+            let is_repeated = last_fault.replace(fault) == Some(fault);
+            let is_confirmed = match fault {
+                Fault::Corruption => is_repeated,
+                Fault::Transient => bad_blocks.check(&cause).await == Verdict::Bad,
+            };
+
+            if !is_confirmed {
+                if !is_repeated {
+                    warn!(cause, "cannot open the data; trying again");
+                }
+                self.readiness.set_stage(Stage::Unreadable(cause));
+                deadline = None;
+            } else {
+                if deadline.is_none() {
+                    error!(cause, "the data is damaged: the node does not vote");
+                }
+                self.readiness.set_stage(Stage::Damaged);
+                let deadline = *deadline.get_or_insert_with(|| Instant::now() + WAIT_TIME);
+
+                let lacking = self.repair().await?;
+                if Instant::now() >= deadline || self.check_repair_is_possible().is_err() {
+                    return Err(ServerError::Damaged { lacking, source: error.into() });
+                }
+                if last_lacking.as_ref() != Some(&lacking) {
+                    warn!(reason = lacking, "the repair waits for the other nodes");
+                }
+                last_lacking = Some(lacking);
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Returns once the running node has confirmed damage, and should stop for its repair.
+    pub(super) async fn until_repair_is_due(
+        &self,
+        mut scrubber: Scrubber,
+        cluster_view: &ClusterView,
+        clock: &dyn Clock,
+    ) {
+        loop {
+            let step = scrubber.find_damage().await;
+            loop {
+                let due = async {
+                    // The replication factor may be raised later.
+                    if self.check_repair_is_possible().is_err() {
+                        std::future::pending().await
+                    }
+                    until_due(&*self.network, cluster_view, clock).await;
+                };
+                let is_due = timeout(RECHECK_INTERVAL, due).await.is_ok();
+
+                if !scrubber.is_damaged(&step).await {
+                    break;
+                }
+                if is_due {
+                    return;
+                }
             }
         }
     }
 
-    /// Gives up data that cannot be opened, once the cluster can do without them. Returns why the process ends.
-    pub(super) async fn after_failed_start(&self, damage: ServerError) -> ServerError {
-        error!(cause = error_chain(&damage), "the data are damaged: the node does not vote");
-        match self.until_spared(WAIT_TIME).await {
-            Ok(()) => self.retire().await,
-            Err(lacking) => ServerError::Damaged { lacking, source: damage.into() },
+    /// Marks the directory if `failure` is corruption. Stopping takes seconds, in which the process
+    /// may be killed, so this comes first. Returns whether it is marked.
+    pub(super) async fn mark(&self, failure: &ServerError) -> bool {
+        if failure.fault() != Some(Fault::Corruption) {
+            return false;
         }
-    }
 
-    /// Marks the data after `damage` has stopped the replicas. Returns why the process ends.
-    pub(super) async fn after_failure(&self, damage: ServerError) -> ServerError {
-        let mark = match damage {
+        let mark = match failure {
             ServerError::Fatal(Fatal::LostLog { .. }) => Mark::LogLost,
             _ => Mark::Damaged,
         };
-        let cause = error_chain(&damage);
-        error!(cause, "the data are damaged: the node stops");
-        let is_marked = save_mark(self.directory.clone(), mark, cause).await;
-        if is_marked && self.possible_repair().is_ok() { ServerError::Repairing } else { damage }
+        let cause = error_chain(failure);
+        error!(cause, "the data is damaged: the node stops");
+        save_mark(self.directory.clone(), mark, Some(cause)).await
     }
 
-    async fn until_spared(&self, patience: Duration) -> Result<(), String> {
-        let repair = self.possible_repair()?;
-        self.readiness.set_stage(Stage::Damaged);
-        repair.until_spared(patience).await
+    /// Decides how the process ends after `failure` has stopped its replicas.
+    pub(super) async fn after_stop(&self, failure: ServerError, is_marked: bool) -> ServerError {
+        let cause = error_chain(&failure);
+        let is_confirmed = match (&failure, failure.fault()) {
+            (ServerError::RepairDue, _) => true,
+            _ if self.check_repair_is_possible().is_err() => return failure,
+            (_, Some(Fault::Corruption)) if is_marked => self.was_found_before(&failure),
+            (_, Some(Fault::Transient)) => self.await_disk(&cause).await == Verdict::Bad,
+            _ => return failure,
+        };
+
+        if is_confirmed {
+            self.readiness.set_stage(Stage::Damaged);
+            match self.repair().await {
+                Ok(lacking) => warn!(reason = lacking, "the node cannot be repaired yet"),
+                Err(ended) => return ended,
+            }
+            sleep(RESTART_PAUSE).await;
+        }
+        ServerError::Restarting
     }
 
-    fn possible_repair(&self) -> Result<&Repair, String> {
+    /// Whether the previous process has failed at the same place in the same file.
+    fn was_found_before(&self, failure: &ServerError) -> bool {
+        let mut root: &dyn std::error::Error = failure;
+        while let Some(source) = root.source() {
+            root = source;
+        }
+        self.earlier_cause.as_ref().is_some_and(|earlier| earlier.contains(&root.to_string()))
+    }
+
+    /// Waits until the file that `cause` names can be read again, or has a bad block.
+    async fn await_disk(&self, cause: &str) -> Verdict {
+        warn!(cause, "the disk has failed; restarting once it responds");
+        self.readiness.set_stage(Stage::Unreadable(cause.to_owned()));
+
+        let mut bad_blocks = BadBlockWatch::new(self.directory.path());
+        loop {
+            sleep(RETRY_PAUSE).await;
+            match bad_blocks.check(cause).await {
+                Verdict::Failing => {}
+                verdict => return verdict,
+            }
+        }
+    }
+
+    /// Gives up the data if the cluster proves that it is not needed. The caller has just confirmed
+    /// the damage, and takes no part in Raft. Returns what the cluster lacks otherwise.
+    ///
+    /// # Errors
+    /// [`ServerError::Restarting`] if the data is given up.
+    async fn repair(&self) -> Result<String, ServerError> {
+        if let Err(lacking) = self.check_repair_is_possible() {
+            return Ok(lacking);
+        }
+        if let Err(lacking) = prove_spare(&*self.network, &self.name).await {
+            return Ok(lacking);
+        }
+
+        warn!("the other nodes have all data: emptying the data directory, to join as a new node");
+        let directory = self.directory.clone();
+        run_blocking(move || Ok(directory.retire(&random_nonce())?)).await?;
+        Err(ServerError::Restarting)
+    }
+
+    fn check_repair_is_possible(&self) -> Result<(), String> {
         let state = load_cached(&self.directory.path().join(CLUSTER_STATE_FILE));
         if state.is_some_and(|state| state.replication_factor == 1) {
             return Err("no other node has a replica of them: restore a backup".into());
         }
-        self.repair.as_ref().map_err(String::clone)
-    }
-
-    async fn retire(&self) -> ServerError {
-        warn!("the other nodes have all data: emptying the data directory, to join as a new node");
-        let directory = self.directory.clone();
-        let retire = move || Ok(directory.retire_with_nonce(&random_nonce())?);
-        run_blocking(retire).await.err().unwrap_or(ServerError::Repairing)
+        if !self.can_rejoin {
+            return Err("the node knows no way to join its cluster again".into());
+        }
+        Ok(())
     }
 }

@@ -11,14 +11,16 @@ use std::sync::Arc;
 use flin_engine::data_dir::{
     BOOTSTRAP_MARKER_FILE, CLUSTER_STATE_FILE, DataDir, DataDirError, Mark,
 };
-use flin_engine::disk::{RealDisk, sync_dir};
+use flin_engine::disk::{RealDisk, if_exists, sync_dir};
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_engine::priority::{lower_rocksdb_priority, with_low_priority};
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_engine::table::{Table, TableOptions};
 use flin_groups::HostError;
 use flin_groups::membership::hosting::{NewReplica, create_replicas};
-use flin_meta::Birth;
+use flin_membership::join::Joined;
+use flin_membership::recovery::hosted;
+use flin_meta::{Birth, ClusterState};
 use flin_storage::engine::{Engine, EngineError};
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, GroupId, NodeId};
@@ -27,8 +29,8 @@ use tracing::info;
 
 use super::{disk_space, open_files};
 use crate::bootstrap::Bootstrap;
-use crate::cluster::{Joined, load_cached, store_cached};
-use crate::recovery::{ForceRecoverError, force_recover, hosted};
+use crate::cluster::{load_cached, store_cached, try_load_cached};
+use crate::recovery::{ForceRecoverError, force_recover};
 use crate::settings::Settings;
 
 /// What flushes and compactions of the engine may write, and delete, in a second. More, or one burst, would delay the log, for which every
@@ -41,6 +43,12 @@ pub enum DataError {
     /// The directory cannot be used.
     #[error(transparent)]
     Directory(#[from] DataDirError),
+    /// The identity is missing or corrupt, although the other files belong to this cluster.
+    #[error(transparent)]
+    IdentityLost(DataDirError),
+    /// A file or directory cannot be examined.
+    #[error("read {path}")]
+    Read { path: PathBuf, source: io::Error },
     /// The data belong to another cluster.
     #[error(
         "{path} holds data of cluster {found}, but this node is told to serve cluster {wanted}; give it \
@@ -91,35 +99,40 @@ pub(super) struct OpenData {
 
 /// A data directory that this process has locked, with nothing in it opened yet.
 pub(super) struct LockedDataDir {
-    directory: DataDir,
+    pub(super) directory: DataDir,
     /// The nonce of a request to join, if the node made one and has no identity yet.
     pub(super) nonce: Option<String>,
-    /// Why its identity cannot be read, although its other files are those of this cluster.
-    pub(super) damage: Option<DataError>,
+    /// Whether its identity is missing or corrupt, although its other files belong to this cluster.
+    pub(super) has_lost_identity: bool,
+    /// The cluster state that the directory had when it was locked.
+    pub(super) cached_state: Option<ClusterState>,
 }
 
 impl LockedDataDir {
     /// Locks the directory of `settings`, unless it belongs to another node. The directory of a removed node is emptied.
     pub(super) fn lock(settings: &Settings, bootstrap: &Bootstrap) -> Result<Self> {
         let path = &settings.data_dir;
-        let is_of_cluster = || {
-            let cached = load_cached(&path.join(CLUSTER_STATE_FILE));
-            cached.is_some_and(|state| state.cluster_id == bootstrap.genesis.cluster_id)
-        };
-        let directory = match DataDir::open(path) {
-            Err(error @ (DataDirError::BadIdentity { .. } | DataDirError::Foreign { .. }))
-                if is_of_cluster() =>
-            {
-                let (directory, damage) = (DataDir::lock_damaged(path)?, Some(error.into()));
-                return Ok(LockedDataDir { directory, nonce: None, damage });
+        let cache = path.join(CLUSTER_STATE_FILE);
+        let cluster_id = bootstrap.genesis.cluster_id;
+        let is_of_cluster =
+            || load_cached(&cache).is_some_and(|state| state.cluster_id == cluster_id);
+        let (directory, has_lost_identity) = match DataDir::open(path) {
+            Err(error) if is_identity_lost(&error) && is_of_cluster() => {
+                (DataDir::lock_damaged(path)?, true)
             }
-            opened => opened?,
+            opened => (opened?, false),
         };
         if directory.was_emptied() {
             info!(path = %path.display(), "emptied the data directory, to join as a new node");
         }
 
-        let mut claim = LockedDataDir { nonce: directory.nonce()?, directory, damage: None };
+        let nonce = directory.nonce()?;
+
+        // Without its recorded address, a copy would not find its original.
+        let cached_state =
+            try_load_cached(&cache).map_err(|source| DataError::Read { path: cache, source })?;
+
+        let mut claim = LockedDataDir { directory, nonce, has_lost_identity, cached_state };
         claim.refuse_other_owner(&settings.node_name, bootstrap)?;
         if claim.nonce.is_some() && claim.node().is_some() {
             claim.directory.clear_nonce()?;
@@ -141,11 +154,12 @@ impl LockedDataDir {
             return Err(DataError::OtherCluster { path, found: identity.cluster_id, wanted });
         }
         // Ids are never reused, so the data still belong to the member that had this one.
+        // The ids in a bootstrap file that was written for adopted volumes are only a guess.
+        let member = self.cached_state.as_ref().and_then(|state| state.members.get(&found));
         let first = bootstrap.genesis.members.iter().find(|member| member.node_id == found);
-        let owner = first.map(|member| member.name.clone()).or_else(|| {
-            let state = load_cached(&path.join(CLUSTER_STATE_FILE))?;
-            state.members.get(&found).map(|member| member.name.clone())
-        });
+        let owner = member
+            .map(|member| member.name.clone())
+            .or_else(|| first.map(|member| member.name.clone()));
         match owner.filter(|owner| owner != name) {
             Some(owner) => Err(DataError::OtherNode { path, name: name.to_owned(), found, owner }),
             None => Ok(()),
@@ -206,12 +220,13 @@ impl OpenData {
         bootstrap: &Bootstrap,
     ) -> Result<OpenData> {
         let path = directory.path();
-        if let Some(cause) = directory.marked(Mark::LogLost) {
+        if let Some(cause) = directory.marked(Mark::LogLost)? {
             return Err(DataError::LogLost { cause });
         }
         let founding = path.join(BOOTSTRAP_MARKER_FILE);
         let log_dir = directory.log_dir();
-        if !founding.exists() && is_empty(&log_dir) {
+        let is_founding = founding.try_exists().map_err(unreadable(&founding))?;
+        if !is_founding && is_empty(&log_dir).map_err(unreadable(&log_dir))? {
             return Err(DataError::LogGone { path: path.to_owned() });
         }
         let memory = settings.memory();
@@ -243,7 +258,7 @@ impl OpenData {
             0 => table,
             bytes => table.with_last_uses(in_memory(bytes)),
         });
-        if founding.exists() {
+        if is_founding {
             create_meta_replica(&*engine, &*log, bootstrap, node)?;
             unmark(&founding)?;
         }
@@ -276,8 +291,26 @@ fn in_memory(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-fn is_empty(directory: &Path) -> bool {
-    fs::read_dir(directory).map_or(true, |mut entries| entries.next().is_none())
+/// Whether a directory is missing or has no entries. A listing that fails proves neither.
+fn is_empty(directory: &Path) -> io::Result<bool> {
+    let first = if_exists(fs::read_dir(directory))?.and_then(|mut entries| entries.next());
+    Ok(first.transpose()?.is_none())
+}
+
+fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> DataError {
+    |source| DataError::Read { path: path.to_owned(), source }
+}
+
+fn is_identity_lost(error: &DataDirError) -> bool {
+    matches!(error, DataDirError::BadIdentity { .. } | DataDirError::Foreign { .. })
+}
+
+/// Reads the identity of a directory again after it was found to be lost.
+pub(super) fn check_identity(directory: &DataDir) -> Result<()> {
+    directory.check_identity().map_err(|error| match is_identity_lost(&error) {
+        true => DataError::IdentityLost(error),
+        false => error.into(),
+    })
 }
 
 fn mark(path: &Path) -> Result<()> {

@@ -2,12 +2,12 @@
 
 use flin_groups::Fatal;
 use flin_groups::membership::feature_level::UnsupportedUpgrade;
+use flin_membership::fault::Fault;
 use flin_storage::engine::EngineError;
 
 use super::data::DataError;
 use crate::bootstrap::BootstrapError;
 use crate::cluster::JoinError;
-use crate::self_repair::is_damage;
 
 /// Why a node stopped without being told to.
 #[derive(Debug, thiserror::Error)]
@@ -36,9 +36,12 @@ pub enum ServerError {
     /// The node has to force the recovery of groups that lost their quorum, which it does at its next start.
     #[error("restarting to recover")]
     Recovering,
-    /// The data are damaged. The next start empties them, or asks the other nodes whether it may.
-    #[error("restarting to repair the data")]
-    Repairing,
+    /// The node has confirmed damage, and stops to ask whether it may give up its data.
+    #[error("stopping to repair the data")]
+    RepairDue,
+    /// The node starts over in a new process: to open its data again, or to empty its directory.
+    #[error("restarting")]
+    Restarting,
     /// The data are too damaged to be opened, and the other nodes cannot replace them. `lacking` says what those lack.
     #[error("the data are damaged, and stay as they are because {lacking}")]
     Damaged { lacking: String, source: Box<ServerError> },
@@ -60,12 +63,15 @@ pub enum ServerError {
 }
 
 impl ServerError {
-    /// Whether it says that files are damaged.
-    pub(super) fn is_damage(&self) -> bool {
+    /// What it says about the files of the node.
+    pub(super) fn fault(&self) -> Option<Fault> {
         match self {
-            ServerError::Data(DataError::LogGone { .. } | DataError::LogLost { .. }) => true,
-            ServerError::Fatal(fatal) => is_damage(fatal),
-            error => is_damage(error),
+            ServerError::Data(
+                DataError::LogGone { .. } | DataError::LogLost { .. } | DataError::IdentityLost(_),
+            ) => Some(Fault::Corruption),
+            ServerError::Fatal(fatal) => Fault::of(fatal),
+            ServerError::Data(_) | ServerError::Engine(_) => Fault::of(self),
+            _ => None,
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Determines which node this is: the one on its disk, a first member of a new cluster, or a new member of one.
 
+use flin_membership::join::is_formed;
 use flin_storage::ids::NodeId;
 use tracing::warn;
 
 use super::data::{DataError, LockedDataDir};
 use super::readiness::Stage;
-use super::{NodeContext, ServerError};
+use super::{NodeContext, ServerError, copy};
 use crate::bootstrap::Phase;
-use crate::cluster::{JoiningNode, Seeds, is_formed, random_nonce};
-use crate::transport::handshake::Credentials;
+use crate::cluster::{PeerNetwork, applicant, random_nonce};
 
 /// How a node starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,16 +39,16 @@ fn start_mode(
 /// Determines the identity and writes it to disk. Joining the cluster is tried until it succeeds.
 pub(super) async fn determine_identity(
     mut data_dir: LockedDataDir,
+    network: &PeerNetwork,
     context: &NodeContext,
 ) -> Result<(LockedDataDir, NodeId), ServerError> {
     let NodeContext { settings, bootstrap, readiness, .. } = context;
     let cluster = bootstrap.genesis.cluster_id;
-    let unjoined = Credentials::unjoined(cluster, settings);
     match start_mode(data_dir.node(), data_dir.nonce.is_some(), bootstrap.phase, bootstrap.node_id)
     {
         StartMode::Existing(node) => return Ok((data_dir, node)),
         StartMode::FormCluster(node) => {
-            if !is_formed(&unjoined, &Seeds::new(settings, bootstrap)).await {
+            if !is_formed(network).await {
                 let form = move || data_dir.form_cluster(cluster, node).map(|()| (data_dir, node));
                 return run_blocking(form).await;
             }
@@ -58,11 +58,16 @@ pub(super) async fn determine_identity(
         }
         StartMode::JoinCluster => {}
     }
-    let joining_node = JoiningNode::new(settings, bootstrap)?;
+
+    let applicant = applicant(settings, bootstrap, network)?;
     readiness.set_stage(Stage::Joining);
     let keep = move || data_dir.save_nonce(random_nonce()).map(|nonce| (data_dir, nonce));
     let (mut data_dir, nonce) = run_blocking(keep).await?;
-    let joined = joining_node.join(&unjoined, &nonce).await;
+
+    let joined = match applicant.join(network, &*context.clock, &nonce).await {
+        Ok(joined) => joined,
+        Err(original) => return Err(copy::mark(data_dir.share(), original).await),
+    };
     run_blocking(move || data_dir.join(cluster, &joined).map(|()| (data_dir, joined.node))).await
 }
 

@@ -1,5 +1,6 @@
 //! Runs a node: opens its data, starts its threads and ports, and shuts them down in order.
 
+mod copy;
 mod damage_handler;
 mod data;
 mod disk_space;
@@ -13,13 +14,13 @@ mod ports;
 mod readiness;
 mod reload;
 mod shutdown;
+mod startup;
 mod tasks;
 mod threads;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_engine::data_dir::DataDir;
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::eviction_policy::EvictionPolicy;
 use flin_groups::routing::cluster_view::ClusterView;
@@ -27,7 +28,6 @@ use flin_groups::routing::router::Router;
 use flin_groups::{Build, CatchUpWindow, Dependencies, Groups, Input, Mailbox, RaftStore, Timing};
 use flin_meta::RemovalReason;
 use flin_storage::blocking::Blocking;
-use flin_storage::ids::NodeId;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -35,11 +35,12 @@ use tracing::{error, info};
 
 pub use error::ServerError;
 pub(crate) use open_files::fit_open_files;
+pub(crate) use shutdown::Signals;
 
 use crate::auth::Auth;
 use crate::bootstrap::Bootstrap;
 use crate::clock::SystemClock;
-use crate::cluster::{self, UpgradeCoordinator};
+use crate::cluster::{self, PeerNetwork, UpgradeCoordinator, random_nonce};
 use crate::metrics::Metrics;
 use crate::recovery::RecoveryCoordinator;
 use crate::self_repair;
@@ -49,12 +50,12 @@ use crate::transport::outbox::PeerOutbox;
 use crate::transport::peers::Peers;
 use crate::transport::snapshot::SnapshotSender;
 use damage_handler::DamageHandler;
-use data::{LockedDataDir, OpenData};
+use data::{DataError, LockedDataDir, OpenData};
 use identity::run_blocking;
 use log_budget::{enforce_log_budget, fit_log_budget};
 use ports::Ports;
 use readiness::{Readiness, Stage};
-use shutdown::Signals;
+use startup::Prepared;
 use threads::{EventLoops, Threads};
 
 /// The bytes of old entries in flight to followers: 200 MB/s if a follower takes 20 ms to acknowledge them.
@@ -65,13 +66,18 @@ const CATCH_UP_BYTES: u64 = 4 << 20;
 ///
 /// # Errors
 /// [`ServerError`]: why it stopped by itself. Everything acknowledged is on stable storage all the same.
-pub async fn run(mut settings: Settings) -> Result<(), ServerError> {
+pub(crate) async fn run(mut settings: Settings, signals: &mut Signals) -> Result<(), ServerError> {
     let bootstrap = Bootstrap::read(&settings.bootstrap_file, &settings.node_name)?;
-    let (known, told) = (settings.clone(), bootstrap.clone());
-    let data_dir = run_blocking(move || LockedDataDir::lock(&known, &told)).await?;
+    let Some(data_dir) = signals.unless_received(startup::lock(&settings, &bootstrap)).await else {
+        return Ok(());
+    };
+    let data_dir = data_dir?;
+
     fit_log_budget(&mut settings);
     let context = NodeContext::new(settings, bootstrap);
-    let ended = run_within(&context, data_dir).await;
+    let ended = run_within(&context, data_dir, signals).await;
+    shutdown::drain(&context.http_tasks, &context.stop_http).await;
+
     // A node that was started has drained its tasks already, before its threads ended.
     if !context.stop.is_cancelled() {
         shutdown::drain(&context.tasks, &context.stop).await;
@@ -82,68 +88,38 @@ pub async fn run(mut settings: Settings) -> Result<(), ServerError> {
 async fn run_within(
     context: &Arc<NodeContext>,
     data_dir: LockedDataDir,
+    signals: &mut Signals,
 ) -> Result<(), ServerError> {
-    let mut signals = Signals::listen().map_err(ServerError::Start)?;
     let has_identity = reload::start(context);
     context.tasks.spawn(context.auth.clone().write_audit_log(context.stop.clone()));
     let console_slot = ports::open_http(context)?;
-    let prepared = tokio::select! {
-        prepared = prepare(context, data_dir) => prepared?,
-        signal = signals.received() => {
-            info!(signal, "stopping before the node has joined the cluster");
-            return Ok(());
-        }
-    };
 
-    let (directory, id, damage) = prepared;
-    let known = context.clone();
-    let open = move || OpenData::open(directory, id, &known.settings, &known.bootstrap);
-    let data = run_blocking(open).await;
-    has_identity.send_replace(true);
-    let mut node = match data.and_then(|data| Node::start(context, id, data)) {
-        Err(error) if error.is_damage() => {
-            return tokio::select! {
-                ended = damage.after_failed_start(error) => Err(ended),
-                _ = signals.received() => Ok(()),
-            };
-        }
-        started => started?,
+    let start = async {
+        let prepared = startup::prepare(context, data_dir).await?;
+        has_identity.send_replace(true);
+        let node = prepared.damage.open(async || Node::open(context, &prepared).await).await?;
+        Ok::<_, ServerError>((node, prepared.damage))
     };
+    let Some(started) = signals.unless_received(start).await else { return Ok(()) };
+    let (mut node, damage) = started?;
 
     let mut ports = ports::open(&node, console_slot)?;
-    let ended = node.serve(&mut ports, &mut signals, &damage).await;
-    let orderly = matches!(
-        ended,
-        Ok(())
-            | Err(ServerError::Removed
-                | ServerError::Replaced
-                | ServerError::Recovering
-                | ServerError::Repairing
-                | ServerError::Upgrade(_))
-    );
-    // Stopping takes seconds, in which the process may be killed. So the damage is marked first.
-    let ended = match ended {
-        Err(error) if error.is_damage() => Err(damage.after_failure(error).await),
-        ended => ended,
+    let Err(failure) = node.serve(&mut ports, signals, &damage).await else {
+        node.stop(ports, true).await;
+        return Ok(());
     };
-    node.stop(ports, orderly).await;
-    ended
-}
 
-/// Determines which node this is, unless its data are known to be damaged and the cluster can replace them.
-async fn prepare(
-    context: &NodeContext,
-    mut data_dir: LockedDataDir,
-) -> Result<(Arc<DataDir>, NodeId, DamageHandler), ServerError> {
-    if let Some(error) = data_dir.damage.take() {
-        let damage = DamageHandler::new(data_dir.share(), context);
-        return Err(damage.after_failed_start(error.into()).await);
-    }
-    let (data_dir, id) = identity::determine_identity(data_dir, context).await?;
-    let directory = data_dir.share();
-    let damage = DamageHandler::new(directory.clone(), context);
-    damage.before_start().await?;
-    Ok((directory, id, damage))
+    let orderly = matches!(
+        failure,
+        ServerError::Removed
+            | ServerError::Replaced
+            | ServerError::Recovering
+            | ServerError::RepairDue
+            | ServerError::Upgrade(_)
+    );
+    let is_marked = damage.mark(&failure).await;
+    node.stop(ports, orderly).await;
+    signals.unless_received(damage.after_stop(failure, is_marked)).await.map_or(Ok(()), Err)
 }
 
 /// What is there before the node itself: settings, clock, metrics, readiness, and the tasks to stop.
@@ -155,8 +131,11 @@ struct NodeContext {
     metrics: Arc<Metrics>,
     readiness: Arc<Readiness>,
     tasks: TaskTracker,
-    /// Stops every task but the servers for clients.
+    /// Stops every task but the servers for clients and the HTTP server.
     stop: CancellationToken,
+    /// The HTTP server also answers probes while a node that has stopped waits for its disk.
+    http_tasks: TaskTracker,
+    stop_http: CancellationToken,
 }
 
 impl NodeContext {
@@ -169,6 +148,8 @@ impl NodeContext {
             readiness: Arc::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
+            http_tasks: TaskTracker::new(),
+            stop_http: CancellationToken::new(),
             settings,
             bootstrap,
         })
@@ -183,6 +164,9 @@ struct Node {
     cluster_view: Arc<ClusterView>,
     groups: Groups,
     peers: Arc<Peers>,
+    network: Arc<PeerNetwork>,
+    /// See [`Prepared::is_copy`].
+    is_copy: bool,
     router: Router,
     recovery: Arc<RecoveryCoordinator>,
     upgrade: Arc<UpgradeCoordinator>,
@@ -193,7 +177,21 @@ struct Node {
 }
 
 impl Node {
-    fn start(context: &Arc<NodeContext>, id: NodeId, data: OpenData) -> Result<Self, ServerError> {
+    /// Opens the data and starts the replicas. It can be repeated after an error.
+    async fn open(context: &Arc<NodeContext>, prepared: &Prepared) -> Result<Self, ServerError> {
+        let shared = context.clone();
+        let directory = prepared.directory.clone();
+        let id = prepared.id;
+        let open = move || OpenData::open(directory, id, &shared.settings, &shared.bootstrap);
+        Node::start(context, prepared, run_blocking(open).await?)
+    }
+
+    fn start(
+        context: &Arc<NodeContext>,
+        prepared: &Prepared,
+        data: OpenData,
+    ) -> Result<Self, ServerError> {
+        let Prepared { id, ref network, is_copy, .. } = *prepared;
         let NodeContext { settings, bootstrap, clock, metrics, tasks, stop, .. } = &**context;
         let timing = Timing {
             tick: Duration::from_millis(settings.tick_ms),
@@ -201,8 +199,7 @@ impl Node {
             heartbeat_ticks: settings.heartbeat_ticks,
         };
         let cluster_view = ClusterView::new(id);
-        self_repair::load_marks(&data.directory, &cluster_view);
-        context.readiness.set_stage(Stage::Running(cluster_view.clone(), context.auth.clone()));
+        self_repair::load_marks(&data.directory, &cluster_view).map_err(DataError::from)?;
         let loop_count = threads::loop_count(settings.event_loops);
         let loops = EventLoops::start(loop_count).map_err(ServerError::Start)?;
         let mailbox = Mailbox::new(threads::executor_count(loop_count));
@@ -211,6 +208,7 @@ impl Node {
         let memory = settings.memory();
         let peers = Peers::new(
             credentials,
+            network.address_book.clone(),
             usize::try_from(memory.outbox_bytes).unwrap_or(usize::MAX),
             cluster_view.clone(),
             groups.clone(),
@@ -218,7 +216,6 @@ impl Node {
             tasks.clone(),
             stop.clone(),
         );
-        metrics.running.attach(cluster_view.clone(), peers.broker.clone());
         metrics.resp.slow_log.set_threshold_ms(settings.slowlog_threshold_ms);
         groups.set_event_sink(peers.broker.clone());
         let snapshots =
@@ -232,6 +229,7 @@ impl Node {
             metrics: metrics.core.clone(),
             timing,
             lease_reads: settings.lease_reads,
+            is_copy,
             // An answer to another node is in memory twice while it is encoded.
             answer_bytes_max: metrics.client_memory.bytes_max() / 2,
             write_bytes_max: memory.writing_bytes,
@@ -247,6 +245,9 @@ impl Node {
             build: Build::current(),
         };
         let host = RaftStore::open(deps, mailbox)?;
+        context.readiness.set_stage(Stage::Running(cluster_view.clone(), context.auth.clone()));
+        metrics.running.attach(cluster_view.clone(), peers.broker.clone());
+
         let cluster = host.cluster().cloned();
         let threads = Threads::spawn(host, &peers, loops).map_err(ServerError::Start)?;
         // The newer one is kept: a replica of the meta group may have been away for long.
@@ -265,6 +266,7 @@ impl Node {
             cluster_view: cluster_view.clone(),
             peers: peers.clone(),
             router: router.clone(),
+            clock: clock.clone(),
             engine: data.engine.clone(),
             log: data.log.clone(),
             directory: data.directory.path().to_owned(),
@@ -282,6 +284,8 @@ impl Node {
             cluster_view,
             groups,
             peers,
+            network: network.clone(),
+            is_copy,
             router,
             recovery,
             upgrade,
@@ -308,6 +312,8 @@ impl Node {
             self.groups.clone(),
             self.stop.clone(),
         );
+        let repair_due =
+            damage.until_repair_is_due(self.scrubber(), &self.cluster_view, &*self.context.clock);
         info!(
             node = %self.cluster_view.node(),
             cluster = %self.bootstrap.genesis.cluster_id,
@@ -323,7 +329,7 @@ impl Node {
             }
             Some(removal_reason) = removal_reason.recv() => Err(self.retire(removal_reason).await),
             () = self.recovery.restart.cancelled() => Err(ServerError::Recovering),
-            () = damage.until_repair_is_due(&self.cluster_view, &*self.context.clock) => Err(ServerError::Repairing),
+            () = repair_due => Err(ServerError::RepairDue),
             unsupported = self.upgrade.upgrade_old_cluster() => Err(unsupported.into()),
             Some(fatal) = self.threads.fatal.recv() => Err(fatal.into()),
             failed = log_budget => failed.map_err(ServerError::from),
@@ -337,7 +343,7 @@ impl Node {
             RemovalReason::Replaced => ServerError::Replaced,
             RemovalReason::Removed => {
                 let directory = self.data.directory.clone();
-                let retire = move || Ok(directory.retire()?);
+                let retire = move || Ok(directory.retire(&random_nonce())?);
                 run_blocking(retire).await.err().unwrap_or(ServerError::Removed)
             }
         }

@@ -9,7 +9,9 @@ use flin_commands::Mode;
 use flin_data::operation::VALUE_BYTES_MAX;
 use flin_dispatch::transaction::Transactions;
 use flin_dispatch::{Dependencies, Services};
+use flin_groups::clock::Clock as _;
 use flin_groups::routing::in_flight::InFlightBytes;
+use flin_membership::answer::Responder;
 use flin_proto::peer::peer_server::PeerServer;
 use flin_resp::Limits;
 use tokio::net::{TcpListener, TcpSocket};
@@ -77,7 +79,7 @@ pub(super) fn open_http(context: &NodeContext) -> Result<ConsoleSlot, ServerErro
     let routes = routes.merge(console::backlog::routes(slot.clone()));
     let routes = if settings.console { console::add_routes(routes, slot.clone()) } else { routes };
     let routes = http::with_tls_status(routes, settings.tls.clone(), &context.metrics.tls);
-    context.tasks.spawn(run("HTTP", http::serve(listener, routes, context.stop.clone())));
+    context.http_tasks.spawn(run("HTTP", http::serve(listener, routes, context.stop_http.clone())));
     Ok(slot)
 }
 
@@ -269,7 +271,14 @@ fn serve_peers(
         stats: node.metrics.resp.clone(),
         services,
         inbox: inbox.clone(),
-        router: node.router.clone(),
+        responder: Responder {
+            cluster_view: node.cluster_view.clone(),
+            groups: node.groups.clone(),
+            router: node.router.clone(),
+            clock: node.clock.clone(),
+            address_book: node.network.address_book.clone(),
+            started_ms: node.clock.monotonic_ms(),
+        },
         snapshots: Arc::new(snapshots),
         clock: node.clock.clone(),
         recovery: node.recovery.clone(),

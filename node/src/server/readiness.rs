@@ -26,7 +26,11 @@ pub(super) enum Stage {
     #[default]
     Opening,
     Joining,
+    /// The disk fails with this error, which may pass.
+    Unreadable(String),
     Damaged,
+    /// The node is a copy. The text says what to do.
+    Copy(String),
     /// The view knows whether the replicas of the node are ready.
     Running(Arc<ClusterView>, Arc<Auth>),
 }
@@ -64,7 +68,11 @@ impl Health for Readiness {
         match &*self.stage.read().expect(POISON) {
             Stage::Opening => return Err("the node is opening its data".into()),
             Stage::Joining => return Err("the node is joining the cluster".into()),
+            Stage::Unreadable(cause) => {
+                return Err(format!("the node cannot read its data: {cause}"));
+            }
             Stage::Damaged => return Err("the data are damaged, and wait for their repair".into()),
+            Stage::Copy(reason) => return Err(reason.clone()),
             Stage::Running(cluster_view, auth) => {
                 cluster_view.ready()?;
                 self.has_users(auth.is_stale(), Instant::now())?;

@@ -21,16 +21,28 @@ const HANDOVER_TIME: Duration = Duration::from_millis(1_200);
 const DRAIN_TIME: Duration = Duration::from_secs(3);
 
 /// The signals to stop. One that comes after [`Signals::listen`] is kept for the next [`Signals::received`].
-pub(super) struct Signals {
+pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl Signals {
-    pub(super) fn listen() -> io::Result<Self> {
+    pub(crate) fn listen() -> io::Result<Self> {
         let (terminate, interrupt) =
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         Ok(Signals { terminate, interrupt })
+    }
+
+    /// Runs `work` unless a signal comes first.
+    pub(crate) async fn unless_received<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            signal = self.received() => {
+                info!(signal, "stopping");
+                None
+            }
+            done = work => Some(done),
+        }
     }
 
     /// Waits for a signal and returns its name.

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use super::log_budget::mark_log_end;
 use super::{Node, disk_space, leaders};
 use crate::cluster::{self, AdvertisedMember};
-use crate::self_repair::{Scrubber, save_marks};
+use crate::self_repair::{BadBlockWatch, Scrubber, delete_set_aside, save_marks};
 
 impl Node {
     /// Runs `task` in the background until the node stops.
@@ -23,10 +23,13 @@ impl Node {
         let (cluster_view, stop) = (|| self.cluster_view.clone(), || self.stop.clone());
         let (peers, cache) = (|| self.peers.clone(), self.data.cluster_cache.clone());
         self.tasks.spawn(cluster::distribute(peers(), cache, removal_reasons, stop()));
-        self.spawn(cluster::follow(genesis(), self.settings.join_address.clone(), peers()));
+        self.spawn(cluster::follow(genesis(), self.network.clone(), peers()));
         let clock = || self.clock.clone();
         self.tasks.spawn(form(genesis(), self.groups.clone(), cluster_view(), clock(), stop()));
-        let description = AdvertisedMember::of(&self.settings);
+        let description = match self.bootstrap.namesake().filter(|_| self.is_copy) {
+            Some(listed) => AdvertisedMember::of(&self.settings).or_listed(listed),
+            None => AdvertisedMember::of(&self.settings),
+        };
         self.spawn(description.advertise(cluster_view(), self.router.clone()));
         let metrics = self.metrics.rebalance.clone();
         self.tasks.spawn(rebalance(cluster_view(), self.router.clone(), clock(), metrics, stop()));
@@ -42,16 +45,19 @@ impl Node {
             (self.settings.data_dir.clone(), self.settings.disk_reserve_bytes);
         self.spawn(disk_space::watch_disk(data_dir, reserve, cluster_view()));
         self.spawn(disk_space::reclaim_space(self.data.engine.clone(), cluster_view()));
+        self.spawn(delete_set_aside(self.data.directory.clone(), cluster_view(), reserve));
+        self.spawn(save_marks(self.data.directory.clone(), cluster_view()));
+        self.spawn(mark_log_end(self.data.log.clone()));
+    }
 
-        let scrubber = Scrubber {
+    pub(super) fn scrubber(&self) -> Scrubber {
+        Scrubber {
             engine: self.data.engine.clone(),
             log: self.data.log.clone(),
             bytes_per_second: self.settings.scrub_bytes_per_second,
-            cluster_view: cluster_view(),
+            cluster_view: self.cluster_view.clone(),
             passes: self.metrics.scrubs.clone(),
-        };
-        self.spawn(scrubber.run());
-        self.spawn(save_marks(self.data.directory.clone(), cluster_view()));
-        self.spawn(mark_log_end(self.data.log.clone()));
+            bad_blocks: BadBlockWatch::new(self.data.directory.path()),
+        }
     }
 }

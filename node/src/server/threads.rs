@@ -11,12 +11,14 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use flin_groups::{ExecutorLoop, Fatal, RaftLoop, RaftStore, Workers};
 use futures::FutureExt as _;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking, yield_now};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::error;
 
 use crate::resp::bursts;
@@ -31,6 +33,9 @@ const EXECUTORS_MAX: usize = 4;
 /// gives it to nodes of all versions, and those refuse a setting that they do not know.
 const CPU_REQUEST_VARIABLE: &str = "POD_CPU_REQUEST";
 
+/// How often an idle event loop is woken, in case no other loop is watching the sockets.
+const WAKE_INTERVAL: Duration = Duration::from_millis(50);
+
 /// What runs the replicas of a node.
 pub(super) struct Threads {
     pub(super) loops: EventLoops,
@@ -44,6 +49,7 @@ pub(super) struct Threads {
 pub(super) struct EventLoops {
     pub(super) handle: Handle,
     runtime: Option<Runtime>,
+    _waker: Option<AbortOnDropHandle<()>>,
 }
 
 impl EventLoops {
@@ -51,7 +57,18 @@ impl EventLoops {
         let mut builder = Builder::new_multi_thread();
         builder.on_thread_park(bursts::note_idle);
         let runtime = builder.worker_threads(count).thread_name("loop").enable_all().build()?;
-        Ok(EventLoops { handle: runtime.handle().clone(), runtime: Some(runtime) })
+        let handle = runtime.handle().clone();
+        let waker = (count > 1).then(|| tokio::spawn(keep_waking(handle.clone())));
+        Ok(EventLoops { handle, runtime: Some(runtime), _waker: waker.map(AbortOnDropHandle::new) })
+    }
+}
+
+/// Only one idle loop watches the sockets. If that loop begins a slow disk read, tokio wakes no
+/// other to take over. An empty task from outside wakes one, which then watches the sockets.
+async fn keep_waking(loops: Handle) {
+    loop {
+        tokio::time::sleep(WAKE_INTERVAL).await;
+        loops.spawn(async {});
     }
 }
 

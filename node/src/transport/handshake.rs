@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use flin_membership::copy::namespace_of_service;
 use flin_storage::ids::{ClusterId, NodeId};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Request, Status};
@@ -12,6 +13,8 @@ use crate::settings::{Secret, Settings};
 const CLUSTER: &str = "flin-cluster-id";
 const FROM: &str = "flin-from-node";
 const TO: &str = "flin-to-node";
+/// The Kubernetes namespace of the caller. A copy of a pod may get an IP address of the original.
+const NAMESPACE: &str = "flin-namespace";
 const SECRET: &str = "flin-peer-secret";
 /// The SHA-256 of each previous secret that is still valid, for peers that have not read the new one yet.
 const PREVIOUS_SECRET: &str = "flin-previous-peer-secret";
@@ -24,6 +27,8 @@ const NO_NODE: NodeId = NodeId(0);
 pub(crate) struct Credentials {
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
+    /// `None` outside of Kubernetes.
+    namespace: Option<String>,
     /// `None` only in `dev`, where peers are not asked to prove anything.
     secret: Option<Secret>,
     /// Has the certificate.
@@ -34,7 +39,10 @@ impl Credentials {
     /// The credentials of a member.
     pub(crate) fn new(cluster: ClusterId, node: NodeId, settings: &Settings) -> Self {
         let secret = settings.secrets.peer_secret.clone();
-        Credentials { cluster, node, secret, dialer: Dialer::new(settings) }
+        let namespace = settings.join_address.as_deref().and_then(namespace_of_service);
+        let namespace =
+            namespace.filter(|name| MetadataValue::try_from(*name).is_ok()).map(str::to_owned);
+        Credentials { cluster, node, namespace, secret, dialer: Dialer::new(settings) }
     }
 
     /// The credentials of a node that is not a member yet.
@@ -52,12 +60,16 @@ impl Credentials {
         self.request_between(NO_NODE, NO_NODE, body)
     }
 
-    fn request_between<T>(&self, from: NodeId, to: NodeId, body: T) -> Request<T> {
+    /// A request in the name of the node `from`.
+    pub(crate) fn request_between<T>(&self, from: NodeId, to: NodeId, body: T) -> Request<T> {
         let mut request = Request::new(body);
         let metadata = request.metadata_mut();
         metadata.insert(CLUSTER, ascii(&self.cluster.to_string()));
         metadata.insert(FROM, ascii(&from.to_string()));
         metadata.insert(TO, ascii(&to.to_string()));
+        if let Some(namespace) = &self.namespace {
+            metadata.insert(NAMESPACE, ascii(namespace));
+        }
         if let Some(secret) = &self.secret {
             metadata.insert(SECRET, ascii(&secret.expose()));
             for digest in secret.digests().into_iter().skip(1) {
@@ -108,7 +120,13 @@ impl Credentials {
                 self.cluster
             )));
         }
-        Ok(())
+
+        match (&self.namespace, text(metadata, NAMESPACE)) {
+            (Some(own), Some(other)) if own != other => Err(Status::failed_precondition(format!(
+                "this node is in the namespace {own}, and the caller is a copy in {other}"
+            ))),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -141,6 +159,7 @@ mod tests {
         Credentials {
             cluster: ClusterId(cluster),
             node: NodeId(node),
+            namespace: None,
             secret,
             dialer: Dialer::default(),
         }
@@ -157,6 +176,18 @@ mod tests {
         assert_eq!(call(&credentials(1, 2, "guess"), &here, 1), Err(Code::Unauthenticated));
         assert_eq!(call(&credentials(9, 2, "secret"), &here, 1), Err(Code::FailedPrecondition));
         assert_eq!(call(&credentials(1, 2, "secret"), &here, 3), Err(Code::FailedPrecondition));
+    }
+
+    #[test]
+    fn copy_in_another_namespace_is_not_answered() {
+        let pod = |node, namespace: Option<&str>| Credentials {
+            namespace: namespace.map(str::to_owned),
+            ..credentials(1, node, "secret")
+        };
+        let here = pod(1, Some("production"));
+        assert_eq!(call(&pod(2, Some("production")), &here, 1), Ok(NodeId(2)));
+        assert_eq!(call(&pod(2, None), &here, 1), Ok(NodeId(2)), "0.4.0 sends no namespace");
+        assert_eq!(call(&pod(2, Some("drill")), &here, 1), Err(Code::FailedPrecondition));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! the requests that one node forwards to the leader on the other ([`forward`]). Each snapshot has its own connection
 //! ([`snapshot`]), within the rate limit of the cluster ([`rate_limiter`]). Host names are resolved for every connection
 //! ([`connecting`]). Every call carries the cluster id, the ids of both nodes, and the peer secret ([`handshake`]); [`server`]
-//! checks and answers them. Only a node that asks to join has no id yet ([`joining`]). With TLS both ends also present
+//! checks and answers them. Only a node that asks to join has no id yet ([`flin_membership::answer`]). With TLS both ends also present
 //! certificates ([`dialer`]).
 
 pub(crate) mod connecting;
@@ -12,7 +12,6 @@ pub(crate) mod dialer;
 pub(crate) mod forward;
 pub(crate) mod handshake;
 pub(crate) mod inbox;
-pub(crate) mod joining;
 pub(crate) mod link;
 pub(crate) mod opening;
 pub(crate) mod outbox;

@@ -7,6 +7,7 @@ use std::sync::{Arc, RwLock};
 use flin_groups::Groups;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::forward::{Forward, Forwarded};
+use flin_membership::copy::AddressBook;
 use flin_meta::{ClusterState, MemberState};
 use flin_proto::peer::peer_client::PeerClient;
 use flin_replica::Message;
@@ -35,6 +36,7 @@ const OUTBOX_ROUNDS_MAX: usize = 256;
 /// cancelled.
 pub(crate) struct Peers {
     pub(crate) credentials: Arc<Credentials>,
+    address_book: Arc<AddressBook>,
     /// Its messages go to all peers.
     pub(crate) broker: Arc<Broker>,
     pub(crate) links: Arc<Links>,
@@ -52,8 +54,10 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
+    #[expect(clippy::too_many_arguments, reason = "each is a separate part of the node")]
     pub(crate) fn new(
         credentials: Arc<Credentials>,
+        address_book: Arc<AddressBook>,
         outbox_bytes_max: usize,
         cluster_view: Arc<ClusterView>,
         groups: Groups,
@@ -63,6 +67,7 @@ impl Peers {
     ) -> Arc<Self> {
         Arc::new(Peers {
             credentials,
+            address_book,
             outbox_bytes_max,
             cluster_view,
             groups,
@@ -125,7 +130,10 @@ impl Peers {
             stays
         });
         let members = state.members.iter().filter(|(node, _)| stays(node));
-        self.update_addresses(members.map(|(node, member)| (*node, member.peer_address.clone())));
+        self.update_addresses(members.filter_map(|(node, member)| {
+            let address = self.address_book.address_of(&member.name, &member.peer_address)?;
+            Some((*node, address.to_owned()))
+        }));
     }
 
     /// Runs `task` on the general runtime until the node stops. Any thread may call this.

@@ -6,8 +6,9 @@ use flin_dispatch::Services;
 use flin_dispatch::part::serve_part;
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::clock::Clock as _;
-use flin_groups::routing::router::Router;
 use flin_groups::{Groups, Input, routing::forward};
+use flin_membership::answer::{Refusal, Responder};
+use flin_membership::network::wire_state;
 use flin_proto::peer::peer_server::Peer;
 use flin_proto::peer::{
     BrokerBatch, BrokerResponses, ClusterState as WireState, DiagnoseRequest, Diagnostics,
@@ -26,7 +27,6 @@ use tokio_stream::wrappers::{ReceiverStream, WatchStream};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::inbox::Inbox;
-use super::joining;
 use super::link;
 use super::peers::Peers;
 use super::snapshot::{self, SnapshotReceiver};
@@ -50,7 +50,7 @@ pub(crate) struct PeerService {
     pub(crate) services: Arc<Services>,
     pub(crate) inbox: Inbox,
     pub(crate) stats: Arc<Stats>,
-    pub(crate) router: Router,
+    pub(crate) responder: Responder,
     pub(crate) snapshots: Arc<SnapshotReceiver>,
     pub(crate) clock: Arc<AgreedClock>,
     pub(crate) recovery: Arc<RecoveryCoordinator>,
@@ -121,26 +121,27 @@ impl Peer for PeerService {
     ) -> Answer<Self::WatchClusterStream> {
         self.peers.credentials.check(request.metadata())?;
         let states = WatchStream::new(self.peers.cluster_view.cluster())
-            .filter_map(async |state| state.map(|state| Ok(joining::wire_state(&state))));
+            .filter_map(async |state| state.map(|state| Ok(wire_state(&state))));
         let stopped = self.peers.stop.clone().cancelled_owned();
         Ok(Response::new(Box::pin(states.take_until(stopped))))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
         self.peers.credentials.check_unjoined(request.metadata())?;
-        let request = request.into_inner();
-        let (cluster_view, now_ms) = (&self.peers.cluster_view, self.clock.monotonic_ms());
-        let answer = match (request.probe, request.checks_quorum) {
-            (true, true) => joining::probe_quorum(cluster_view, now_ms),
-            (true, false) => joining::probe(cluster_view),
-            (false, _) => joining::admit(&self.router, cluster_view, request, now_ms).await?,
+        let answer = async {
+            self.responder.check_version(request.get_ref())?;
+            self.responder.answer(request.into_inner()).await
         };
-        Ok(Response::new(answer))
+        match answer.await {
+            Ok(answer) => Ok(Response::new(answer)),
+            Err(Refusal::Rejected(reason)) => Err(Status::failed_precondition(reason)),
+            Err(Refusal::Unavailable(reason)) => Err(Status::unavailable(reason)),
+        }
     }
 
     async fn survey(&self, request: Request<SurveyRequest>) -> Answer<SurveyResponse> {
         self.peers.credentials.check(request.metadata())?;
-        Ok(Response::new(self.recovery.survey().await?))
+        Ok(Response::new(self.recovery.answer_survey().await?))
     }
 
     async fn go_on_alone(

@@ -31,7 +31,7 @@ struct State {
     failing: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct StagedPairs {
     pairs: Vec<(Bytes, Bytes)>,
     finished: bool,
@@ -60,6 +60,20 @@ impl MemoryEngine {
         state.pairs = Arc::new(state.flushed.clone());
         state.stages.retain(|_, stage| stage.finished);
         state.failing = false;
+    }
+
+    /// Another engine with the flushed content of this one, as a snapshot of a volume has it.
+    pub fn image(&self) -> Self {
+        let state = self.state();
+        let image = State {
+            flushed: state.flushed.clone(),
+            stages: state.stages.clone(),
+            ..State::default()
+        };
+
+        let image = Self(Arc::new(Mutex::new(image)));
+        image.crash(0);
+        image
     }
 
     /// The number of batches that a crash can lose.

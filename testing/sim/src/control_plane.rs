@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use flin_membership::recovery::Order;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
 
@@ -42,7 +43,13 @@ struct State {
     desired_members: BTreeSet<MachineId>,
     regroups: bool,
     disks: Vec<DiskStatus>,
+    joins: Vec<MachineId>,
+    /// The disks that are joining or being repaired.
+    calling: BTreeSet<u64>,
     starts: Vec<StartRequest>,
+    wipes: Vec<DiskStatus>,
+    orders: Vec<(MachineId, Order)>,
+    violations: Vec<String>,
     marks: Vec<(MachineId, FeatureLevel)>,
     log: Vec<String>,
     /// The last line of the log, which is not repeated.
@@ -78,6 +85,61 @@ impl ControlPlane {
     /// Publishes the disks of all machines.
     pub(crate) fn set_disks(&self, disks: Vec<DiskStatus>) {
         self.0.borrow_mut().disks = disks;
+    }
+
+    /// Asks the simulator to let a machine with an empty disk join.
+    pub(crate) fn request_join(&self, machine_id: MachineId) {
+        self.0.borrow_mut().joins.push(machine_id);
+    }
+
+    /// Takes the requests to join.
+    pub(crate) fn take_joins(&self) -> Vec<MachineId> {
+        std::mem::take(&mut self.0.borrow_mut().joins)
+    }
+
+    /// Notes that a disk begins its join or its repair. Returns false if one is running.
+    pub(crate) fn begin_call(&self, disk_id: u64) -> bool {
+        self.0.borrow_mut().calling.insert(disk_id)
+    }
+
+    /// Whether a disk is joining or being repaired.
+    pub(crate) fn is_calling(&self, disk_id: u64) -> bool {
+        self.0.borrow().calling.contains(&disk_id)
+    }
+
+    /// Notes that the join of a disk has ended.
+    pub(crate) fn end_call(&self, disk_id: u64) {
+        self.0.borrow_mut().calling.remove(&disk_id);
+    }
+
+    /// Asks the simulator to empty a disk for its repair.
+    pub(crate) fn request_wipe(&self, disk: DiskStatus) {
+        self.0.borrow_mut().wipes.push(disk);
+    }
+
+    /// Takes the requests to empty disks.
+    pub(crate) fn take_wipes(&self) -> Vec<DiskStatus> {
+        std::mem::take(&mut self.0.borrow_mut().wipes)
+    }
+
+    /// Asks the simulator to store a recovery order on a machine, and to restart its node.
+    pub(crate) fn store_order(&self, machine_id: MachineId, order: Order) {
+        self.0.borrow_mut().orders.push((machine_id, order));
+    }
+
+    /// Takes the recovery orders.
+    pub(crate) fn take_orders(&self) -> Vec<(MachineId, Order)> {
+        std::mem::take(&mut self.0.borrow_mut().orders)
+    }
+
+    /// Reports a violation that a task has found.
+    pub(crate) fn report_violation(&self, violation: String) {
+        self.0.borrow_mut().violations.push(violation);
+    }
+
+    /// Takes those violations.
+    pub(crate) fn take_violations(&self) -> Vec<String> {
+        std::mem::take(&mut self.0.borrow_mut().violations)
     }
 
     /// Asks the simulator to start a node.

@@ -3,14 +3,17 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use flin_dispatch::Services;
 use flin_groups::agreed_clock::AgreedClock;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
+use flin_membership::answer::Responder;
+use flin_storage::engine::Engine;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
+use flin_storage::log::Log;
 
 use crate::ids::MachineId;
 use crate::services::Published;
@@ -22,6 +25,12 @@ pub struct Endpoint {
     pub node: NodeId,
     /// Its router, which forwards requests to the leaders of partitions.
     pub router: Router,
+    /// Answers nodes that join or want to repair themselves.
+    pub responder: Responder,
+    /// Its engine, for the survey of a forced recovery.
+    pub engine: Weak<dyn Engine>,
+    /// Its log, for the same.
+    pub log: Weak<dyn Log>,
     /// What its commands share.
     pub services: Arc<Services>,
     /// What the transactions of all nodes have published.

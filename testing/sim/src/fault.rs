@@ -28,6 +28,8 @@ pub enum Fault {
     EngineError,
     /// Fills the disk, for this many milliseconds.
     FullDisk(u16),
+    /// Makes all reads of the log fail, for this many milliseconds.
+    ReadErrors(u16),
     /// Makes every sync take this many milliseconds, for two seconds.
     SlowDisk(u16),
     /// Pauses the process for this many milliseconds (SIGSTOP).
@@ -67,8 +69,10 @@ pub enum Fault {
     TransferStorm(u16),
     /// Replaces a disk by an empty one, and the node by a new one.
     DiskLoss,
-    /// Damages the log while the node is down. If the node refuses the disk, a new node replaces it.
+    /// Damages the log while the node is down. If the node finds that, it repairs itself.
     BitRot,
+    /// Starts copies of a running node, and takes a snapshot of its disk.
+    Clone,
     /// Adds a member.
     Join,
     /// Drains a member and removes it.
@@ -82,8 +86,10 @@ pub(crate) enum FaultEnd {
     Unblock(BTreeSet<(MachineId, MachineId)>),
     /// Removes a fault from all links.
     RestoreLinks(LinkFault),
-    /// Resumes a machine, whose monotonic clock did not advance for `suspended_us`.
-    Resume { machine_id: MachineId, suspended_us: u64 },
+    /// Resumes a machine.
+    Resume(MachineId),
+    /// Lets reads of the log succeed again.
+    RestoreReads(MachineId),
     /// Takes a far jump of a wall clock back.
     RestoreClock(MachineId),
     /// Frees space on a full disk.
@@ -214,6 +220,7 @@ impl Fault {
             Fault::WriteError => "write error",
             Fault::EngineError => "engine error",
             Fault::FullDisk(_) => "full disk",
+            Fault::ReadErrors(_) => "read errors",
             Fault::SlowDisk(_) => "slow disk",
             Fault::Pause(_) => "pause",
             Fault::Suspend(_) => "suspend",
@@ -232,6 +239,7 @@ impl Fault {
             Fault::TransferStorm(_) => "leader transfers",
             Fault::DiskLoss => "disk loss",
             Fault::BitRot => "bit rot",
+            Fault::Clone => "clone",
             Fault::Join => "join",
             Fault::Leave => "leave",
         }

@@ -54,6 +54,12 @@ pub struct Counts {
     pub starts: u64,
     /// Damaged disks that a node refused.
     pub refused_disks: u64,
+    /// Damaged disks that their node has emptied.
+    pub repairs: u64,
+    /// Disks that were rolled back.
+    pub rollbacks: u64,
+    /// Forced recoveries.
+    pub recoveries: u64,
     /// Sent raft messages.
     pub messages: u64,
     /// Acknowledged transactions of several operations.
@@ -100,6 +106,9 @@ impl Counts {
             ("snapshots refused", self.snapshots_refused),
             ("starts", self.starts),
             ("disks refused", self.refused_disks),
+            ("repairs", self.repairs),
+            ("rollbacks", self.rollbacks),
+            ("forced recoveries", self.recoveries),
             ("raft messages", self.messages),
             ("transactions", self.transactions),
             ("scripts", self.scripts),
@@ -137,6 +146,9 @@ impl Counts {
         self.snapshots_refused += other.snapshots_refused;
         self.starts += other.starts;
         self.refused_disks += other.refused_disks;
+        self.repairs += other.repairs;
+        self.rollbacks += other.rollbacks;
+        self.recoveries += other.recoveries;
         self.messages += other.messages;
         self.transactions += other.transactions;
         self.scripts += other.scripts;
@@ -169,6 +181,12 @@ impl Invariants {
     /// Adds a violation.
     pub fn report_violation(&mut self, violation: String) {
         self.violations.push(violation);
+    }
+
+    /// Forgets the committed entries, because a forced recovery may use their indexes again.
+    pub(crate) fn forget_entries(&mut self) {
+        self.committed.clear();
+        self.sections.clear();
     }
 
     /// Checks a packet that is sent: every raft message comes from a replica that exists.

@@ -19,6 +19,7 @@ use flin_groups::{
     Build, CatchUpWindow, Dependencies, Fatal, Groups, HostError, Mailbox, RaftStore, Stepper,
     Timing,
 };
+use flin_membership::recovery::{ForceError, Order, carry_out};
 use flin_meta::Birth;
 use flin_meta::{ClusterState, Genesis};
 use flin_proto::peer::{LeaderReport, SnapshotFrame};
@@ -61,10 +62,20 @@ pub struct Machine {
     pub identity: Option<NodeId>,
     /// The cached copy of the meta state, as the node keeps it in a file.
     pub cached_state: Option<Arc<ClusterState>>,
-    /// Whether bytes of the log were damaged.
+    /// The recovery order that the next process has to carry out.
+    pub order: Option<Order>,
+    /// Whether bytes of the log were damaged, or the disk was rolled back.
     pub log_damaged: bool,
     /// What the log held before it was damaged.
     pub log_before_damage: BTreeMap<GroupId, (GroupRecord, LogIndex)>,
+    /// The commit index of each group before the log was damaged.
+    pub committed_before_damage: BTreeMap<GroupId, LogIndex>,
+    /// The last index of each group when the process ended.
+    pub last_indexes: BTreeMap<GroupId, LogIndex>,
+    /// Since when the machine is suspended.
+    pub suspended_since_us: Option<u64>,
+    /// Whether reads of the log fail.
+    pub disk_unreadable: bool,
     /// Whether a fault was injected that may end the process.
     pub disk_faulty: bool,
     /// Whether the disk is full.
@@ -159,6 +170,8 @@ pub enum StartError {
     Log(LogError),
     /// The groups could not be loaded.
     RaftStore(Fatal),
+    /// A recovery order could not be carried out.
+    Recovery(ForceError),
 }
 
 impl Machine {
@@ -172,8 +185,13 @@ impl Machine {
             disk_id,
             identity: None,
             cached_state: None,
+            order: None,
             log_damaged: false,
             log_before_damage: BTreeMap::new(),
+            committed_before_damage: BTreeMap::new(),
+            last_indexes: BTreeMap::new(),
+            suspended_since_us: None,
+            disk_unreadable: false,
             disk_faulty: false,
             disk_full: false,
             sync_us,
@@ -191,7 +209,18 @@ impl Machine {
         (self.disk_id, self.identity, self.cached_state) = (disk_id, None, None);
         (self.log_damaged, self.disk_faulty, self.disk_full) = (false, false, false);
         self.format = FeatureLevel::FIRST;
+        self.disk_unreadable = false;
         self.log_before_damage.clear();
+        self.committed_before_damage.clear();
+        self.last_indexes.clear();
+    }
+
+    /// The last index of a group in the log, whether or not the node is running.
+    pub fn last_index(&self, group: GroupId) -> LogIndex {
+        match &self.process {
+            Some(process) => process.log.last_index(group),
+            None => self.last_indexes.get(&group).copied().unwrap_or_default(),
+        }
     }
 
     /// Records what the log holds, before it is damaged.
@@ -200,6 +229,10 @@ impl Machine {
         let records = process.log.groups().into_iter();
         let last = |(group, record)| (group, (record, process.log.last_index(group)));
         self.log_before_damage = records.map(last).collect();
+
+        let groups = self.log_before_damage.keys();
+        let committed = groups.map(|group| (*group, process.log.hard_state(*group).commit));
+        self.committed_before_damage = committed.collect();
     }
 
     /// Describes what the log has lost since [`Machine::record_log`], if anything.
@@ -246,6 +279,12 @@ impl Machine {
         let engine: Arc<dyn Engine> = Arc::new(Table::new(self.engine.clone(), TABLE));
         create_meta_replica(&*engine, &*log, genesis, node)
             .map_err(|e| StartError::RaftStore(e.into()))?;
+
+        if let Some(order) = &self.order {
+            carry_out(order, &engine, &log).map_err(StartError::Recovery)?;
+            self.order = None;
+        }
+
         let mailbox = Mailbox::new(executors);
         let groups = mailbox.groups.clone();
         let cluster_view = ClusterView::new(node);
@@ -262,6 +301,7 @@ impl Machine {
             metrics: metrics.clone(),
             timing: TIMING,
             lease_reads: true,
+            is_copy: false,
             answer_bytes_max: u64::MAX,
             write_bytes_max: u64::MAX,
             apply_bytes_max: FLOW_CONTROL_BYTES,

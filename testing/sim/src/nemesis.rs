@@ -26,7 +26,7 @@ const RETRY_US: u64 = 50_000;
 const SLOW_US: u64 = 2_000_000;
 /// The time between two leadership transfers of a [`Fault::TransferStorm`].
 const STORM_STEP_US: u64 = 250_000;
-/// How long a damaged disk stays in place if its node does not refuse it.
+/// How long a damaged disk stays in place if its node does not repair itself.
 const DAMAGED_DISK_US: u64 = 4_000_000;
 /// Within what time a fault follows the step of a hand-over.
 const HANDOVER_FAULT_US: u64 = 10_000;
@@ -128,6 +128,12 @@ impl Simulator {
                 machine.disk.set_full(true);
                 self.end_after(ms, FaultEnd::FreeDisk(machine_id));
             }
+            Fault::ReadErrors(ms) => {
+                let machine = self.faulty_machine(machine_id);
+                machine.disk_unreadable = true;
+                machine.disk.set_unreadable(true);
+                self.end_after(ms, FaultEnd::RestoreReads(machine_id));
+            }
             Fault::SlowDisk(ms) => {
                 let machine = self.machine(machine_id);
                 let usual_us = machine.sync_us;
@@ -139,14 +145,13 @@ impl Simulator {
             }
             Fault::Pause(ms) => {
                 self.pause(machine_id);
-                self.end_after(ms, FaultEnd::Resume { machine_id, suspended_us: 0 });
+                self.end_after(ms, FaultEnd::Resume(machine_id));
             }
             Fault::Suspend(ms) => {
                 self.pause(machine_id);
-                self.end_after(
-                    ms,
-                    FaultEnd::Resume { machine_id, suspended_us: u64::from(ms) * 1_000 },
-                );
+                let now_us = self.time.now_us();
+                self.machine(machine_id).suspended_since_us.get_or_insert(now_us);
+                self.end_after(ms, FaultEnd::Resume(machine_id));
             }
             Fault::ClockJump(ms) => self.machine(machine_id).clock.jump(i64::from(ms) * 1_000),
             Fault::FarClockJump { ahead_s, for_ms } => {
@@ -182,6 +187,10 @@ impl Simulator {
             }
             Fault::DiskLoss => return self.replace_lost_disk(machine_id),
             Fault::BitRot => return self.damage_log(machine_id),
+            Fault::Clone => {
+                self.take_image(machine_id);
+                return self.start_copies(machine_id);
+            }
             Fault::Join | Fault::Leave => return self.change_members(fault == Fault::Join, choice),
         }
         true
@@ -192,9 +201,11 @@ impl Simulator {
         match end {
             FaultEnd::Unblock(links) => self.network.unblock(&links),
             FaultEnd::RestoreLinks(fault) => self.network.remove_fault(fault),
-            FaultEnd::Resume { machine_id, suspended_us } => {
-                self.machine(machine_id).clock.sleep_through(suspended_us);
-                self.resume(machine_id);
+            FaultEnd::Resume(machine_id) => self.resume(machine_id),
+            FaultEnd::RestoreReads(machine_id) => {
+                let machine = self.machine(machine_id);
+                machine.disk_unreadable = false;
+                machine.disk.set_unreadable(false);
             }
             FaultEnd::RestoreClock(machine_id) => {
                 self.machine(machine_id).clock.set_ahead(0);
@@ -223,7 +234,9 @@ impl Simulator {
                 }
             }
             FaultEnd::ReplaceDisk { machine_id, disk_id } => {
-                if self.machines[&machine_id].disk_id == disk_id {
+                if self.machines[&machine_id].disk_id == disk_id
+                    && !self.control_plane.is_calling(disk_id)
+                {
                     self.log(format!("machine {}: the damaged disk is replaced", machine_id.0));
                     self.replace_disk(machine_id);
                 }
@@ -243,6 +256,7 @@ impl Simulator {
             machine.disk.clear_faults();
             machine.engine.set_failing(false);
             machine.disk_full = false;
+            machine.disk_unreadable = false;
             self.resume(machine_id);
             self.end_fault(FaultEnd::NextTransfer { machine_id, steps: 0, away: false });
             if self.machines[&machine_id].feature_level < FeatureLevel::NEWEST {

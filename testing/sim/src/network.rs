@@ -1,6 +1,8 @@
 //! The network between machines: packets, link faults and partitions.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use flin_meta::ClusterState;
@@ -56,12 +58,22 @@ const REORDER_US: u64 = 20_000;
 /// The links between machines.
 #[derive(Clone, Debug, Default)]
 pub struct Network {
-    /// Blocked links, by direction, each with the number of faults that block it.
-    blocked: BTreeMap<(MachineId, MachineId), u32>,
+    blocked: BlockedLinks,
     /// Faults that affect all links.
     faults: Vec<LinkFault>,
     /// When the last packet of each link arrives: without a fault, packets keep their order.
     last_arrival_us: BTreeMap<(MachineId, MachineId), u64>,
+}
+
+/// Blocked links, by direction, each with the number of faults that block it. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BlockedLinks(Rc<RefCell<BTreeMap<(MachineId, MachineId), u32>>>);
+
+impl BlockedLinks {
+    /// Whether the link in this direction is blocked.
+    pub(crate) fn contains(&self, from: MachineId, to: MachineId) -> bool {
+        self.0.borrow().contains_key(&(from, to))
+    }
 }
 
 /// A fault of all links.
@@ -81,17 +93,18 @@ impl Network {
     /// Blocks links until [`Network::unblock`].
     pub fn block(&mut self, links: &BTreeSet<(MachineId, MachineId)>) {
         for link in links {
-            *self.blocked.entry(*link).or_default() += 1;
+            *self.blocked.0.borrow_mut().entry(*link).or_default() += 1;
         }
     }
 
     /// Reverts one [`Network::block`] of `links`.
     pub fn unblock(&mut self, links: &BTreeSet<(MachineId, MachineId)>) {
+        let mut blocked = self.blocked.0.borrow_mut();
         for link in links {
-            if let Some(count) = self.blocked.get_mut(link) {
+            if let Some(count) = blocked.get_mut(link) {
                 *count -= 1;
                 if *count == 0 {
-                    self.blocked.remove(link);
+                    blocked.remove(link);
                 }
             }
         }
@@ -99,7 +112,12 @@ impl Network {
 
     /// Whether the link in this direction is blocked.
     pub fn is_blocked(&self, from: MachineId, to: MachineId) -> bool {
-        self.blocked.contains_key(&(from, to))
+        self.blocked.contains(from, to)
+    }
+
+    /// The blocked links, now and later.
+    pub(crate) fn blocked_links(&self) -> BlockedLinks {
+        self.blocked.clone()
     }
 
     /// Adds a fault to all links.
@@ -155,7 +173,7 @@ impl Network {
 
     /// Ends every fault.
     pub fn heal(&mut self) {
-        self.blocked.clear();
+        self.blocked.0.borrow_mut().clear();
         self.faults.clear();
     }
 }

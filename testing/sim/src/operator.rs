@@ -1,5 +1,5 @@
-//! The simulated operator: it confirms that the cluster has formed, adds and removes members, and starts nodes on new
-//! disks.
+//! The simulated operator: it confirms that the cluster has formed, removes members, and lets machines with new
+//! disks join.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId};
 use tokio::sync::oneshot;
 
-use crate::control_plane::{ControlPlane, DiskStatus, StartRequest};
+use crate::control_plane::{ControlPlane, DiskStatus};
 use crate::endpoints::{Endpoint, Endpoints};
 use crate::ids::MachineId;
 use crate::prng::Prng;
@@ -115,21 +115,9 @@ impl Operator {
         let is_joining =
             |disk: &&DiskStatus| disk.node.is_none() && desired.contains(&disk.machine_id);
         for disk in disks.iter().filter(is_joining) {
-            let nonce = format!("00000000-0000-4000-8000-{:012x}", disk.disk_id);
-            match state.member_of_nonce(&nonce) {
-                Some(node) if state.serves(node) => {
-                    self.control_plane.request_start(StartRequest {
-                        machine_id: disk.machine_id,
-                        disk_id: disk.disk_id,
-                        node,
-                        format: state.feature_level,
-                    })
-                }
-                // The node was asked to leave again before it had started.
-                Some(_) => {}
-                None => self.request(machine_id, endpoint, join(disk.machine_id, nonce)).await,
-            }
+            self.control_plane.request_join(disk.machine_id);
         }
+
         let leaves = |node: &NodeId| {
             let has_its_name = |id: &MachineId| id.node_name() == state.members[node].name;
             let with_its_disk = disks.iter().find(|disk| disk.node == Some(*node));
@@ -171,17 +159,5 @@ impl Operator {
             outcome.await.unwrap_or(Err(RequestError::Unknown("the node stopped".into())));
         let outcome = outcome.map_or_else(|error| error.to_string(), |()| "done".to_owned());
         self.control_plane.log(format!("operator: {text}: {outcome}"));
-    }
-}
-
-fn join(machine_id: MachineId, nonce: String) -> Change {
-    let name = machine_id.node_name();
-    Change::Join {
-        nonce,
-        peer_address: format!("{name}:6383"),
-        client_address: format!("{name}:6384"),
-        name,
-        zone: String::new(),
-        feature_level: Some(FeatureLevel::NEWEST),
     }
 }

@@ -3,6 +3,7 @@
 use flin_meta::{Genesis, GenesisMember};
 use flin_storage::ids::{ClusterId, NodeId};
 
+use crate::disasters::Disaster;
 use crate::fault::{Fault, Role};
 use crate::ids::MachineId;
 use crate::machine::LogSize;
@@ -64,6 +65,8 @@ pub struct Plan {
     pub snapshot_step_us: u64,
     /// How many snapshots find no room beside the old data of their receiver.
     pub no_room_percent: u64,
+    /// What strikes the cluster after it has recovered from the faults.
+    pub disaster: Option<Disaster>,
     /// The faults, ordered by time.
     pub faults: Vec<PlannedFault>,
 }
@@ -126,6 +129,7 @@ impl Plan {
             handover_fault_percent: 8,
             snapshot_step_us: if seed % 4 == 2 { 2_000_000 } else { 2_000 },
             no_room_percent: if seed % 5 < 2 { 60 } else { 0 },
+            disaster: None,
             faults: Vec::new(),
         };
         let mut at_us = FIRST_FAULT_US;
@@ -136,6 +140,8 @@ impl Plan {
             at_us += prng.range(100_000, 2_500_000);
         }
         plan.add_far_jumps();
+        plan.add_repair_faults();
+        plan.add_disaster();
         plan
     }
 
@@ -151,6 +157,52 @@ impl Plan {
             let (at_us, fault) = (FIRST_FAULT_US + number * step_us, Fault::far_jump(&mut prng));
             let choice = prng.next_u64();
             self.faults.push(PlannedFault { at_us, fault, role: Role::Leader, choice });
+        }
+        self.faults.sort_by_key(|planned| planned.at_us);
+    }
+
+    /// Adds faults that tempt a node to give up its data, in half of the plans: read errors that
+    /// outlast a restart, and corruption while another node is paused and behind.
+    fn add_repair_faults(&mut self) {
+        let mut prng = Prng::new(self.seed ^ 0xd15c);
+        if self.faults.is_empty() || prng.percent(50) {
+            return;
+        }
+
+        let last_us = self.last_fault_us();
+        for (first, second) in
+            [(Fault::ReadErrors(4_000), Fault::Kill), (Fault::Pause(4_000), Fault::BitRot)]
+        {
+            let at_us = prng.range(FIRST_FAULT_US, last_us);
+            let role = Role::random(&mut prng);
+            let choice = prng.next_u64();
+            self.faults.push(PlannedFault { at_us, fault: first, role, choice });
+
+            // The restart hits the same machine, and the corruption another one.
+            let choice = choice.wrapping_add((second == Fault::BitRot).into());
+            self.faults.push(PlannedFault { at_us: at_us + 500_000, fault: second, role, choice });
+        }
+        self.faults.sort_by_key(|planned| planned.at_us);
+    }
+
+    /// Gives a quarter of the plans cloned nodes and a rollback, and a quarter a forced recovery.
+    fn add_disaster(&mut self) {
+        let mut prng = Prng::new(self.seed ^ 0xd15a);
+        if self.faults.is_empty() || prng.percent(50) {
+            return;
+        }
+        if prng.percent(50) {
+            self.disaster = Some(Disaster::QuorumLoss);
+            return;
+        }
+
+        self.disaster = Some(Disaster::Rollback);
+        let last_us = self.last_fault_us();
+        for _ in 0..2 {
+            let at_us = prng.range(FIRST_FAULT_US, last_us);
+            let role = Role::random(&mut prng);
+            let choice = prng.next_u64();
+            self.faults.push(PlannedFault { at_us, fault: Fault::Clone, role, choice });
         }
         self.faults.sort_by_key(|planned| planned.at_us);
     }

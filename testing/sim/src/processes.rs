@@ -8,10 +8,14 @@ use flin_groups::clock::Clock;
 use flin_groups::membership::form::form;
 use flin_groups::membership::rebalance::{RebalanceMetrics, rebalance};
 use flin_groups::transaction::resolve_abandoned;
+use flin_membership::answer::Responder;
+use flin_membership::copy::{AddressBook, Original};
+use flin_membership::fault::Fault;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::NodeId;
 use prometheus_client::registry::Registry;
 
+use crate::copies::JOIN_ADDRESS;
 use crate::endpoints::Endpoint;
 use crate::event::Event;
 use crate::ids::{MachineId, ProcessId};
@@ -40,6 +44,10 @@ impl Simulator {
         let is_off = self.machines[&machine_id].disk.is_powered_off();
         let how = if is_off { self.power_loss() } else { Crash::Kill };
         self.crash(machine_id, how);
+        if matches!(fatal, Fatal::LostLog { .. } | Fatal::LostPartition { .. }) {
+            return self.begin_repair(machine_id);
+        }
+
         let after_us = self.prng.range(50_000, 2_000_000);
         self.schedule(after_us, Event::Restart(machine_id));
     }
@@ -65,6 +73,8 @@ impl Simulator {
         }
         let Some(process) = machine.process.take() else { return };
         let (node, id) = (process.node, process.id);
+        let groups = process.log.groups().into_iter().map(|(group, _)| group);
+        machine.last_indexes = groups.map(|group| (group, process.log.last_index(group))).collect();
         drop(process);
         self.tasks.end_all(Owner::Process(machine_id));
         self.endpoints.remove(machine_id);
@@ -88,6 +98,12 @@ impl Simulator {
 
     /// Resumes a machine.
     pub(crate) fn resume(&mut self, machine_id: MachineId) {
+        // The monotonic clock has stood still, but must not go back for a process that has read it.
+        let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
+        if let Some(since_us) = machine.suspended_since_us.take() {
+            machine.clock.sleep_through(self.time.now_us() - since_us);
+        }
+
         self.paused.remove(&Owner::Process(machine_id));
         for event in self.deferred.remove(&machine_id).unwrap_or_default() {
             self.schedule(1, event);
@@ -97,13 +113,15 @@ impl Simulator {
     /// Starts the node whose data is on the disk of a machine, unless it runs.
     pub(crate) fn restart(&mut self, machine_id: MachineId) {
         let Some(machine) = self.machines.get(&machine_id) else { return };
-        if let (None, Some(node)) = (&machine.process, machine.identity) {
+        let is_in_repair = self.control_plane.is_calling(machine.disk_id);
+        if let (None, Some(node), false) = (&machine.process, machine.identity, is_in_repair) {
             self.start(machine_id, node);
         }
     }
 
     /// Starts `node` on a machine.
     pub(crate) fn start(&mut self, machine_id: MachineId, node: NodeId) {
+        self.resume(machine_id);
         let seed = self.prng.next_u64();
         let (genesis, log_size) = (self.genesis.clone(), self.log_size);
         // The cluster reaches the level of the older version before the first node is upgraded.
@@ -117,7 +135,8 @@ impl Simulator {
         if let Err(error) = machine.start(node, &genesis, log_size, executors, seed) {
             return self.handle_failed_start(machine_id, &error);
         }
-        machine.disk_faulty = machine.disk_full;
+        machine.disk_faulty =
+            machine.disk_full || machine.disk_unreadable || machine.disk.will_power_off();
         let missing = machine.missing_log();
         machine.log_before_damage.clear();
         if let Some(missing) = missing {
@@ -133,11 +152,22 @@ impl Simulator {
         let published = self.published.clone();
         let (services, transactions) =
             services::start(id, process.router.clone(), process.clock.clone(), published.clone());
+        let address_book = AddressBook::new(Original::default(), Some(JOIN_ADDRESS), &genesis);
         let endpoint = Endpoint {
+            engine: Arc::downgrade(&process.engine),
+            log: Arc::downgrade(&process.log),
             services,
             published,
             node,
             router: process.router.clone(),
+            responder: Responder {
+                cluster_view: process.cluster_view.clone(),
+                groups: process.groups.clone(),
+                router: process.router.clone(),
+                clock: process.clock.clone(),
+                address_book: Arc::new(address_book),
+                started_ms: process.clock.monotonic_ms(),
+            },
             cluster_view: process.cluster_view.clone(),
             clock: process.clock.clone(),
             feature_level: machine.feature_level,
@@ -153,15 +183,23 @@ impl Simulator {
     }
 
     fn handle_failed_start(&mut self, machine_id: MachineId, error: &StartError) {
-        let error = match error {
-            StartError::Log(error) => with_sources(error),
-            StartError::RaftStore(error) => with_sources(error),
+        let error: &(dyn std::error::Error + 'static) = match error {
+            StartError::Log(error) => error,
+            StartError::RaftStore(error) => error,
+            StartError::Recovery(error) => error,
         };
+        let is_corruption = Fault::of(error) == Some(Fault::Corruption);
+        let error = with_sources(error);
+
         let machine = &self.machines[&machine_id];
-        if machine.log_damaged {
-            // The disk stays unusable until it is replaced.
+        if is_corruption || (machine.log_damaged && !machine.disk_faulty) {
             self.log(format!("machine {} refuses its disk: {error}", machine_id.0));
             self.invariants.counts.refused_disks += 1;
+
+            // After any other error the disk stays unusable until it is replaced.
+            if is_corruption {
+                self.begin_repair(machine_id);
+            }
             return;
         }
         if !machine.disk_faulty {
@@ -169,8 +207,10 @@ impl Simulator {
             self.invariants.report_violation(violation);
             return;
         }
+        let is_off = machine.disk.is_powered_off();
         self.log(format!("machine {} cannot start yet: {error}", machine_id.0));
-        self.crash(machine_id, Crash::Kill);
+        let how = if is_off { self.power_loss() } else { Crash::Kill };
+        self.crash(machine_id, how);
         self.schedule(500_000, Event::Restart(machine_id));
     }
 

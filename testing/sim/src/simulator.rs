@@ -12,6 +12,7 @@ use flin_storage::ids::{GroupId, NodeId};
 
 use crate::control_plane::{ControlPlane, DiskStatus, StartRequest};
 use crate::coverage::Coverage;
+use crate::disasters::DiskImage;
 use crate::endpoints::Endpoints;
 use crate::event::Event;
 use crate::ids::{MachineId, ProcessId};
@@ -41,6 +42,8 @@ pub struct Simulator {
     pub(crate) paused: BTreeSet<Owner>,
     /// The number of disks so far, and the id of the last one.
     pub(crate) disks: u64,
+    /// The snapshots of disks that a rollback may restore.
+    pub(crate) images: Vec<DiskImage>,
     /// The number of snapshot transfers so far, and the id of the last one.
     pub(crate) transfers: u64,
     /// The number of faults that currently interrupt snapshot transfers.
@@ -85,6 +88,7 @@ impl Simulator {
             log_size,
             paused: BTreeSet::new(),
             disks: 0,
+            images: Vec::new(),
             transfers: 0,
             snapshot_faults: 0,
             snapshot_step_us: 1,
@@ -179,9 +183,14 @@ impl Simulator {
                 Owner::External => self.serve_operator(),
             }
         }
+
+        for (machine_id, order) in self.control_plane.take_orders() {
+            self.machines.get_mut(&machine_id).expect("a machine of the plan").order = Some(order);
+            self.restart_for_order(machine_id);
+        }
     }
 
-    /// Does what the operator has requested.
+    /// Does what the operator, joins and repairs have requested.
     fn serve_operator(&mut self) {
         let starts = self.control_plane.take_starts();
         self.control_plane.take_log().into_iter().for_each(|line| self.log(line));
@@ -190,11 +199,21 @@ impl Simulator {
             machine.format = machine.format.max(level);
         }
         for StartRequest { machine_id, disk_id, node, format } in starts {
+            self.control_plane.end_call(disk_id);
             let machine = self.machines.get_mut(&machine_id).expect("a machine of the plan");
             if machine.disk_id == disk_id && machine.identity.is_none() {
                 machine.format = format;
                 self.start(machine_id, node);
             }
+        }
+        self.control_plane
+            .take_joins()
+            .into_iter()
+            .for_each(|machine_id| self.begin_join(machine_id));
+        self.control_plane.take_wipes().into_iter().for_each(|disk| self.wipe(disk));
+
+        for violation in self.control_plane.take_violations() {
+            self.invariants.report_violation(violation);
         }
     }
 

@@ -14,8 +14,9 @@ const SEEDS: u64 = 150;
 
 /// The plan of a seed, with the workload that `bug` needs.
 fn plan(bug: Bug, seed: u64) -> Plan {
-    // Most bugs need neither workers nor far jumps, which would only slow down the search for a seed.
-    let mut plan = Plan { workers: 0, ..Plan::from_seed(seed, PlanSize::default()) };
+    // Most bugs need no workers, far jumps or disasters, which would only slow down the search.
+    let mut plan =
+        Plan { workers: 0, disaster: None, ..Plan::from_seed(seed, PlanSize::default()) };
     plan.faults.retain(|planned| !planned.fault.is_far_jump());
     match bug {
         Bug::TrustSnapshots => {
@@ -109,6 +110,21 @@ fn pipeline_that_keeps_its_order_only_within_a_partition() {
 #[test]
 fn group_that_goes_on_out_of_order() {
     assert_detected_as(Bug::ActivateOutOfOrder, "group out of order");
+}
+
+#[test]
+fn repair_after_an_error_that_passes() {
+    assert_detected_as(Bug::TakeErrorsForCorruption, "gave up intact data");
+}
+
+#[test]
+fn repair_without_a_fresh_proof() {
+    assert_detected_as(Bug::RepairOnOldReports, "no majority without it");
+}
+
+#[test]
+fn copy_that_takes_the_place_of_its_original() {
+    assert_detected_as(Bug::AdmitCopies, "copy");
 }
 
 macro_rules! detected {

@@ -9,6 +9,8 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use crate::disk::if_exists;
+
 /// The block size of RocksDB's log format, which is that of LevelDB. No fragment of an edit crosses
 /// a block.
 const BLOCK_BYTES: usize = 32 << 10;
@@ -49,7 +51,7 @@ fn current_manifest(db: &Path) -> io::Result<Option<PathBuf>> {
             }
         }
         Err(error) if !is_absent(&error) => return Err(error),
-        Err(_) if has_tables(db) => "is missing".to_owned(),
+        Err(_) if has_tables(db)? => "is missing".to_owned(),
         Err(_) => return Ok(None),
     };
     Err(io::Error::new(ErrorKind::InvalidData, format!("{} {what}", current.display())))
@@ -60,9 +62,13 @@ fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput)
 }
 
-fn has_tables(db: &Path) -> bool {
-    let mut entries = fs::read_dir(db).into_iter().flatten().flatten();
-    entries.any(|entry| entry.path().extension().is_some_and(|it| it == "sst"))
+fn has_tables(db: &Path) -> io::Result<bool> {
+    for entry in if_exists(fs::read_dir(db))?.into_iter().flatten() {
+        if entry?.path().extension().is_some_and(|extension| extension == "sst") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Truncates the MANIFEST at the first edit that a power failure has torn, and keeps a copy.

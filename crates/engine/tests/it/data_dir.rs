@@ -165,16 +165,53 @@ fn identity_with_any_flipped_bit_is_refused_or_still_right() {
 fn marks_stay_until_the_directory_is_emptied() {
     let dir = tempfile::tempdir().expect("a directory");
     let open = || DataDir::open(dir.path()).expect("open");
-    let marks = || [Mark::Damaged, Mark::Differs].map(|mark| open().marked(mark));
+    let marks = || [Mark::Damaged, Mark::Differs].map(|mark| open().marked(mark).expect("read"));
     open().write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
     open().mark(Mark::Damaged, "a wrong checksum").expect("mark");
     assert_eq!(marks(), [Some("a wrong checksum".to_owned()), None]);
 
     open().mark(Mark::Differs, "").expect("mark");
     assert_eq!(marks()[1].as_deref(), Some("an unknown cause"));
-    DataDir::lock_damaged(dir.path()).expect("lock").retire_with_nonce("5f1c").expect("retire");
+    DataDir::lock_damaged(dir.path()).expect("lock").retire("5f1c").expect("retire");
     assert_eq!(marks(), [None, None]);
     assert_eq!(open().nonce().expect("read").as_deref(), Some("5f1c"));
+}
+
+#[test]
+fn mark_that_cannot_be_read_is_an_error() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let data = DataDir::open(dir.path()).expect("open");
+    fs::create_dir(dir.path().join("log-lost")).expect("something that is no file");
+    assert!(data.marked(Mark::LogLost).is_err());
+}
+
+#[test]
+fn retired_data_is_set_aside_in_place_of_older_data() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let open = || DataDir::open(dir.path()).expect("open");
+    let kept = dir.path().join("set-aside/log/1.log");
+
+    for content in ["first", "second"] {
+        open().write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("an identity");
+        fs::write(open().log_dir().join("1.log"), content).expect("write");
+        open().retire("5f1c").expect("retire");
+
+        assert_eq!(open().identity(), None);
+        assert!(!open().log_dir().join("1.log").exists());
+        assert_eq!(fs::read_to_string(&kept).expect("it is kept"), content);
+    }
+
+    open().delete_set_aside().expect("delete");
+    assert!(!open().has_set_aside());
+}
+
+#[test]
+fn mark_of_a_copy_needs_no_identity_and_outlasts_a_repair() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let open = || DataDir::open(dir.path()).expect("open");
+    open().mark_as_copy(&["n1:6383", "n2:6383"]).expect("mark");
+    open().retire("5f1c").expect("retire");
+    assert_eq!(open().original_addresses().expect("read"), ["n1:6383", "n2:6383"]);
 }
 
 #[test]
@@ -225,7 +262,7 @@ fn retired_directory_is_emptied_by_the_next_process_and_only_once() {
     for file in files.split(' ').chain(["secrets.json.new", "identity.new", "log-lost"]) {
         fs::write(dir.path().join(file), b"data").expect("write");
     }
-    data.retire().expect("retire");
+    data.retire("").expect("retire");
     assert!(dir.path().join("log/1.log").exists(), "a process that runs keeps its data");
     drop(data);
 

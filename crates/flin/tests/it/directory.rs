@@ -47,7 +47,7 @@ fn directory_of_a_node_without_an_identity_is_refused() {
     assert!(matches!(Flin::open(directory.path()), Err(Error::Unusable(_))));
 
     let directory = tempfile::tempdir().unwrap();
-    DataDir::open(directory.path()).unwrap().retire().unwrap();
+    DataDir::open(directory.path()).unwrap().retire("").unwrap();
     assert!(matches!(Flin::open(directory.path()), Err(Error::Unusable(_))));
 }
 

@@ -121,6 +121,10 @@ impl Executor {
                     let owner = Owner::Listed { epoch };
                     gained.insert(*partition, PartitionState { owner, ..record });
                 }
+                // This node has confirmed the freeze, and keeps a frozen partition for its target.
+                None if !table.is_listed(*partition) => {
+                    return Err(Fatal::LostPartition { group, partition: *partition });
+                }
                 _ => return Ok(None),
             }
         }

@@ -120,6 +120,12 @@ impl OwnershipTable {
         Ok(self.reclaiming.clone())
     }
 
+    /// Whether a replica serves `partition`, has frozen it, or is about to install it.
+    pub(crate) fn is_listed(&self, partition: PartitionId) -> bool {
+        self.groups.values().any(|ownership| ownership.lists(partition))
+            || self.reserved.values().any(|reserved| reserved.contains(&partition))
+    }
+
     /// The partitions that no replica serves, has frozen, or is about to install.
     fn unlisted(&self) -> Vec<PartitionId> {
         let mut listed = BTreeSet::from_iter(self.reserved.values().flatten());

@@ -10,6 +10,10 @@ use crate::routing::defects::is_unfit_to_lead;
 impl Worker {
     /// Called at every tick.
     pub(crate) fn check_defects(&mut self) {
+        let partitions = self.groups.values().flat_map(|hosted| &hosted.ownership.partitions);
+        let data_time = partitions.map(|id| self.shared.partitions.last_time(*id)).max();
+        self.deps.clock.note_data_time(data_time.unwrap_or_default());
+
         let clock = self.deps.clock.compare();
         let clock_skew_ms = if clock.is_skewed { clock.offset_ms } else { 0 };
         let time_ahead_ms = self.time_ahead_ms();

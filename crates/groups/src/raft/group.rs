@@ -9,7 +9,7 @@ use flin_data::keys::GroupState;
 use flin_meta::Change;
 use flin_mutant::{Bug, is_active};
 use flin_proto::peer::{GroupMember, JobReport};
-use flin_replica::{Ready, Replica, Status};
+use flin_replica::{Message, Ready, Replica, Status};
 use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Timestamp};
 use flin_storage::log::INITIAL_TERM;
 use flin_storage::membership::Configuration;
@@ -19,6 +19,7 @@ use crate::executor::progress::Proposal;
 use crate::executor::task::{ChangeSender, Permit, Reads};
 use crate::raft::flow_control::ApplyBacklog;
 use crate::raft::pending::{Pending, UNKNOWN_AFTER_REMOVAL};
+use crate::raft::quorum_proof::QuorumProof;
 use crate::raft::recipient::Recipient;
 use crate::read::lease::Lease;
 use crate::routing::requests::RequestError;
@@ -71,10 +72,14 @@ pub(crate) struct Group {
     /// Since when a proposal waits for its commit, by the monotonic clock.
     pub(crate) pending_since_us: u64,
     pub(crate) catch_up: CatchUp,
+    /// The pre-votes that wait for those of the other voters, in the first election of a copy.
+    pub(crate) pre_votes: BTreeMap<ReplicaId, Message>,
     /// While this replica leads: how far the group's job (a move of a replica) is, for the next report.
     pub(crate) job: Option<JobReport>,
     /// The check that precedes the report of a finished job.
     pub(crate) leadership_check: Option<LeadershipCheck>,
+    /// While this replica leads: the proofs that damaged nodes wait for.
+    pub(crate) quorum_proofs: Vec<QuorumProof>,
     /// While this replica leads: the followers that need a snapshot, or that the job adds.
     pub(crate) recipients: BTreeMap<ReplicaId, Recipient>,
 }
@@ -180,8 +185,10 @@ impl Group {
             pending: Pending::default(),
             pending_since_us: 0,
             catch_up: CatchUp::NotRequested,
+            pre_votes: BTreeMap::new(),
             job: None,
             leadership_check: None,
+            quorum_proofs: Vec::new(),
             recipients: BTreeMap::new(),
         }
     }

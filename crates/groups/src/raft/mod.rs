@@ -3,6 +3,7 @@
 //! Start at [`worker`], which owns the replicas, and [`round`], which is one turn of its loop.
 
 mod defects;
+mod first_election;
 pub(crate) mod flow_control;
 pub(crate) mod group;
 pub(crate) mod leader_transfer;
@@ -10,6 +11,7 @@ pub mod log_compaction;
 pub(crate) mod pace;
 pub(crate) mod pending;
 pub(crate) mod proposals;
+pub(crate) mod quorum_proof;
 pub(crate) mod recipient;
 pub(crate) mod round;
 pub(crate) mod suspension;

@@ -246,11 +246,14 @@ impl Worker {
         }
     }
 
-    /// A majority has confirmed the read index `index`, which was requested with `context`. The worker requests one
-    /// to serve reads and renew the lease, to confirm its leadership before it reports a finished move, to catch up after
-    /// the start, and to find out how stale a follower is.
+    /// A majority has confirmed the read index `index`, which was requested with `context`.
+    ///
+    /// The worker requests one to serve reads and renew the lease, to confirm its leadership before
+    /// it reports a finished move or proves a quorum, to catch up after the start, and to find out
+    /// how stale a follower is.
     fn on_read_index(&mut self, group: GroupId, context: u64, index: LogIndex) -> Result<()> {
         self.on_leadership_confirmed(group, context);
+        self.on_proof_index(group, context, index);
         let lease_us = self.lease_us();
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         if let CatchUp::Requested { context: own, since } = hosted.catch_up
@@ -278,6 +281,7 @@ impl Worker {
         (hosted.job, hosted.leadership_check, hosted.proposed_step) = (None, None, LogIndex(0));
         // Raft drops the read index requests of its old role without an answer.
         hosted.expire_reads(u64::MAX);
+        hosted.quorum_proofs.clear();
         hosted.end_old_transfers();
         debug!(%group, term = %change.term, role = %change.role, "role changed");
         self.publish_leader(group);

@@ -28,7 +28,7 @@ const RECLAIM_TICKS: u64 = 300;
 /// A replica is behind if it takes longer than this to apply a committed entry. Followers gather entries for less time.
 const BEHIND_TIME: Duration = Duration::from_millis(100);
 /// An executor counts as stuck once a request has run for so long that its client has given up.
-const EXECUTION_TICKS_MAX: u32 = 100;
+const EXECUTION_TIME_MAX: Duration = Duration::from_secs(10);
 
 impl Worker {
     /// Lets one raft tick pass in all groups, and does what is due.
@@ -64,6 +64,7 @@ impl Worker {
         self.publish_readiness();
         self.drive_handovers();
         self.drive_moves();
+        self.drive_quorum_proofs();
         self.drive_transfers();
         self.pace_snapshots(commits);
         self.check_executors();
@@ -148,7 +149,7 @@ impl Worker {
             };
             // A request that takes long would do so at the next leader, too.
             let ticks_max = if queue.is_executing() {
-                EXECUTION_TICKS_MAX
+                EXECUTION_TIME_MAX.div_duration_f64(self.deps.timing.tick).ceil() as u32
             } else {
                 2 * self.deps.timing.election_ticks
             };

@@ -206,6 +206,9 @@ impl Worker {
             Input::SnapshotSent { group, transfer, result } => {
                 self.end_transfer(group, transfer, result)
             }
+            Input::ProveQuorum { group, without, proven } => {
+                self.start_quorum_proof(group, without, proven)
+            }
             Input::Unreachable(node) => self.report_unreachable(node),
             Input::Cluster(state) => self.update_cluster(state)?,
             Input::Leaving { node, leaving: true } => drop(self.leaving_peers.insert(node)),
@@ -231,6 +234,13 @@ impl Worker {
     }
 
     fn receive(&mut self, message: Message) -> Result<()> {
+        if self.deps.is_copy
+            && !message.is_append()
+            && let Some(hosted) = self.groups.get_mut(&message.group)
+        {
+            let messages = hosted.await_all_pre_votes(message);
+            return messages.into_iter().try_for_each(|message| self.step(message));
+        }
         if !message.is_append() {
             return self.step(message);
         }

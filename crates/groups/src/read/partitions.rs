@@ -117,7 +117,12 @@ impl Partitions {
 
     /// How far the time of `partition` is ahead of `now`.
     pub(crate) fn time_ahead_ms(&self, partition: PartitionId, now: Timestamp) -> u64 {
-        self.of(partition).last_time.load(Ordering::Acquire).saturating_sub(now.0)
+        self.last_time(partition).0.saturating_sub(now.0)
+    }
+
+    /// The time of the last entry that was applied to `partition`.
+    pub(crate) fn last_time(&self, partition: PartitionId) -> Timestamp {
+        Timestamp(self.of(partition).last_time.load(Ordering::Acquire))
     }
 
     pub(crate) fn of(&self, partition: PartitionId) -> &LocalPartition {

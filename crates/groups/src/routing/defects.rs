@@ -40,6 +40,11 @@ impl OwnDefects {
         });
     }
 
+    /// Notes that all files have been read again without an error.
+    pub fn clear_damage(&self) {
+        self.change(|own| own.damage.clear());
+    }
+
     /// Notes that a replica of this node has computed another result than its leader. The node
     /// then leaves all reads to others, so this must precede the write of that result.
     pub fn note_difference(&self) {

@@ -18,7 +18,7 @@ use super::delivery::{Connector, Delivery, OpenError, Responses, SendError};
 use super::slots::Slots;
 use super::{Limits, spawn_yielding};
 use crate::error_chain::error_chain;
-use crate::self_repair::note_damage;
+use crate::self_repair::note_corruption;
 use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::peers::Peers;
 use crate::transport::rate_limiter::RateLimiter;
@@ -58,7 +58,7 @@ impl SnapshotSender {
             return info!(%group, %node, "cancelled a snapshot");
         };
         if let Err(SendError::Read(error)) = &sent {
-            note_damage(&self.peers.cluster_view, error);
+            note_corruption(&self.peers.cluster_view, error);
         }
         let result = sent.map_err(|error| error_chain(&error));
         match &result {

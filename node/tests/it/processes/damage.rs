@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use flin_proto::admin::Cluster as Answer;
+use flin_proto::admin::member::State;
+use flin_proto::admin::{Cluster as Answer, Member};
 use futures::{StreamExt as _, stream};
 use redis::AsyncCommands as _;
 use tokio::time::sleep;
@@ -140,7 +141,7 @@ async fn assert_all(cluster: &Cluster, node: usize, prefix: &str) {
     assert_eq!(right.count(), KEYS, "keys {prefix}* through node {node}");
 }
 
-fn is_whole(answer: &Answer) -> bool {
+pub(super) fn is_whole(answer: &Answer) -> bool {
     settled(answer, 3) && answer.members.iter().all(|it| it.alive && it.defects.is_empty())
 }
 
@@ -298,6 +299,53 @@ async fn node_whose_log_is_marked_as_lost_does_not_vote_and_joins_as_a_new_node(
     // The repaired node is part of every majority now.
     cluster.kill(INTACT);
     assert_all(&cluster, DAMAGED, "old").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn node_that_was_paused_cannot_allow_a_repair_and_old_data_stays_until_it_is_replaced() {
+    let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
+    cluster.regroup(1).await;
+    let leader = cluster.leader(0).await;
+    let paused = (leader + 1) % 3;
+    let damaged = (leader + 2) % 3;
+
+    cluster.suspend(paused);
+    write(&cluster, leader, "new").await;
+    cluster.kill(leader);
+    cluster.kill(damaged);
+    damage(&cluster.data(damaged), Path::new(""), MANIFEST, Damage::Deleted);
+    cluster.launch(damaged);
+    cluster.wait_for_log(damaged, "no other node answers").await;
+
+    // The reports of the dead leader are still waiting in its sockets.
+    cluster.resume(paused);
+    cluster.wait_for_log(damaged, "has no intact leader").await;
+    assert!(!cluster.log(damaged).contains(REPAIRS), "{}", cluster.log(damaged));
+
+    cluster.launch(leader);
+    cluster.wait_for_log(damaged, "all its replicas have been replaced").await;
+    cluster
+        .ask(leader, |answer| is_whole(answer) && !cluster.data(damaged).join("set-aside").exists())
+        .await;
+    cluster.kill(leader);
+    assert_all(&cluster, damaged, "new").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn repaired_node_continues_the_drain_of_its_predecessor() {
+    let mut cluster = Cluster::start(4, 1, &SETTINGS).await;
+    write(&cluster, 0, "old").await;
+    cluster.drain(0, &[4]).await;
+    cluster.kill(3);
+    damage(&cluster.data(3), Path::new(""), MANIFEST, Damage::Deleted);
+    cluster.launch(3);
+
+    let is_running = |member: &Member| member.node_id == 5 && member.alive;
+    let answer = cluster.ask(0, |answer| answer.members.iter().any(is_running)).await;
+    let successor = answer.members.into_iter().find(is_running).expect("it was just found");
+    assert_eq!((successor.state(), successor.holds), (State::Draining, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -137,6 +137,7 @@ fn dependencies(
         metrics: RaftMetrics::unregistered(),
         timing: TIMING,
         lease_reads: true,
+        is_copy: false,
         answer_bytes_max: u64::MAX,
         write_bytes_max: 64 << 20,
         apply_bytes_max: 16 << 20,

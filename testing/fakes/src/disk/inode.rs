@@ -3,7 +3,7 @@
 /// The unit that is written atomically.
 const SECTOR_BYTES: usize = 512;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Inode {
     /// What a reader gets.
     pub bytes: Vec<u8>,
@@ -14,7 +14,7 @@ pub(super) struct Inode {
     pending: Vec<Pending>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Pending {
     Write { offset: usize, bytes: Vec<u8> },
     Grow { len: usize },

@@ -20,6 +20,9 @@ use self::inode::{Inode, SplitMix64};
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk(Arc<Mutex<State>>);
 
+/// The error number of a failed read.
+const EIO: i32 = 5;
+
 /// A file of a [`MemoryDisk`]. All calls fail after a crash.
 #[derive(Debug)]
 pub struct MemoryFile {
@@ -53,6 +56,7 @@ struct State {
     full: bool,
     sync_fails: bool,
     write_fails: bool,
+    is_unreadable: bool,
     inodes: Vec<Inode>,
     directories: BTreeSet<PathBuf>,
     names: BTreeMap<PathBuf, usize>,
@@ -79,10 +83,28 @@ impl MemoryDisk {
         self.state().crash(how);
     }
 
+    /// Another disk with the durable content of this one, as a snapshot of a volume has it.
+    pub fn image(&self) -> Self {
+        let state = self.state();
+        let mut image = State {
+            inodes: state.inodes.clone(),
+            directories: state.directories.clone(),
+            durable_names: state.durable_names.clone(),
+            ..State::default()
+        };
+        image.crash(Crash::LoseUnsynced);
+        Self(Arc::new(Mutex::new(image)))
+    }
+
     /// Fails the power after `operations` more changes: from then on every operation returns an
     /// error, until [`Self::crash`].
     pub fn power_off_after(&self, operations: u64) {
         self.state().operations_left = Some(operations);
+    }
+
+    /// Whether [`Self::power_off_after`] is still to take effect.
+    pub fn will_power_off(&self) -> bool {
+        self.state().operations_left.is_some()
     }
 
     /// Whether the power failed, as asked by [`Self::power_off_after`].
@@ -110,10 +132,16 @@ impl MemoryDisk {
         self.state().full = full;
     }
 
+    /// While the disk is unreadable, every read of a file returns `EIO`. No byte changes.
+    pub fn set_unreadable(&self, is_unreadable: bool) {
+        self.state().is_unreadable = is_unreadable;
+    }
+
     /// Ends all faults, including those that have not happened yet.
     pub fn clear_faults(&self) {
         let mut state = self.state();
         state.operations_left = None;
+        state.is_unreadable = false;
         (state.is_off, state.full, state.sync_fails, state.write_fails) =
             (false, false, false, false);
     }
@@ -320,6 +348,10 @@ impl MemoryFile {
 impl DiskFile for MemoryFile {
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
         let mut state = self.state()?;
+        if state.is_unreadable {
+            return Err(io::Error::from_raw_os_error(EIO));
+        }
+
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         state.inodes[self.inode].is_evicted = false;
         let source = state.inodes[self.inode].bytes.get(offset..offset + bytes.len());

@@ -181,6 +181,14 @@ impl<'a> Run<'a> {
         self.simulator.compare_replicas();
         self.simulator.heal();
         self.await_convergence();
+
+        if let Some(disaster) = self.plan.disaster
+            && !self.simulator.invariants.is_violated()
+        {
+            self.simulator.strike(disaster);
+            self.await_convergence();
+        }
+
         if !self.simulator.invariants.is_violated() {
             self.drain();
         }

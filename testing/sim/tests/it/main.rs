@@ -34,6 +34,7 @@ fn different_seeds_have_different_traces() {
 fn loaded_cluster_without_faults_holds_no_election_and_completes_every_operation() {
     let mut plan = Plan::from_seed(6, SMALL);
     plan.faults.clear();
+    plan.disaster = None;
     let outcome = run(&plan, true);
     assert_eq!(outcome.violations, [""; 0], "{:#?}", outcome.trace.lines());
     assert_eq!(outcome.unknown(), 0);
@@ -54,6 +55,7 @@ fn splits_merges_and_moves_pause_no_request_for_50_ms() {
             mixes_versions: false,
             handover_fault_percent: 0,
             workers: 0,
+            disaster: None,
             faults: vec![AFTER_20_SECONDS],
             ..Plan::from_seed(seed, PlanSize::default())
         };
@@ -202,13 +204,27 @@ fn nothing_expires_early_when_the_clock_of_a_leader_jumps_far_ahead() {
 }
 
 #[test]
+fn cluster_loses_nothing_in_a_rollback_of_one_disk_or_a_forced_recovery() {
+    let mut counts = Counts::default();
+    let plans = (1..).map(|seed| Plan::from_seed(seed, SMALL));
+    for plan in plans.filter(|plan| plan.disaster.is_some()).take(16) {
+        let outcome = run(&plan, false);
+        assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
+        counts.add(&outcome.counts);
+    }
+    assert!(counts.rollbacks >= 4 && counts.recoveries >= 4 && counts.repairs > 0, "{counts:?}");
+}
+
+#[test]
 fn every_kind_of_fault_is_planned_for_every_role() {
     let faults = (0..200).flat_map(|seed| Plan::from_seed(seed, PlanSize::default()).faults);
     let mut kinds = std::collections::BTreeSet::new();
     for planned in faults.filter(|planned| !planned.fault.is_far_jump()) {
         kinds.insert((planned.fault.kind(), planned.role));
     }
-    assert_eq!(kinds.len(), Fault::KINDS * Role::ALL.len());
+
+    // Read errors and clones are planned in addition to the random faults.
+    assert_eq!(kinds.len(), (Fault::KINDS + 2) * Role::ALL.len());
 }
 
 /// Runs 100 nodes with 1,024 partitions, which must hold no election. Returns the raft messages of a node in a second.
@@ -220,6 +236,7 @@ fn run_largest_cluster(seed: u64, has_old_groups: bool, faults: Vec<PlannedFault
         mixes_versions: false,
         has_old_groups,
         workers: 0,
+        disaster: None,
         faults,
         ..Plan::from_seed(seed, PlanSize::default())
     };

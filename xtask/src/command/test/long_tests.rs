@@ -18,6 +18,7 @@ pub(super) const PARTS: [(&str, &[&str]); 3] = [
             "no_damage_of_one_file_loses_a_write_in_any_order_of_starts",
             "node_that_is_cut_off_closes_the_connections_of_users",
             "node_that_was_away_catches_up_from_the_log_under_steady_load",
+            "node_with_a_bad_block_is_repaired_after_minutes",
         ],
     ),
     (

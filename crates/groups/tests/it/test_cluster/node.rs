@@ -127,6 +127,7 @@ pub fn dependencies(cluster_view: Arc<ClusterView>, clock: Arc<dyn Clock>) -> De
         metrics: RaftMetrics::unregistered(),
         timing: TIMING,
         lease_reads: true,
+        is_copy: false,
         answer_bytes_max: u64::MAX,
         write_bytes_max: 1 << 20,
         apply_bytes_max: FLOW_CONTROL_BYTES,

@@ -11,21 +11,27 @@ use flin_storage::engine::{Engine, EngineError};
 use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId, Term};
 use flin_storage::log::{GroupRecord, Log, LogError};
 
-use crate::transport::joining::wire_state;
+use crate::network::wire_state;
 
 /// Why a disk cannot be surveyed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SurveyError {
+pub enum SurveyError {
+    /// The engine failed.
     #[error("read the state")]
     Engine(#[from] EngineError),
+    /// The log failed.
     #[error("read the log")]
     Log(#[from] LogError),
+    /// A replica has a log but no state yet.
     #[error("a snapshot of group {0} is being installed; try again in a moment")]
     Installing(GroupId),
 }
 
 /// Every replica on this node. Those without a quorum do not change while the node runs.
-pub(super) fn replicas(
+///
+/// # Errors
+/// The disk cannot be read now.
+pub fn replicas(
     engine: &dyn Engine,
     log: &dyn Log,
     cluster_view: &ClusterView,
@@ -55,10 +61,7 @@ pub(super) fn replicas(
 }
 
 /// The answer to a peer.
-pub(super) fn encode(
-    seen: BTreeMap<GroupId, Sighting>,
-    state: Option<&ClusterState>,
-) -> SurveyResponse {
+pub fn encode(seen: BTreeMap<GroupId, Sighting>, state: Option<&ClusterState>) -> SurveyResponse {
     let replicas = seen.into_iter().map(|(group, one)| WireSighting {
         group: u32::from(group.0),
         replica: one.replica.0,

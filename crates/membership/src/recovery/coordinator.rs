@@ -1,27 +1,22 @@
 //! Coordinates a recovery: surveys the nodes that are left, judges each group, and sends orders.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flin_groups::clock::{Clock, within};
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
 use flin_meta::{Change, ClusterState, Member, MemberState, Sighting, Verdict, judge};
 use flin_proto::admin::RecoverResponse;
 use flin_proto::admin::recover_response::Meta;
-use flin_proto::peer::{ForceRecoverRequest, SurveyRequest, SurveyResponse};
-use flin_storage::engine::Engine;
+use flin_proto::peer::SurveyResponse;
 use flin_storage::ids::{GroupId, NodeId, PartitionId, Term};
-use flin_storage::log::Log;
 use futures::future::join_all;
-use tokio_util::sync::CancellationToken;
-use tonic::Status;
-use tracing::{info, warn};
+use tracing::info;
 
-use super::{ForcedReplica, Order, store, survey};
-use crate::grpc::admin::{AdminError, AdminResult};
-use crate::transport::peers::Peers;
+use super::{ForcedReplica, Order, survey};
+use crate::answer::Refusal;
 
 /// How long a node may take to answer a survey.
 const SURVEY_TIME: Duration = Duration::from_secs(10);
@@ -30,57 +25,42 @@ const PROOF_TIME: Duration = Duration::from_secs(3);
 /// How long a node may take to write an order to disk.
 const ORDER_TIME: Duration = Duration::from_secs(10);
 
-/// Coordinates recoveries, and answers the surveys and orders of other nodes.
-pub(crate) struct RecoveryCoordinator {
-    pub(crate) cluster_view: Arc<ClusterView>,
-    pub(crate) peers: Arc<Peers>,
-    pub(crate) router: Router,
-    pub(crate) engine: Arc<dyn Engine>,
-    pub(crate) log: Arc<dyn Log>,
-    /// The node's data directory.
-    pub(crate) directory: PathBuf,
-    /// Restarts the node.
-    pub(crate) restart: CancellationToken,
+/// The calls of a coordinator to the remaining nodes, including its own.
+pub trait Survivors {
+    /// Asks `node` for its replicas.
+    fn survey(&self, node: NodeId) -> impl Future<Output = Result<SurveyResponse, String>>;
+
+    /// Asks the node of `order` to check it, store it and restart.
+    fn send_order(&self, order: &Order) -> impl Future<Output = Result<(), String>>;
+}
+
+/// The node that a person has asked to recover the cluster.
+pub struct Coordinator<'a, S> {
+    /// What it knows of the cluster.
+    pub cluster_view: &'a ClusterView,
+    /// Its way to the leader of the meta group.
+    pub router: &'a Router,
+    /// Its clock.
+    pub clock: &'a dyn Clock,
+    /// Its way to the other nodes.
+    pub survivors: &'a S,
 }
 
 /// The replicas of each group on all nodes that are left.
 type Seen = BTreeMap<GroupId, Vec<Sighting>>;
 
-impl RecoveryCoordinator {
-    /// Answers the survey of a peer.
-    pub(crate) async fn survey(&self) -> Result<SurveyResponse, Status> {
-        let seen = self.replicas().await?;
-        Ok(survey::encode(seen, self.cluster_view.topology().cluster.as_deref()))
-    }
-
-    /// Accepts an order from a peer. The node restarts soon after this returns.
-    ///
-    /// # Errors
-    /// `INVALID_ARGUMENT` for one that cannot be read, `FAILED_PRECONDITION` when a replica has changed since the survey.
-    pub(crate) async fn take_order(&self, json: &[u8]) -> Result<(), Status> {
-        let order: Order = serde_json::from_slice(json)
-            .map_err(|error| Status::invalid_argument(format!("not a recovery order: {error}")))?;
-        self.check(&order).await?;
-        let (directory, written) = (self.directory.clone(), order.clone());
-        let writing = tokio::task::spawn_blocking(move || store(&directory, &written));
-        let written = writing.await.map_err(|error| Status::internal(error.to_string()))?;
-        written.map_err(|error| Status::internal(format!("write the recovery order: {error}")))?;
-        warn!(groups = order.replicas.len(), "restarting to recover groups that lost their quorum");
-        self.restart.cancel();
-        Ok(())
-    }
-
+impl<S: Survivors> Coordinator<'_, S> {
     /// Does the next step of a recovery from the loss of `lost`. Without `accept` it only returns what would be left.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] when a node named as lost answers, or one that is not named does not;
-    /// [`AdminError::TryLater`] while nodes restart or leaders step down.
-    pub(crate) async fn recover(
+    /// [`Refusal::Rejected`] when a node named as lost answers, or one that is not named does not;
+    /// [`Refusal::Unavailable`] while nodes restart or leaders step down.
+    pub async fn recover(
         &self,
         state: &ClusterState,
         lost: BTreeSet<NodeId>,
         accept: bool,
-    ) -> AdminResult<RecoverResponse> {
+    ) -> Result<RecoverResponse, Refusal> {
         self.check_lost(state, &lost).await?;
         let is_gone = |(node, member): &(&NodeId, &Member)| {
             lost.contains(node) || member.state == MemberState::Replaced
@@ -105,19 +85,20 @@ impl RecoveryCoordinator {
 
     /// Checks that every node in `lost` is or was a member, and does not answer. One that is not a member any more was removed,
     /// perhaps by a recovery that this call repeats.
-    async fn check_lost(&self, state: &ClusterState, lost: &BTreeSet<NodeId>) -> AdminResult<()> {
+    async fn check_lost(
+        &self,
+        state: &ClusterState,
+        lost: &BTreeSet<NodeId>,
+    ) -> Result<(), Refusal> {
         if lost.is_empty() {
-            return Err(AdminError::Refused("name the nodes that are lost for good".into()));
+            return Err(Refusal::Rejected("name the nodes that are lost for good".into()));
         }
         if let Some(unknown) = lost.iter().find(|node| **node >= state.next_node_id) {
-            return Err(AdminError::Refused(format!("node {unknown} is no member")));
+            return Err(Refusal::Rejected(format!("node {unknown} is no member")));
         }
         let asked = lost.iter().map(|node| async move {
             let answers = *node == self.cluster_view.node()
-                || matches!(
-                    tokio::time::timeout(PROOF_TIME, self.survey_peer(*node)).await,
-                    Ok(Ok(_))
-                );
+                || self.call(PROOF_TIME, self.survivors.survey(*node)).await.is_ok();
             answers.then_some(*node)
         });
         match join_all(asked).await.into_iter().flatten().next() {
@@ -126,7 +107,7 @@ impl RecoveryCoordinator {
                     "{} answers: it is not lost. Drain it if it is to go",
                     label(state, alive)
                 );
-                Err(AdminError::Refused(words))
+                Err(Refusal::Rejected(words))
             }
             None => Ok(()),
         }
@@ -137,27 +118,20 @@ impl RecoveryCoordinator {
         &self,
         state: &ClusterState,
         gone: &BTreeSet<NodeId>,
-    ) -> AdminResult<(Seen, ClusterState)> {
+    ) -> Result<(Seen, ClusterState), Refusal> {
         let left: Vec<NodeId> =
             state.members.keys().copied().filter(|node| !gone.contains(node)).collect();
         let asked = left.iter().map(|node| async move {
-            let asking = async {
-                if *node == self.cluster_view.node() {
-                    return Ok((self.replicas().await?, Some(state.clone())));
-                }
-                let answer = self.survey_peer(*node).await?;
-                survey::decode(*node, answer).map_err(|error| Status::data_loss(error.to_string()))
-            };
-            let answer = tokio::time::timeout(SURVEY_TIME, asking).await;
-            (*node, answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time"))))
+            let answer = self.call(SURVEY_TIME, self.survivors.survey(*node)).await;
+            let decode = |answer| survey::decode(*node, answer).map_err(|error| error.to_string());
+            (*node, answer.and_then(decode))
         });
         let (mut seen, mut newest) = (Seen::new(), state.clone());
         for (node, answer) in join_all(asked).await {
-            let (sightings, known) = answer.map_err(|status| {
-                AdminError::Refused(format!(
-                    "{} is not named as lost and does not answer ({}): bring it back first, or name it too",
-                    label(state, node),
-                    status.message()
+            let (sightings, known) = answer.map_err(|reason| {
+                Refusal::Rejected(format!(
+                    "{} is not named as lost and does not answer ({reason}): bring it back first, or name it too",
+                    label(state, node)
                 ))
             })?;
             for (group, sighting) in sightings {
@@ -168,7 +142,7 @@ impl RecoveryCoordinator {
         if newest.members.keys().any(|node| !state.members.contains_key(node)) {
             self.cluster_view.set_cluster(Arc::new(newest));
             let words = "this node did not know every member; try again";
-            return Err(AdminError::TryLater(words.into()));
+            return Err(Refusal::Unavailable(words.into()));
         }
         for (group, sightings) in &mut seen {
             sightings.retain(|one| !has_missed_handovers(&newest, *group, one));
@@ -212,29 +186,19 @@ impl RecoveryCoordinator {
         &self,
         state: &ClusterState,
         mut orders: BTreeMap<NodeId, Order>,
-    ) -> AdminResult<()> {
+    ) -> Result<(), Refusal> {
         let own = orders.remove(&self.cluster_view.node());
         let given = orders.iter().map(|(node, order)| async move {
-            let giving = async {
-                let order = serde_json::to_vec(order).expect("an order is always JSON");
-                let request = ForceRecoverRequest { order: order.into() };
-                let request = self.peers.credentials.request(*node, request);
-                self.peers.client(*node).await?.go_on_alone(request).await.map(drop)
-            };
-            let given = tokio::time::timeout(ORDER_TIME, giving).await;
-            let given =
-                given.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
-            given.map_err(|status| format!("{}: {}", label(state, *node), status.message()))
+            let given = self.call(ORDER_TIME, self.survivors.send_order(order)).await;
+            given.map_err(|reason| format!("{}: {reason}", label(state, *node)))
         });
         let failed: Vec<String> =
             join_all(given).await.into_iter().filter_map(Result::err).collect();
         if !failed.is_empty() {
-            return Err(AdminError::TryLater(failed.join("; ")));
+            return Err(Refusal::Unavailable(failed.join("; ")));
         }
         if let Some(own) = own {
-            let json = serde_json::to_vec(&own).expect("an order is always JSON");
-            let taken = self.take_order(&json).await;
-            taken.map_err(|status| AdminError::TryLater(status.message().to_owned()))?;
+            self.survivors.send_order(&own).await.map_err(Refusal::Unavailable)?;
         }
         Ok(())
     }
@@ -245,7 +209,7 @@ impl RecoveryCoordinator {
         newest: &ClusterState,
         gone: BTreeSet<NodeId>,
         verdicts: &BTreeMap<GroupId, Verdict>,
-    ) -> AdminResult<()> {
+    ) -> Result<(), Refusal> {
         let serving: Vec<NodeId> = (newest.members.keys().copied())
             .filter(|node| newest.serves(*node) && !gone.contains(node))
             .collect();
@@ -253,48 +217,22 @@ impl RecoveryCoordinator {
             verdicts.iter().filter(|(_, v)| **v == Verdict::Empty).map(|(g, _)| *g).collect();
         if serving.is_empty() && !empty.is_empty() {
             let words = "no node that is left serves: undo the draining of one first";
-            return Err(AdminError::Refused(words.into()));
+            return Err(Refusal::Rejected(words.into()));
         }
         let empty = empty.into_iter().zip(serving.into_iter().cycle()).collect();
         let names: Vec<String> = gone.iter().map(|node| label(newest, *node)).collect();
         info!(gone = ?names, ?empty, "the loss is accepted");
         let change = Change::AcceptLoss { gone, empty };
         let changed = self.router.change(change).await;
-        changed.map_err(|error| AdminError::from(error).with_node_names(newest))
+        changed.map_err(|error| Refusal::of_change(error, newest))
     }
 
-    /// Checks that `order` is for this node, and that no log has grown since the survey.
-    async fn check(&self, order: &Order) -> Result<(), Status> {
-        let (own, cluster) = (self.cluster_view.node(), self.peers.credentials.cluster);
-        if (order.node, order.cluster_id) != (own, cluster) {
-            let words = format!("the order is for node {} of {}", order.node, order.cluster_id);
-            return Err(Status::failed_precondition(words));
-        }
-        let seen = self.replicas().await?;
-        let other = order.replicas.iter().find(|(group, forced)| {
-            let is_same = |one: &Sighting| (one.replica, one.last) == (forced.replica, forced.last);
-            !seen.get(group).is_some_and(is_same)
-        });
-        match other {
-            Some((group, _)) => Err(Status::failed_precondition(format!(
-                "group {group} has changed since the survey; try again"
-            ))),
-            None => Ok(()),
-        }
-    }
-
-    async fn replicas(&self) -> Result<BTreeMap<GroupId, Sighting>, Status> {
-        let (engine, log, cluster_view) =
-            (self.engine.clone(), self.log.clone(), self.cluster_view.clone());
-        let reading =
-            tokio::task::spawn_blocking(move || survey::replicas(&*engine, &*log, &cluster_view));
-        let seen = reading.await.map_err(|error| Status::internal(error.to_string()))?;
-        seen.map_err(|error| Status::internal(error.to_string()))
-    }
-
-    async fn survey_peer(&self, node: NodeId) -> Result<SurveyResponse, Status> {
-        let request = self.peers.credentials.request(node, SurveyRequest {});
-        Ok(self.peers.client(node).await?.survey(request).await?.into_inner())
+    async fn call<T>(
+        &self,
+        timeout: Duration,
+        call: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
+        within(self.clock, timeout, call).await.unwrap_or_else(|| Err("no answer in time".into()))
     }
 }
 
@@ -309,13 +247,13 @@ fn has_missed_handovers(state: &ClusterState, group: GroupId, one: &Sighting) ->
 
 /// Refuses while a group to be recovered has a leader: it takes a moment to notice the loss of its followers, and may append
 /// until then.
-fn refuse_led(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> AdminResult<()> {
+fn refuse_led(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> Result<(), Refusal> {
     let led = verdicts.iter().find(|(group, verdict)| {
         matches!(verdict, Verdict::Alone { .. })
             && seen.get(group).is_some_and(|seen| seen.iter().any(|one| one.leads))
     });
     match led {
-        Some((group, _)) => Err(AdminError::TryLater(format!(
+        Some((group, _)) => Err(Refusal::Unavailable(format!(
             "the leader of group {group} has not noticed yet that its followers are gone; try again"
         ))),
         None => Ok(()),

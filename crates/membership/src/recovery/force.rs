@@ -7,8 +7,6 @@
 //!
 //! A step of a hand-over counts only if it is known as committed. The running groups then repeat the steps that were lost.
 
-use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -25,7 +23,7 @@ use flin_storage::log::{
 use flin_storage::membership::Configuration;
 use tracing::{info, warn};
 
-use super::{ForcedReplica, load, remove};
+use super::{ForcedReplica, Order};
 
 /// How many revisions and replica ids the cluster state skips: the lost nodes may have used the next ones, and none may be used
 /// for something else.
@@ -33,12 +31,9 @@ const SKIPPED_IDS: u64 = 1_000_000;
 /// The same for node ids, which people read.
 const SKIPPED_NODE_IDS: u64 = 1_000;
 
-/// Why an order could not be carried out. It stays on disk, and is tried again at the next start.
+/// Why an order could not be carried out.
 #[derive(Debug, thiserror::Error)]
-pub enum ForceRecoverError {
-    /// The file cannot be read or removed.
-    #[error("the recovery order in the data directory cannot be used")]
-    File(#[from] io::Error),
+pub enum ForceError {
     /// An entry of its log cannot be applied.
     #[error("the log cannot be applied to its end")]
     Replay(#[from] Fatal),
@@ -50,28 +45,29 @@ pub enum ForceRecoverError {
     Log(#[from] LogError),
 }
 
-/// Carries out the order in `directory`, if there is one. It can be repeated after a crash: finished steps are recognized.
-pub(crate) fn force_recover(
-    directory: &Path,
-    node: NodeId,
+/// Carries out `order`. It can be repeated after a crash, because it recognizes finished steps.
+///
+/// # Errors
+/// The log or the engine failed.
+pub fn carry_out(
+    order: &Order,
     engine: &Arc<dyn Engine>,
     log: &Arc<dyn Log>,
-) -> Result<(), ForceRecoverError> {
-    let Some(order) = load(directory)? else { return Ok(()) };
-    if order.node == node {
-        open_states(engine, &**log)?;
-        for (group, forced) in &order.replicas {
-            let meta = order.meta.as_ref().filter(|_| *group == GroupId::META);
-            force_recover_group(engine, log, node, *group, forced, meta)?;
-        }
-        if let Some(state) =
-            order.meta.as_ref().filter(|_| !order.replicas.contains_key(&GroupId::META))
-        {
-            rebuild_meta_group(&**engine, &**log, node, state)?;
-        }
-        info!(groups = order.replicas.len(), "recovered groups that had lost their quorum");
+) -> Result<(), ForceError> {
+    open_states(engine, &**log)?;
+    for (group, forced) in &order.replicas {
+        let meta = order.meta.as_ref().filter(|_| *group == GroupId::META);
+        force_recover_group(engine, log, order.node, *group, forced, meta)?;
     }
-    Ok(remove(directory)?)
+
+    if let Some(state) = &order.meta
+        && !order.replicas.contains_key(&GroupId::META)
+    {
+        rebuild_meta_group(&**engine, &**log, order.node, state)?;
+    }
+
+    info!(groups = order.replicas.len(), "recovered groups that had lost their quorum");
+    Ok(())
 }
 
 fn force_recover_group(
@@ -81,7 +77,7 @@ fn force_recover_group(
     group: GroupId,
     forced: &ForcedReplica,
     newest: Option<&ClusterState>,
-) -> Result<(), ForceRecoverError> {
+) -> Result<(), ForceError> {
     let ForcedReplica { replica, term, .. } = *forced;
     if hosted(&**log, group) != Some(replica) {
         warn!(%group, %replica, "the replica to recover is not here any more");
@@ -153,7 +149,7 @@ fn rebuild_meta_group(
     log: &dyn Log,
     node: NodeId,
     newest: &ClusterState,
-) -> Result<(), ForceRecoverError> {
+) -> Result<(), ForceError> {
     let group = GroupId::META;
     let replica = ReplicaId(newest.next_replica_id.0 + SKIPPED_IDS);
     if hosted(log, group) == Some(replica) {
@@ -216,7 +212,7 @@ fn reset_log_after(
 }
 
 /// The replica of `group` that this node has.
-pub(crate) fn hosted(log: &dyn Log, group: GroupId) -> Option<ReplicaId> {
+pub fn hosted(log: &dyn Log, group: GroupId) -> Option<ReplicaId> {
     log.groups().into_iter().find(|(id, _)| *id == group).and_then(|(_, record)| match record {
         GroupRecord::Hosted(replica) => Some(replica),
         GroupRecord::Removed(_) => None,
@@ -226,6 +222,7 @@ pub(crate) fn hosted(log: &dyn Log, group: GroupId) -> Option<ReplicaId> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::path::Path;
 
     use flin_data::command::Command;
     use flin_data::operation::Write;
@@ -239,13 +236,11 @@ mod tests {
     use flin_storage::log::{Entry, EntryKind};
 
     use super::*;
-    use crate::recovery::{Order, store};
 
     const GROUP: GroupId = GroupId(1);
     const OWN: NodeId = NodeId(1);
     /// The disk of node 1 of three.
     struct Node {
-        directory: tempfile::TempDir,
         engine: MemoryEngine,
         log: Arc<dyn Log>,
     }
@@ -276,11 +271,7 @@ mod tests {
         fn new() -> Node {
             let options = LogOptions::default();
             let log = SharedLog::open(MemoryDisk::new(), Path::new("/log"), options).unwrap();
-            let node = Node {
-                directory: tempfile::tempdir().unwrap(),
-                engine: MemoryEngine::new(),
-                log: Arc::new(log),
-            };
+            let node = Node { engine: MemoryEngine::new(), log: Arc::new(log) };
             let new_replicas = [GroupId::META, GROUP].map(|group| NewReplica {
                 group,
                 replica: own_replica(group),
@@ -314,10 +305,8 @@ mod tests {
         }
 
         fn carry_out(&self, order: &Order) {
-            store(self.directory.path(), order).unwrap();
             let engine: Arc<dyn Engine> = Arc::new(self.engine.clone());
-            force_recover(self.directory.path(), OWN, &engine, &self.log).unwrap();
-            assert_eq!(load(self.directory.path()).unwrap(), None);
+            carry_out(order, &engine, &self.log).unwrap();
         }
 
         fn state(&self, group: GroupId) -> GroupState {

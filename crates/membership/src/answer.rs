@@ -1,0 +1,230 @@
+//! How a running node answers nodes that take no part in Raft: probes, joins and proofs.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use flin_groups::Groups;
+use flin_groups::clock::{Clock, within};
+use flin_groups::membership::feature_level::check_versions;
+use flin_groups::routing::cluster_view::{ClusterView, LIVENESS_TIMEOUT_MS};
+use flin_groups::routing::requests::RequestError;
+use flin_groups::routing::router::Router;
+use flin_meta::{Change, ClusterState, MemberState};
+use flin_mutant::{Bug, is_active};
+use flin_proto::peer::{JoinRequest, JoinResponse, QuorumProof};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::{GroupId, NodeId};
+use futures::future::join_all;
+use tracing::{info, warn};
+
+use crate::copy::AddressBook;
+use crate::join::predecessor;
+use crate::network::wire_state;
+
+/// How long a change that the cluster has committed may take to reach this node.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The answer to a damaged node of 0.4.0, which would delete its data without a proof.
+const NO_REPAIR_OF_0_4_0: &str =
+    "the other nodes are newer: upgrade this node to let it repair itself";
+
+/// Why a request to join or to recover has failed. Either can be repeated safely.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The cluster rejects the request until something is changed.
+    #[error("{0}")]
+    Rejected(String),
+    /// A later attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl Refusal {
+    /// The refusal for a change that the meta group has not committed.
+    pub(crate) fn of_change(error: RequestError, state: &ClusterState) -> Self {
+        match error {
+            RequestError::Refused(reason) => Refusal::Rejected(state.with_node_names(&reason)),
+            error => Refusal::Unavailable(state.with_node_names(&error.to_string())),
+        }
+    }
+}
+
+/// The parts of a running node that its answers need.
+#[derive(Clone)]
+pub struct Responder {
+    /// What the node knows of the cluster.
+    pub cluster_view: Arc<ClusterView>,
+    /// Its Raft groups.
+    pub groups: Groups,
+    /// Its way to the leader of the meta group.
+    pub router: Router,
+    /// Its clock.
+    pub clock: Arc<dyn Clock>,
+    /// Tells which addresses belong to another copy of the cluster.
+    pub address_book: Arc<AddressBook>,
+    /// When it began to receive reports, by the monotonic clock.
+    pub started_ms: u64,
+}
+
+impl Responder {
+    /// Answers a probe, or adds the caller as a member.
+    ///
+    /// # Errors
+    /// Why the caller is not admitted. A probe never fails.
+    pub async fn answer(&self, request: JoinRequest) -> Result<JoinResponse, Refusal> {
+        if !request.probe {
+            return self.admit(request).await;
+        }
+
+        let proof = if request.wants_proof { Some(self.prove(&request.name).await) } else { None };
+
+        // The state is read after the proof, so that it has every group that the proof must cover.
+        let state = self.cluster_view.topology().cluster.clone();
+        Ok(JoinResponse {
+            formed: state.as_ref().is_some_and(|state| state.formed),
+            node_id: 0,
+            state: state.map(|state| wire_state(&state)),
+            lacking_quorum: request.checks_quorum.then(|| NO_REPAIR_OF_0_4_0.to_owned()),
+            proof,
+        })
+    }
+
+    /// Proves for each group that is led here that it does not need the nodes called `name`.
+    async fn prove(&self, name: &str) -> QuorumProof {
+        let Some(state) = self.cluster_view.topology().cluster.clone() else {
+            return QuorumProof::default();
+        };
+        let namesakes = state.members.iter().filter(|(_, member)| member.name == name);
+        let without: BTreeSet<NodeId> = namesakes.map(|(node, _)| *node).collect();
+
+        let prove = async |group: GroupId| {
+            let is_proven = match is_active(Bug::RepairOnOldReports) {
+                true => self.cluster_view.leadership(group).leader.is_some(),
+                false => self.groups.prove_quorum(group, without.clone()).await,
+            };
+            is_proven.then_some(u32::from(group.0))
+        };
+        let proven = join_all(state.groups().map(prove)).await;
+        QuorumProof { groups: proven.into_iter().flatten().collect() }
+    }
+
+    /// Adds the caller as a member unless it is one already, and returns a state that contains it.
+    async fn admit(&self, request: JoinRequest) -> Result<JoinResponse, Refusal> {
+        let state = self.cluster_view.topology().cluster.clone().filter(|state| state.formed);
+        let state = state.ok_or(Refusal::Unavailable("the cluster is still forming".into()))?;
+        self.check_not_a_copy(&state, &request)?;
+
+        let predecessor = predecessor(&state, &request);
+        let drains = request.drains
+            || predecessor.is_some_and(|(_, member)| member.state == MemberState::Draining);
+
+        let JoinRequest { nonce, name, peer_address, client_address, zone, feature_level, .. } =
+            request;
+        let change = Change::Join {
+            nonce: nonce.clone(),
+            name: name.clone(),
+            peer_address,
+            client_address,
+            zone,
+            feature_level: state.allows(FeatureLevel(2)).then_some(FeatureLevel(feature_level)),
+        };
+        self.router.change(change).await.map_err(|error| Refusal::of_change(error, &state))?;
+
+        // The node starts only after the answer, so no replica moves to it before its drain.
+        let (node, state) = self.await_member(&nonce).await?;
+        if drains && state.allows(FeatureLevel::FOURTH) {
+            self.drain(node).await?;
+        }
+
+        info!(%node, name, "a node joined");
+        let state = Some(wire_state(&state));
+        Ok(JoinResponse { formed: true, node_id: node.0, state, ..JoinResponse::default() })
+    }
+
+    /// Checks that a node which asks to join can run side by side with all members (ADR 58). At
+    /// higher feature levels, the meta group rejects a caller that is too old.
+    ///
+    /// # Errors
+    /// Which node has to be upgraded.
+    pub fn check_version(&self, request: &JoinRequest) -> Result<(), Refusal> {
+        let state = self.cluster_view.topology().cluster.clone();
+        let is_old =
+            |state: &Arc<ClusterState>| state.formed && !state.allows(FeatureLevel::OLDEST_PEER);
+        let Some(state) = state.filter(|state| !request.probe && is_old(state)) else {
+            return Ok(());
+        };
+
+        if FeatureLevel(request.feature_level) < FeatureLevel::OLDEST_PEER {
+            return Err(Refusal::Rejected(format!(
+                "{} runs a version before 0.4.0, which is incompatible with Flin {}; start it \
+                 with 0.4.0 or later",
+                request.name,
+                env!("CARGO_PKG_VERSION")
+            )));
+        }
+        check_versions(&self.cluster_view, &state, self.clock.monotonic_ms())
+            .map_err(|unsupported| Refusal::Rejected(unsupported.to_string()))
+    }
+
+    /// Repeats the checks of [`crate::copy`], for callers of 0.4.0 and for those that cannot reach
+    /// their original.
+    fn check_not_a_copy(&self, state: &ClusterState, request: &JoinRequest) -> Result<(), Refusal> {
+        if is_active(Bug::AdmitCopies) {
+            return Ok(());
+        }
+
+        if self.address_book.is_foreign(&request.peer_address) {
+            let address = &request.peer_address;
+            return Err(Refusal::Rejected(format!(
+                "{address} belongs to a copy of this cluster, which cannot join the original"
+            )));
+        }
+
+        let now_ms = self.clock.monotonic_ms();
+        let is_alive = |node| {
+            let silent_ms = self.cluster_view.unresponsive_ms(node, now_ms);
+            silent_ms.unwrap_or(now_ms.saturating_sub(self.started_ms)) <= LIVENESS_TIMEOUT_MS
+        };
+        match predecessor(state, request) {
+            Some((node, member)) if is_alive(node) => Err(Refusal::Unavailable(format!(
+                "the member called {} may still be alive at {}",
+                member.name, member.peer_address
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits until this node has a state that contains the member with `nonce`.
+    async fn await_member(&self, nonce: &str) -> Result<(NodeId, Arc<ClusterState>), Refusal> {
+        let mut states = self.cluster_view.cluster();
+        let member = async {
+            loop {
+                let state = states.borrow_and_update().clone();
+                let node = state.as_ref().and_then(|state| state.member_of_nonce(nonce));
+                if node.is_some() || states.changed().await.is_err() {
+                    return node.zip(state);
+                }
+            }
+        };
+
+        let member = within(&*self.clock, PROPAGATION_TIMEOUT, member).await.flatten();
+        member.ok_or(Refusal::Unavailable(
+            "the cluster added the node, but this node does not have that state yet".into(),
+        ))
+    }
+
+    /// Continues the drain of the member that `node` has replaced.
+    async fn drain(&self, node: NodeId) -> Result<(), Refusal> {
+        let change = Change::UpdateDraining { drain: [node].into(), undo: BTreeSet::new() };
+        match self.router.change(change).await {
+            Ok(()) => Ok(()),
+            // Other members have failed since the drain began, so the cluster needs this one.
+            Err(RequestError::Refused(reason)) => {
+                warn!(%node, reason, "cannot continue the drain of a replaced member");
+                Ok(())
+            }
+            Err(error) => Err(Refusal::Unavailable(error.to_string())),
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Keeps a copy of a node, such as a cloned machine or a restored pod, out of the original cluster.
+//!
+//! A copy has the cluster id, the secrets and perhaps the data of its original, so no handshake can
+//! tell the two apart. There are two signs of a copy:
+//!
+//! - **The original answers.** Before it opens its own port, a node calls the address of its
+//!   member. If a process with that identity answers, the node is a copy. It records the addresses
+//!   of the original cluster durably, because the original may be down at its next start.
+//! - **The namespace differs.** The address of a pod contains its Kubernetes namespace, and a
+//!   cluster never spans two. This sign needs no network, so it holds while the original is down.
+//!
+//! Either way the addresses of the original are *foreign*, and the node never calls them. It stays
+//! out of Raft until a person gives it a bootstrap file without foreign addresses. The copies then
+//! find each other at the addresses of that file, and become an independent cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use flin_meta::{ClusterState, Genesis};
+use flin_mutant::{Bug, is_active};
+use flin_proto::peer::JoinRequest;
+use flin_storage::ids::NodeId;
+use futures::future::join_all;
+
+use crate::network::{Network, state_in};
+
+/// How long a starting node waits for the cluster state of another. Every start waits this long
+/// while a machine is down.
+const STATE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The peer addresses of the cluster that this node was copied from.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Original(pub BTreeSet<String>);
+
+impl Original {
+    /// Returns the original cluster if the member `node` of `state` is running.
+    ///
+    /// The caller must not serve its own peer port yet.
+    pub async fn find(network: &impl Network, state: &ClusterState, node: NodeId) -> Option<Self> {
+        let address = &state.members.get(&node)?.peer_address;
+        if is_active(Bug::AdmitCopies) || !network.answers_as(address, node).await {
+            return None;
+        }
+
+        Some(Self(state.members.values().map(|member| member.peer_address.clone()).collect()))
+    }
+
+    /// Like [`Original::find`], but also looks where other nodes know the member. Its address there
+    /// differs from the one in `cached` if it has moved since this disk was written.
+    pub async fn search(
+        network: &impl Network,
+        cached: &ClusterState,
+        node: NodeId,
+    ) -> Option<Self> {
+        if let Some(original) = Self::find(network, cached, node).await {
+            return Some(original);
+        }
+
+        // A pod keeps its address, and its copy in another namespace is recognized by that.
+        let recorded = &cached.members.get(&node)?.peer_address;
+        if namespace_of_pod(recorded).is_some() {
+            return None;
+        }
+
+        let probe = JoinRequest { probe: true, ..JoinRequest::default() };
+        let seeds = network.seeds().await.addresses;
+        let answers = seeds.iter().map(|seed| network.ask(seed, probe.clone(), STATE_TIMEOUT));
+        let answers = join_all(answers).await;
+        let states = answers.iter().flatten().flat_map(state_in);
+        let newest = states.max_by_key(|state| state.revision)?;
+
+        if newest.members.get(&node)?.peer_address == *recorded {
+            return None;
+        }
+        Self::find(network, &newest, node).await
+    }
+}
+
+/// Whether a process that answers at `recorded` is an earlier pod with this node's `own` address.
+///
+/// Such a process may outlive the forced deletion of its pod. Its successor waits for it to end,
+/// and is not a copy.
+pub fn is_earlier_pod(recorded: &str, own: &str) -> bool {
+    recorded == own && namespace_of_pod(own).is_some()
+}
+
+/// Decides at which address a node calls each member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AddressBook {
+    original: Original,
+    /// The namespace of this node, if it is a pod.
+    namespace: Option<String>,
+    /// The peer addresses of the bootstrap file, by member name.
+    bootstrap: BTreeMap<String, String>,
+}
+
+impl AddressBook {
+    /// The address book of a node that finds its cluster at `join_address`, if it has that setting.
+    pub fn new(original: Original, join_address: Option<&str>, genesis: &Genesis) -> Self {
+        let members = genesis.members.iter();
+        let bootstrap = members.map(|member| (member.name.clone(), member.peer_address.clone()));
+        let namespace = join_address.and_then(namespace_of_service).map(str::to_owned);
+        Self { original, namespace, bootstrap: bootstrap.collect() }
+    }
+
+    /// Whether `address` belongs to another copy of the cluster.
+    pub fn is_foreign(&self, address: &str) -> bool {
+        let namespaces = self.namespace.as_deref().zip(namespace_of_pod(address));
+        self.original.0.contains(address) || namespaces.is_some_and(|(own, other)| own != other)
+    }
+
+    /// The address at which to call the member `name`, whose recorded address is `recorded`.
+    pub fn address_of<'a>(&'a self, name: &str, recorded: &'a str) -> Option<&'a str> {
+        let mut candidates =
+            [recorded].into_iter().chain(self.bootstrap.get(name).map(String::as_str));
+        candidates.find(|address| !self.is_foreign(address))
+    }
+
+    /// Returns an address of the original cluster if this node must stay out of Raft.
+    ///
+    /// `recorded` is the node's address in its cluster state, if the node has data.
+    pub fn fenced_by<'a>(&'a self, recorded: Option<&str>) -> Option<&'a str> {
+        if recorded.is_some_and(|address| !self.is_foreign(address)) {
+            return None;
+        }
+
+        self.bootstrap.values().map(String::as_str).find(|address| self.is_foreign(address))
+    }
+
+    /// Whether this node has seen its original running.
+    pub fn has_seen_original(&self) -> bool {
+        !self.original.0.is_empty()
+    }
+
+    /// Whether this node has seen its original, and the bootstrap file does not give the member
+    /// `name` the node's own `address` yet. An outdated file is no consent to independence.
+    pub fn lacks_consent(&self, name: &str, address: Option<&str>) -> bool {
+        let listed = self.bootstrap.get(name).map(String::as_str);
+        self.has_seen_original() && (listed.is_none() || listed != address)
+    }
+}
+
+/// The namespace in the address of a pod, `<pod>.<service>.<namespace>.svc.<domain>`.
+fn namespace_of_pod(address: &str) -> Option<&str> {
+    namespace_of_service(address.split_once('.')?.1)
+}
+
+/// The namespace in the address of a Kubernetes Service, `<service>.<namespace>.svc.<domain>`.
+pub fn namespace_of_service(address: &str) -> Option<&str> {
+    let mut labels = address.split(['.', ':']).skip(1);
+    labels.next().filter(|_| labels.next() == Some("svc"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_network::{TestNetwork, genesis_at, now};
+
+    const JOIN_ADDRESS: Option<&str> = Some("db-nodes.drill.svc.cluster.local.:6383");
+    const IN_DRILL: &str = "n1.db-nodes.drill.svc.cluster.local:6383";
+    const IN_PRODUCTION: &str = "n1.db-nodes.production.svc.cluster.local:6383";
+
+    #[test]
+    fn only_pods_of_another_namespace_are_foreign() {
+        let book = AddressBook::new(Original::default(), JOIN_ADDRESS, &genesis_at(&[IN_DRILL]));
+        assert!(book.is_foreign(IN_PRODUCTION));
+        assert!(book.is_foreign("n1.db-nodes.production.svc:6383"));
+
+        let other_domain = "n1.db-nodes.drill.svc.example.org:6383";
+        for address in [IN_DRILL, other_domain, "10.0.0.7:6383", "[::1]:1", "n1.a.b.example:1"] {
+            assert!(!book.is_foreign(address), "{address}");
+        }
+    }
+
+    #[test]
+    fn member_that_has_moved_is_found_through_the_other_nodes() {
+        let mut network = TestNetwork::of_three();
+        let cached = network.state.clone();
+        network.down.insert("n2:1");
+        assert_eq!(now(Original::search(&network, &cached, NodeId(2))), None);
+
+        network.state.members.get_mut(&NodeId(2)).unwrap().peer_address = "moved:1".into();
+        let original = now(Original::search(&network, &cached, NodeId(2))).unwrap();
+        assert!(original.0.contains("moved:1"));
+    }
+
+    #[test]
+    fn node_outside_of_kubernetes_has_no_namespace() {
+        for join_address in [None, Some("flin.example.com:6383"), Some("10.0.0.7:6383")] {
+            let book =
+                AddressBook::new(Original::default(), join_address, &genesis_at(&[IN_DRILL]));
+            assert!(!book.is_foreign(IN_PRODUCTION), "{join_address:?}");
+        }
+    }
+
+    #[test]
+    fn restored_pod_is_fenced_until_the_bootstrap_file_has_its_namespace() {
+        let book =
+            |address| AddressBook::new(Original::default(), JOIN_ADDRESS, &genesis_at(&[address]));
+
+        let copied = book(IN_PRODUCTION);
+        assert_eq!(copied.fenced_by(None), Some(IN_PRODUCTION));
+        assert_eq!(copied.fenced_by(Some(IN_PRODUCTION)), Some(IN_PRODUCTION));
+        assert_eq!(copied.address_of("n1", IN_PRODUCTION), None);
+        assert_eq!(copied.fenced_by(Some(IN_DRILL)), None, "this member has moved");
+
+        let independent = book(IN_DRILL);
+        assert_eq!(independent.fenced_by(Some(IN_PRODUCTION)), None);
+        assert_eq!(independent.address_of("n1", IN_PRODUCTION), Some(IN_DRILL));
+        assert_eq!(independent.address_of("n9", IN_PRODUCTION), None);
+    }
+
+    #[test]
+    fn cloned_machine_needs_a_bootstrap_file_with_new_addresses_only() {
+        let original = Original(["old-1:1".to_owned(), "old-2:1".to_owned()].into());
+        let book = |addresses| AddressBook::new(original.clone(), None, &genesis_at(addresses));
+
+        assert_eq!(book(&["new-1:1", "old-2:1"]).fenced_by(Some("old-1:1")), Some("old-2:1"));
+        assert!(book(&["older-1:1", "older-2:1"]).lacks_consent("n1", Some("new-1:1")));
+        assert!(book(&["new-1:1", "new-2:1"]).lacks_consent("n3", None));
+
+        let independent = book(&["new-1:1", "new-2:1"]);
+        assert_eq!(independent.fenced_by(Some("old-1:1")), None);
+        assert!(!independent.lacks_consent("n1", Some("new-1:1")));
+        assert_eq!(independent.address_of("n2", "old-2:1"), Some("new-2:1"));
+        assert_eq!(independent.address_of("n2", "newer-2:1"), Some("newer-2:1"));
+    }
+}

@@ -1,0 +1,250 @@
+//! A node with an empty disk asks other nodes to make it a member (ADR 11).
+
+use std::time::Duration;
+
+use flin_groups::clock::Clock;
+use flin_groups::membership::feature_level::upgrade_advice;
+use flin_meta::{ClusterState, Member, MemberState};
+use flin_proto::peer::{JoinRequest, JoinResponse};
+use flin_storage::feature_level::FeatureLevel;
+use flin_storage::ids::NodeId;
+use futures::future::join_all;
+use tracing::{info, warn};
+
+use crate::copy::{Original, is_earlier_pod};
+use crate::network::{Network, PROBE_TIMEOUT, Seeds, state_at, state_in};
+
+/// How long one node may take to answer. The cluster has to commit the change in this time.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The pause after no node has accepted. It doubles each time, up to the maximum.
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// How often the node logs why it has not joined yet.
+const LOG_INTERVAL_MS: u64 = 10_000;
+
+/// A node that asks to join the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Applicant {
+    /// Its name. It replaces a dead member with the same name.
+    pub name: String,
+    /// Where other nodes reach it.
+    pub peer_address: String,
+    /// Where clients that route themselves reach it.
+    pub client_address: String,
+    /// Its failure zone; empty if unknown.
+    pub zone: String,
+}
+
+/// The membership that a node has received.
+#[derive(Debug)]
+pub struct Joined {
+    /// Its id.
+    pub node: NodeId,
+    /// A cluster state that contains it.
+    pub state: ClusterState,
+}
+
+/// Why one attempt to join has failed.
+enum Failure {
+    Retry(String),
+    Copy(Original),
+}
+
+impl From<String> for Failure {
+    fn from(reason: String) -> Self {
+        Failure::Retry(reason)
+    }
+}
+
+impl Applicant {
+    /// Asks one seed after the other until one accepts. The `nonce` must be durable already.
+    ///
+    /// # Errors
+    /// The member with this node's name is running, so this node is a copy.
+    pub async fn join(
+        &self,
+        network: &impl Network,
+        clock: &dyn Clock,
+        nonce: &str,
+    ) -> Result<Joined, Original> {
+        let mut request = JoinRequest {
+            nonce: nonce.to_owned(),
+            name: self.name.clone(),
+            peer_address: self.peer_address.clone(),
+            client_address: self.client_address.clone(),
+            zone: self.zone.clone(),
+            feature_level: FeatureLevel::NEWEST.0,
+            ..JoinRequest::default()
+        };
+        info!(name = self.name, nonce, "joining the cluster");
+
+        let mut logged_ms = clock.monotonic_ms();
+        let mut log = |reasons: &[String]| {
+            if clock.monotonic_ms() >= logged_ms + LOG_INTERVAL_MS {
+                logged_ms = clock.monotonic_ms();
+                warn!(reasons = reasons.join("; "), "cannot join the cluster yet; trying again");
+            }
+        };
+
+        let mut pause = PAUSE_MIN;
+        loop {
+            let Seeds { addresses, lookup_error } = network.seeds().await;
+            let mut reasons: Vec<String> = lookup_error.into_iter().collect();
+            for address in &addresses {
+                match join_at(network, address, &mut request).await {
+                    Ok(joined) => {
+                        info!(node = %joined.node, at = %address, "joined the cluster");
+                        return Ok(joined);
+                    }
+                    Err(Failure::Copy(original)) => return Err(original),
+                    Err(Failure::Retry(reason)) => reasons.push(format!("{address}: {reason}")),
+                }
+                log(&reasons);
+            }
+            log(&reasons);
+
+            clock.sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+}
+
+/// Asks the node at `address` for a membership, unless this node could not run in its cluster.
+async fn join_at(
+    network: &impl Network,
+    address: &str,
+    request: &mut JoinRequest,
+) -> Result<Joined, Failure> {
+    let probe = JoinRequest { probe: true, checks_quorum: true, ..JoinRequest::default() };
+    let probed = network.ask(address, probe, PROBE_TIMEOUT).await?;
+    if !probed.formed {
+        return Err(Failure::Retry("the cluster is still forming".into()));
+    }
+
+    let state = state_in(&probed)?;
+    check_seed_version(&probed, state.feature_level)?;
+
+    if let Some((node, member)) = predecessor(&state, request) {
+        if let Some(original) = Original::find(network, &state, node).await {
+            return Err(match is_earlier_pod(&member.peer_address, &request.peer_address) {
+                true => Failure::Retry("an earlier pod of this name is still running".into()),
+                false => Failure::Copy(original),
+            });
+        }
+
+        // The request keeps this for its retries, when the predecessor may be replaced already.
+        request.drains = member.state == MemberState::Draining;
+    }
+
+    let answer = network.ask(address, request.clone(), JOIN_TIMEOUT).await?;
+    let state = state_in(&answer)?;
+    let node = NodeId(answer.node_id);
+    if !state.members.contains_key(&node) {
+        return Err(Failure::Retry(format!("its cluster state lacks the new node {node}")));
+    }
+    Ok(Joined { node, state })
+}
+
+/// The member that `request` would replace.
+pub(crate) fn predecessor<'a>(
+    state: &'a ClusterState,
+    request: &JoinRequest,
+) -> Option<(NodeId, &'a Member)> {
+    if state.member_of_nonce(&request.nonce).is_some() {
+        return None;
+    }
+
+    let mut members = state.members.iter().map(|(node, member)| (*node, member));
+    members.find(|(_, member)| member.name == request.name && member.state != MemberState::Replaced)
+}
+
+/// Checks the version of a node by its answer to `checks_quorum`.
+///
+/// Versions before 0.4.0 say nothing about the quorum. They would admit this node, which would then
+/// exit and leave a dead member behind (ADR 58).
+fn check_seed_version(probed: &JoinResponse, level: FeatureLevel) -> Result<(), String> {
+    if probed.lacking_quorum.is_some() {
+        return Ok(());
+    }
+
+    Err(format!(
+        "it runs a version before 0.4.0, which is incompatible with this version. Start this node \
+         with the version of the others. To use this version, {}",
+        upgrade_advice(level)
+    ))
+}
+
+/// Whether any seed answers that the cluster is formed.
+pub async fn is_formed(network: &impl Network) -> bool {
+    let Seeds { addresses, lookup_error } = network.seeds().await;
+    if let Some(lookup_error) = lookup_error {
+        info!(lookup_error, "cannot resolve the join address yet");
+    }
+
+    let states = join_all(addresses.iter().map(|address| state_at(network, address))).await;
+    states.into_iter().flatten().any(|state| state.formed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_network::{TestNetwork, now};
+
+    fn request(name: &str) -> JoinRequest {
+        JoinRequest { name: name.into(), nonce: "new".into(), ..JoinRequest::default() }
+    }
+
+    #[test]
+    fn node_does_not_join_through_a_version_before_0_4_0() {
+        let older = JoinResponse { formed: true, ..Default::default() };
+        for (level, advice) in [(2, "to 0.3.0, run `flin cluster finalize`"), (3, "to 0.4.0 first")]
+        {
+            let refused = check_seed_version(&older, FeatureLevel(level)).unwrap_err();
+            assert!(refused.contains(advice), "{refused}");
+        }
+
+        let newer = JoinResponse { lacking_quorum: Some(String::new()), ..older };
+        assert!(check_seed_version(&newer, FeatureLevel::THIRD).is_ok());
+    }
+
+    #[test]
+    fn node_whose_predecessor_answers_is_a_copy_and_never_asks_to_join() {
+        let network = TestNetwork::of_three();
+        let Err(Failure::Copy(original)) = now(join_at(&network, "n1:1", &mut request("n2")))
+        else {
+            panic!("the copy was not detected");
+        };
+
+        assert_eq!(original.0.len(), 3);
+        assert!(network.requests.borrow().iter().all(|request| request.probe));
+    }
+
+    #[test]
+    fn pod_waits_for_the_process_of_a_deleted_pod_and_is_no_copy() {
+        let address = "n2.db-nodes.production.svc:1";
+        let mut network = TestNetwork::of_three();
+        network.state.members.get_mut(&NodeId(2)).unwrap().peer_address = address.into();
+
+        let mut request = JoinRequest { peer_address: address.into(), ..request("n2") };
+        let joined = now(join_at(&network, "n1:1", &mut request));
+        assert!(matches!(joined, Err(Failure::Retry(reason)) if reason.contains("earlier pod")));
+        assert!(network.requests.borrow().iter().all(|request| request.probe));
+    }
+
+    #[test]
+    fn successor_of_a_draining_member_asks_to_drain_also_when_it_retries() {
+        let mut network = TestNetwork::of_three();
+        network.down.insert("n2:1");
+        let mut request = request("n2");
+
+        for state in [MemberState::Draining, MemberState::Replaced] {
+            network.state.members.get_mut(&NodeId(2)).unwrap().state = state;
+            now(join_at(&network, "n1:1", &mut request)).ok();
+
+            let sent = network.requests.borrow_mut().pop().unwrap();
+            assert!(!sent.probe && sent.drains, "{state:?}");
+        }
+    }
+}

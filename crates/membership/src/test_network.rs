@@ -1,0 +1,80 @@
+//! A network whose nodes answer immediately, for unit tests.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use flin_meta::{ClusterState, Genesis, GenesisMember};
+use flin_proto::peer::{JoinRequest, JoinResponse, QuorumProof};
+use flin_storage::ids::{ClusterId, NodeId};
+use futures::FutureExt as _;
+
+use crate::network::{Network, Seeds, wire_state};
+
+/// Runs a future that never waits.
+pub(crate) fn now<T>(future: impl Future<Output = T>) -> T {
+    future.now_or_never().unwrap()
+}
+
+/// A cluster of two partitions whose members `n1`, `n2`, ... have these peer addresses.
+pub(crate) fn genesis_at(addresses: &[&str]) -> Genesis {
+    let member = |(id, address): (u64, &&str)| GenesisMember {
+        name: format!("n{id}"),
+        node_id: NodeId(id),
+        peer_address: (*address).to_owned(),
+        client_address: format!("n{id}:2"),
+        zone: String::new(),
+    };
+    let members = (1..).zip(addresses).map(member).collect();
+    Genesis { cluster_id: ClusterId(7), partitions: 2, replication_factor: 3, members }
+}
+
+pub(crate) struct TestNetwork {
+    pub(crate) state: ClusterState,
+    pub(crate) down: BTreeSet<&'static str>,
+    pub(crate) proofs: BTreeMap<&'static str, QuorumProof>,
+    pub(crate) requests: RefCell<Vec<JoinRequest>>,
+}
+
+impl TestNetwork {
+    /// Three running members, of which only the first is a seed.
+    pub(crate) fn of_three() -> Self {
+        let state = genesis_at(&["n1:1", "n2:1", "n3:1"]).begin().unwrap();
+        Self {
+            state: ClusterState { formed: true, ..state },
+            down: BTreeSet::new(),
+            proofs: BTreeMap::new(),
+            requests: RefCell::default(),
+        }
+    }
+}
+
+impl Network for TestNetwork {
+    async fn seeds(&self) -> Seeds {
+        Seeds { addresses: vec!["n1:1".into()], lookup_error: None }
+    }
+
+    async fn ask(
+        &self,
+        address: &str,
+        request: JoinRequest,
+        _: Duration,
+    ) -> Result<JoinResponse, String> {
+        if self.down.contains(address) {
+            return Err("it is down".into());
+        }
+
+        self.requests.borrow_mut().push(request);
+        Ok(JoinResponse {
+            formed: true,
+            node_id: 0,
+            state: Some(wire_state(&self.state)),
+            lacking_quorum: Some(String::new()),
+            proof: self.proofs.get(address).cloned(),
+        })
+    }
+
+    async fn answers_as(&self, address: &str, _: NodeId) -> bool {
+        !self.down.contains(address)
+    }
+}

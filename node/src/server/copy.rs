@@ -1,0 +1,98 @@
+//! Keeps a node that is a copy of another from starting. [`flin_membership::copy`] has the rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use flin_engine::data_dir::{COPY_FILE, DataDir};
+use flin_membership::copy::{AddressBook, Original};
+use tracing::error;
+
+use super::data::DataError;
+use super::identity::run_blocking;
+use super::readiness::Stage;
+use super::{NodeContext, ServerError};
+use crate::bootstrap::Bootstrap;
+use crate::settings::Settings;
+
+/// How often a copy reads its bootstrap file and its mark again.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Reads which addresses this node may call.
+pub(super) fn address_book(
+    directory: &DataDir,
+    settings: &Settings,
+    bootstrap: &Bootstrap,
+) -> Result<AddressBook, DataError> {
+    let original = Original(directory.original_addresses()?.into_iter().collect());
+    Ok(AddressBook::new(original, settings.join_address.as_deref(), &bootstrap.genesis))
+}
+
+/// Why this node must stay out of Raft, if it is known to be a copy.
+///
+/// `recorded` is its address in the cluster state on its disk.
+pub(super) fn fence(
+    book: &AddressBook,
+    recorded: Option<&str>,
+    context: &NodeContext,
+) -> Option<String> {
+    let NodeContext { settings, bootstrap, .. } = context;
+    let listed = bootstrap.namesake().map(|member| member.peer_address.as_str());
+    let own = settings.advertised_peer_address.as_deref().or(listed);
+
+    // A copy that has become independent has recorded its new address.
+    let is_independent = recorded.is_some_and(|address| !book.is_foreign(address));
+    let lacks_consent = !is_independent && book.lacks_consent(&settings.node_name, own);
+    let original = book.fenced_by(recorded).or(recorded.filter(|_| lacks_consent));
+    if original.is_none() && !lacks_consent {
+        return None;
+    }
+
+    let place = original.map(|address| format!(" at {address}")).unwrap_or_default();
+    let mut reason = format!(
+        "this node is a copy from the cluster{place}, and stays out of it. To make the copy \
+         independent, list only its own nodes in the bootstrap file"
+    );
+    if book.has_seen_original() {
+        let mark = settings.data_dir.join(COPY_FILE);
+        reason += &format!(
+            ". To take the place of the original node, stop that node and delete {}",
+            mark.display()
+        );
+    }
+    Some(reason)
+}
+
+/// Records that the original of this node is running. The next process is then fenced.
+pub(super) async fn mark(directory: Arc<DataDir>, original: Original) -> ServerError {
+    let save = move || {
+        let addresses: Vec<_> = original.0.iter().map(String::as_str).collect();
+        Ok(directory.mark_as_copy(&addresses)?)
+    };
+    run_blocking(save).await.err().unwrap_or(ServerError::Restarting)
+}
+
+/// Waits until a person has changed the bootstrap file or removed the mark.
+pub(super) async fn await_release(
+    reason: String,
+    directory: Arc<DataDir>,
+    book: &AddressBook,
+    context: &NodeContext,
+) -> ServerError {
+    error!("{reason}");
+    context.readiness.set_stage(Stage::Copy(reason));
+
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let directory = directory.clone();
+        let settings = context.settings.clone();
+        let read = move || {
+            let bootstrap = Bootstrap::read(&settings.bootstrap_file, &settings.node_name).ok()?;
+            address_book(&directory, &settings, &bootstrap).ok()
+        };
+
+        let current = tokio::task::spawn_blocking(read).await.ok().flatten();
+        if current.is_some_and(|current| current != *book) {
+            return ServerError::Restarting;
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! What a node settles before it opens its data: the lock, whether it is a copy, and its identity.
+
+use std::sync::Arc;
+
+use flin_engine::data_dir::DataDir;
+use flin_membership::copy::{Original, is_earlier_pod};
+use flin_membership::fault::Fault;
+use flin_storage::ids::NodeId;
+use tracing::warn;
+
+use super::damage_handler::{DamageHandler, RETRY_PAUSE};
+use super::data::{LockedDataDir, check_identity};
+use super::identity::{determine_identity, run_blocking};
+use super::{NodeContext, ServerError, copy};
+use crate::bootstrap::Bootstrap;
+use crate::cluster::PeerNetwork;
+use crate::error_chain::error_chain;
+use crate::settings::Settings;
+
+/// A node that may open its data.
+pub(super) struct Prepared {
+    pub(super) id: NodeId,
+    pub(super) directory: Arc<DataDir>,
+    pub(super) network: Arc<PeerNetwork>,
+    pub(super) damage: DamageHandler,
+    /// Whether the node is a copy that has just been made independent.
+    pub(super) is_copy: bool,
+}
+
+/// Locks the data directory, and retries after I/O errors that may pass.
+pub(super) async fn lock(
+    settings: &Settings,
+    bootstrap: &Bootstrap,
+) -> Result<LockedDataDir, ServerError> {
+    let mut is_logged = false;
+    loop {
+        let settings = settings.clone();
+        let bootstrap = bootstrap.clone();
+        match run_blocking(move || LockedDataDir::lock(&settings, &bootstrap)).await {
+            Err(error) if error.fault() == Some(Fault::Transient) => {
+                if !std::mem::replace(&mut is_logged, true) {
+                    warn!(cause = error_chain(&error), "cannot open the data; trying again");
+                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+            locked => return locked,
+        }
+    }
+}
+
+/// Determines which node this is. A copy of another node gets no further.
+pub(super) async fn prepare(
+    context: &NodeContext,
+    mut data_dir: LockedDataDir,
+) -> Result<Prepared, ServerError> {
+    let NodeContext { settings, bootstrap, .. } = context;
+    let book = copy::address_book(&data_dir.directory, settings, bootstrap)?;
+
+    // A node that has lost its cached state still finds a first member in the bootstrap file.
+    let state = data_dir.cached_state.take().or_else(|| bootstrap.genesis.begin().ok());
+    let known = data_dir.node().zip(state.as_ref());
+    let member = known.and_then(|(node, state)| state.members.get(&node));
+    let recorded = member.map(|member| member.peer_address.as_str());
+
+    if let Some(reason) = copy::fence(&book, recorded, context) {
+        return Err(copy::await_release(reason, data_dir.share(), &book, context).await);
+    }
+
+    let is_copy = recorded.is_some_and(|address| book.is_foreign(address));
+    let network = Arc::new(PeerNetwork::new(settings, bootstrap, book));
+    let addresses = recorded.zip(settings.advertised_peer_address.as_deref());
+    while let Some((node, state)) = known
+        && let Some(original) = Original::search(&*network, state, node).await
+    {
+        if !addresses.is_some_and(|(recorded, own)| is_earlier_pod(recorded, own)) {
+            return Err(copy::mark(data_dir.share(), original).await);
+        }
+
+        warn!("an earlier pod of this name is still running; waiting for it to end");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+
+    if data_dir.has_lost_identity {
+        let directory = data_dir.share();
+        let check = async || {
+            let directory = directory.clone();
+            run_blocking(move || check_identity(&directory)).await
+        };
+        DamageHandler::new(directory.clone(), network, context).open(check).await?;
+        return Err(ServerError::Restarting);
+    }
+
+    let (data_dir, id) = determine_identity(data_dir, &network, context).await?;
+    let directory = data_dir.share();
+    let damage = DamageHandler::new(directory.clone(), network.clone(), context);
+    Ok(Prepared { id, directory, network, damage, is_copy })
+}

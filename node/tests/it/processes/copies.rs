@@ -1,0 +1,122 @@
+//! Copies of a cluster's nodes, as from cloned machines, never act in the original cluster.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use flin_proto::admin::Cluster as Answer;
+
+use super::cluster::Cluster;
+use super::place::Place;
+use super::version::Version;
+use super::{assert_keys, settled, write_keys};
+
+const PARTITIONS: u16 = 4;
+const IS_A_COPY: &str = "this node is a copy";
+
+fn bootstrap_file(cluster: &Cluster) -> PathBuf {
+    cluster.data(0).with_file_name("cluster.json")
+}
+
+/// Three nodes at other addresses with the bootstrap file of `original`. They are not started.
+fn copy_of(original: &Cluster) -> Cluster {
+    let places = (0..3).map(|_| Place::default()).collect();
+    let copy = Cluster::new(Version::Current, places, PARTITIONS, &[]);
+    fs::copy(bootstrap_file(original), bootstrap_file(&copy)).expect("the file is copied");
+    copy
+}
+
+/// Copies the data directory of a node at one moment, as a disk snapshot does.
+fn clone_disk(original: &Cluster, copy: &Cluster, node: usize) {
+    original.suspend(node);
+    let copied = Command::new("cp").arg("-r").args([original.data(node), copy.data(node)]).status();
+    original.resume(node);
+    assert!(copied.expect("cp runs").success());
+}
+
+fn members(answer: &Answer) -> Vec<(u64, String)> {
+    answer.members.iter().map(|member| (member.node_id, member.peer_address.clone())).collect()
+}
+
+async fn assert_is_unchanged(original: &Cluster) {
+    let expected: Vec<_> =
+        (0..3).map(|node| (node as u64 + 1, original.peer_address(node))).collect();
+    assert_eq!(members(&original.ask(0, |answer| settled(answer, 3)).await), expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn empty_copy_replaces_no_member_even_while_that_member_is_down() {
+    let mut original = Cluster::start(3, PARTITIONS, &[]).await;
+    let mut copy = copy_of(&original);
+    copy.set(1, "advertised-peer-address", copy.peer_address(1));
+    copy.set(1, "advertised-client-address", copy.cluster_resp_address(1));
+    copy.launch(1);
+    copy.wait_for_log(1, IS_A_COPY).await;
+    assert!(copy.http(1, "/readyz").await.contains(IS_A_COPY));
+
+    original.kill(1);
+    original.ask(0, |answer| answer.members.iter().any(|member| !member.alive)).await;
+    copy.kill(1);
+    fs::remove_file(copy.data(1).with_file_name("n1.log")).expect("the log of the first start");
+    copy.launch(1);
+    copy.wait_for_log(1, IS_A_COPY).await;
+
+    original.launch(1);
+    assert_is_unchanged(&original).await;
+
+    // A person decides that the copy takes the place of the original node.
+    original.kill(1);
+    fs::remove_file(copy.data(1).join("copy")).expect("the mark");
+    let successor = (4, copy.peer_address(1));
+    original.ask(0, |answer| members(answer).contains(&successor)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn cloned_nodes_stay_out_and_become_independent_with_the_newest_of_their_data() {
+    let original = Cluster::start(3, PARTITIONS, &[]).await;
+    let mut copy = copy_of(&original);
+
+    // Only the last clone has all keys, and the first two would be a majority.
+    for (node, prefix) in ["first", "second", "third"].into_iter().enumerate() {
+        write_keys(&mut original.redis(0).await, prefix, 200).await;
+        original.ask(0, |answer| settled(answer, 3)).await;
+        write_keys(&mut original.redis(node).await, "barrier", 200).await;
+        clone_disk(&original, &copy, node);
+    }
+
+    for node in 0..3 {
+        copy.launch(node);
+        copy.wait_for_log(node, IS_A_COPY).await;
+    }
+    assert_is_unchanged(&original).await;
+
+    copy.kill(2);
+    copy.write_bootstrap("Formed");
+    for node in 0..2 {
+        copy.wait_for_log(node, "node started").await;
+    }
+    let written =
+        redis::cmd("SET").arg("early").arg(1).query_async::<()>(&mut copy.redis(0).await).await;
+    assert!(written.is_err(), "the copy has elected a leader without its newest data");
+
+    copy.launch(2);
+    let own: Vec<_> = (0..3).map(|node| (node as u64 + 1, copy.peer_address(node))).collect();
+    copy.ask(0, |answer| settled(answer, 3) && members(answer) == own).await;
+    for prefix in ["first", "second", "third"] {
+        assert_keys(&mut copy.redis(0).await, prefix, 200).await;
+    }
+
+    // From now on it is an ordinary cluster, of which a majority is enough.
+    copy.terminate_all().await;
+    (0..2).for_each(|node| copy.launch(node));
+    copy.ask(0, |answer| answer.leaderless == 0).await;
+    write_keys(&mut copy.redis(0).await, "copy", 10).await;
+
+    let mut redis = original.redis(0).await;
+    let leaked: Vec<String> =
+        redis::cmd("KEYS").arg("copy*").query_async(&mut redis).await.expect("keys");
+    assert_eq!(leaked, [""; 0]);
+    assert_is_unchanged(&original).await;
+}

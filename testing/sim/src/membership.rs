@@ -1,0 +1,129 @@
+//! Runs the product's code for joining and for repairs on machines whose node is not running.
+
+use std::time::Duration;
+
+use flin_groups::clock::{Clock, within};
+use flin_membership::join::Applicant;
+use flin_membership::network::{Network, Seeds};
+use flin_membership::repair::prove_spare;
+use flin_proto::peer::{JoinRequest, JoinResponse};
+use flin_storage::ids::NodeId;
+use tokio::sync::oneshot;
+
+use crate::clock::MachineClock;
+use crate::control_plane::{ControlPlane, DiskStatus, StartRequest};
+use crate::endpoints::Endpoints;
+use crate::ids::MachineId;
+use crate::network::{BlockedLinks, LATENCY_US};
+use crate::runtime::{Owner, Spawner, Time};
+
+/// The pause between two attempts of a repair, and between two checks of the desired members.
+const PAUSE_US: u64 = 300_000;
+
+/// A machine that calls the running nodes.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub disk: DiskStatus,
+    pub time: Time,
+    pub endpoints: Endpoints,
+    pub control_plane: ControlPlane,
+    pub blocked: BlockedLinks,
+    pub spawner: Spawner,
+}
+
+impl Caller {
+    /// Joins the cluster with the empty disk, unless the machine is no longer meant to be a member.
+    pub(crate) async fn join(self) {
+        let DiskStatus { machine_id, disk_id, .. } = self.disk;
+        let name = machine_id.node_name();
+        let applicant = Applicant {
+            peer_address: peer_address(machine_id),
+            client_address: format!("{name}:6384"),
+            name,
+            zone: String::new(),
+        };
+        let nonce = format!("00000000-0000-4000-8000-{disk_id:012x}");
+        let clock = MachineClock::new(self.time.clone());
+
+        let is_unwanted = async {
+            while self.control_plane.desired_members().contains(&machine_id) {
+                self.time.sleep(PAUSE_US).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            joined = applicant.join(&self, &clock, &nonce) => {
+                let joined = joined.expect("no process runs on a machine with an empty disk");
+                let format = joined.state.feature_level;
+                let start = StartRequest { machine_id, disk_id, node: joined.node, format };
+                self.control_plane.request_start(start);
+            }
+            () = is_unwanted => self.control_plane.end_call(disk_id),
+        }
+    }
+
+    /// Asks for a proof until the cluster gives one, and then has the disk emptied.
+    pub(crate) async fn repair(self) {
+        while prove_spare(&self, &self.disk.machine_id.node_name()).await.is_err() {
+            self.time.sleep(PAUSE_US).await;
+        }
+        self.control_plane.request_wipe(self.disk);
+    }
+
+    fn machine_at(&self, address: &str) -> Option<MachineId> {
+        let mut machines = self.control_plane.disks().into_iter().map(|disk| disk.machine_id);
+        machines.find(|machine_id| peer_address(*machine_id) == address)
+    }
+
+    /// Waits for the latency of a link, and forever if the link is blocked.
+    async fn travel(&self, from: MachineId, to: MachineId) {
+        self.time.sleep(LATENCY_US.1).await;
+        if self.blocked.contains(from, to) {
+            std::future::pending().await
+        }
+    }
+}
+
+impl Network for Caller {
+    async fn seeds(&self) -> Seeds {
+        let machines = self.control_plane.disks().into_iter().map(|disk| disk.machine_id);
+        let others = machines.filter(|machine_id| *machine_id != self.disk.machine_id);
+        Seeds { addresses: others.map(peer_address).collect(), lookup_error: None }
+    }
+
+    async fn ask(
+        &self,
+        address: &str,
+        request: JoinRequest,
+        timeout: Duration,
+    ) -> Result<JoinResponse, String> {
+        let own = self.disk.machine_id;
+        let other = self.machine_at(address).ok_or("there is no such machine")?;
+        let call = async {
+            self.travel(own, other).await;
+            let endpoint = self.endpoints.get(other).ok_or("the connection is refused")?;
+
+            // The task is paused and ended with the process that answers.
+            let (reply, answer) = oneshot::channel();
+            self.spawner.spawn(Owner::Process(other), async move {
+                let _ = reply.send(endpoint.responder.answer(request).await);
+            });
+            let answer = answer.await.map_err(|_| "the connection broke")?;
+
+            self.travel(other, own).await;
+            answer.map_err(|refusal| refusal.to_string())
+        };
+
+        let clock: &dyn Clock = &MachineClock::new(self.time.clone());
+        within(clock, timeout, call).await.unwrap_or_else(|| Err("it does not answer".into()))
+    }
+
+    async fn answers_as(&self, address: &str, node: NodeId) -> bool {
+        let endpoint = self.machine_at(address).and_then(|machine| self.endpoints.get(machine));
+        endpoint.is_some_and(|endpoint| endpoint.node == node)
+    }
+}
+
+fn peer_address(machine_id: MachineId) -> String {
+    format!("{}:6383", machine_id.node_name())
+}

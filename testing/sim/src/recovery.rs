@@ -1,0 +1,97 @@
+//! Runs the product's coordinator of forced recoveries, as `flin cluster recover` does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use flin_membership::recovery::{Coordinator, Order, Survivors, survey};
+use flin_meta::Sighting;
+use flin_proto::peer::SurveyResponse;
+use flin_storage::ids::{ClusterId, GroupId, NodeId};
+use tokio::sync::oneshot;
+
+use crate::control_plane::ControlPlane;
+use crate::endpoints::{Endpoint, Endpoints};
+use crate::ids::MachineId;
+use crate::network::LATENCY_US;
+use crate::runtime::{Owner, Spawner, Time};
+
+/// The pause between two steps of a recovery.
+const PAUSE_US: u64 = 500_000;
+
+/// A person who asks one node to recover the cluster.
+#[derive(Clone)]
+pub(crate) struct ForcedRecovery {
+    pub machine_id: MachineId,
+    pub cluster_id: ClusterId,
+    pub time: Time,
+    pub endpoints: Endpoints,
+    pub control_plane: ControlPlane,
+    pub spawner: Spawner,
+}
+
+impl ForcedRecovery {
+    /// Repeats the command until the cluster has accepted the loss of the nodes in `lost`.
+    pub(crate) async fn run(self, lost: BTreeSet<NodeId>) {
+        loop {
+            self.time.sleep(PAUSE_US).await;
+            let (reply, outcome) = oneshot::channel();
+            let recovery = self.clone();
+            let lost = lost.clone();
+            if self.endpoints.get(self.machine_id).is_none() {
+                continue;
+            }
+
+            // The task ends with the process of the coordinator.
+            self.spawner.spawn(Owner::Process(self.machine_id), async move {
+                let _ = reply.send(recovery.step(lost).await);
+            });
+
+            let outcome = outcome.await.unwrap_or_else(|_| Err("the node has restarted".into()));
+            self.control_plane.log(format!("forced recovery: {outcome:?}"));
+            if outcome == Ok(true) {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether the recovery is done.
+    async fn step(&self, lost: BTreeSet<NodeId>) -> Result<bool, String> {
+        let endpoint = self.endpoints.get(self.machine_id).ok_or("the node is down")?;
+        let state = endpoint.cluster_view.topology().cluster.clone().ok_or("it has no state")?;
+        let coordinator = Coordinator {
+            cluster_view: &endpoint.cluster_view,
+            router: &endpoint.router,
+            clock: &*endpoint.clock,
+            survivors: self,
+        };
+
+        let answer = coordinator.recover(&state, lost, true).await;
+        answer.map(|answer| answer.done).map_err(|refusal| refusal.to_string())
+    }
+
+    async fn connect(&self, node: NodeId) -> Result<(MachineId, Endpoint), String> {
+        self.time.sleep(LATENCY_US.1).await;
+        let mut endpoints = self.endpoints.all().into_iter();
+        endpoints.find(|(_, endpoint)| endpoint.node == node).ok_or("it is down".into())
+    }
+}
+
+impl Survivors for ForcedRecovery {
+    async fn survey(&self, node: NodeId) -> Result<SurveyResponse, String> {
+        let (_, endpoint) = self.connect(node).await?;
+        let state = endpoint.cluster_view.topology().cluster.clone();
+        Ok(survey::encode(replicas(&endpoint)?, state.as_deref()))
+    }
+
+    async fn send_order(&self, order: &Order) -> Result<(), String> {
+        let (machine_id, endpoint) = self.connect(order.node()).await?;
+        order.check(self.cluster_id, endpoint.node, &replicas(&endpoint)?)?;
+        self.control_plane.store_order(machine_id, order.clone());
+        Ok(())
+    }
+}
+
+fn replicas(endpoint: &Endpoint) -> Result<BTreeMap<GroupId, Sighting>, String> {
+    let (engine, log) =
+        endpoint.engine.upgrade().zip(endpoint.log.upgrade()).ok_or("it is down")?;
+    survey::replicas(&*engine, &*log, &endpoint.cluster_view).map_err(|error| error.to_string())
+}
