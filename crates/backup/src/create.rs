@@ -75,7 +75,12 @@ impl Repository {
     ) -> Result<Manifest> {
         let partition = PartitionId(0);
         let state = exact_state(view, partition)?.unwrap_or_else(PartitionState::blank);
-        let ends = vec![Position { index: state.applied.0, term: state.applied_term.0 }];
+        let ends = vec![Position {
+            index: state.applied.0,
+            term: state.applied_term.0,
+            time_ms: state.last_time.0,
+            fingerprint: 0,
+        }];
         let at = Positions {
             cluster_id: EMBEDDED.into(),
             feature_level: format.max(FeatureLevel::THIRD),
@@ -227,6 +232,7 @@ fn describe(partition: PartitionId, record: Bytes) -> Result<Snapshot> {
         index: state.applied.0,
         index_offset: state.restore.index_offset,
         keys,
+        time_ms: state.last_time.0,
         parts: 0,
         succeeds,
     })

@@ -26,10 +26,10 @@ pub enum Error {
     /// later one, because a changed password takes a while to reach all nodes.
     #[error("{0}")]
     Denied(String),
-    /// The nodes have dropped log entries that were not copied yet.
+    /// The nodes have dropped log entries that were not copied yet, or have another history.
     #[error(
         "the nodes no longer have the log of partition {0}: the store was too slow for their log budget, or the \
-         partition was recovered"
+         partition was recovered or rolled back"
     )]
     Gap(PartitionId),
     /// The log of a backup cannot be continued, because versions that can read its manifest could not read the new entries.

@@ -98,7 +98,12 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
             ends: answer
                 .positions
                 .iter()
-                .map(|&LogPosition { index, term }| Position { index, term })
+                .map(|&LogPosition { index, term, time_ms, fingerprint }| Position {
+                    index,
+                    term,
+                    time_ms,
+                    fingerprint,
+                })
                 .collect(),
         })
     }
@@ -125,12 +130,12 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
     fn log(
         &self,
         partition: PartitionId,
-        Position { index, term }: Position,
+        Position { index, term, time_ms, fingerprint }: Position,
         until: u64,
     ) -> Result<(Vec<Bytes>, u64)> {
         let request = ReadLogRequest {
             partition: partition.0.into(),
-            after: Some(LogPosition { index, term }),
+            after: Some(LogPosition { index, term, time_ms, fingerprint }),
             until,
         };
         match self.call(RETRY_TIME, async |channel| client(channel).read_log(request).await) {

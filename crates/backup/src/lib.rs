@@ -16,6 +16,7 @@ mod error;
 mod format;
 #[cfg(feature = "remote")]
 mod grpc;
+mod history;
 mod log_writer;
 mod objects;
 mod parallel;

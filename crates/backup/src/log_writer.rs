@@ -3,6 +3,7 @@
 use std::mem;
 
 use flin_data::envelope::Envelope;
+use flin_data::standby::ArchivedEntry;
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
 use crate::cluster::{Positions, Source};
@@ -140,14 +141,36 @@ impl LogWriter {
         objects: &Objects<'_>,
         ends: &[Position],
     ) -> Result<Vec<Run>> {
-        let (mut reached, mut runs, mut bytes) = (self.stored.clone(), Vec::new(), 0);
-        while reached != ends {
+        // Also a partition without new entries may have been rolled back and written again.
+        let has_forked = |(stored, end): &(&Position, &Position)| {
+            end.index < stored.index
+                || stored.excludes(end)
+                || (end.index == stored.index && end.term != stored.term)
+        };
+        if let Some(partition) = self.stored.iter().zip(ends).position(|both| has_forked(&both)) {
+            return Err(Error::Gap(PartitionId(partition as u16)));
+        }
+
+        let mut reached = self.stored.clone();
+        let mut runs = Vec::new();
+        let mut bytes = 0;
+        loop {
             // In turns, because nodes drop the oldest entries of all partitions together.
-            let behind: Vec<usize> = (0..ends.len()).filter(|p| reached[*p] != ends[*p]).collect();
+            let behind: Vec<usize> =
+                (0..ends.len()).filter(|p| reached[*p].index < ends[*p].index).collect();
+            if behind.is_empty() {
+                return Ok(runs);
+            }
+
             for partitions in behind.chunks(WORKERS) {
                 let read =
                     |p: &usize| read_run(source, PartitionId(*p as u16), reached[*p], ends[*p]);
                 for (run, last) in parallel::map(partitions, read)? {
+                    let end = ends[run.partition as usize];
+                    if last.index == end.index && (last.term != end.term || last.excludes(&end)) {
+                        return Err(Error::Gap(PartitionId(run.partition as u16)));
+                    }
+
                     // A leader may learn of a new level before the node that reports the positions.
                     for entry in &run.commands {
                         self.require_level(Envelope::level_of(entry))?;
@@ -162,7 +185,6 @@ impl LogWriter {
                 }
             }
         }
-        Ok(runs)
     }
 }
 
@@ -178,14 +200,13 @@ fn read_run(
     after: Position,
     end: Position,
 ) -> Result<(Run, Position)> {
-    // Only a forced recovery takes committed entries back.
-    if end.index <= after.index {
-        return Err(Error::Gap(partition));
-    }
     let (commands, term) = source.log(partition, after, end.index)?;
     if commands.is_empty() {
         return Err(Error::Unavailable(format!("partition {partition} has sent no log entries")));
     }
-    let last = Position { index: after.index + commands.len() as u64, term };
+
+    let index = after.index + commands.len() as u64;
+    let fingerprint = commands.last().map_or(0, ArchivedEntry::fingerprint);
+    let last = Position { index, term, time_ms: 0, fingerprint };
     Ok((Run { partition: partition.0.into(), after: after.index, commands }, last))
 }

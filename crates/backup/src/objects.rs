@@ -10,7 +10,8 @@ use crate::error::{Error, Result};
 use crate::format::key::Key;
 use crate::format::manifest::{CLOCK_SKEW_MS_MAX, Manifest, Snapshot};
 use crate::format::object;
-use crate::format::payload::{Checkpoint, Chunk, User, Users};
+use crate::format::payload::{Checkpoint, Chunk, Position, User, Users};
+use crate::history::HistoryCheck;
 use crate::parallel::{self, WORKERS};
 use crate::store::Store;
 
@@ -54,6 +55,8 @@ impl ChunkName {
 pub(crate) struct LogSpan {
     /// The index of each partition before its first entry.
     pub after: Vec<u64>,
+    /// Any positions that the reader has seen before, and that the log must agree with.
+    pub known: Vec<Position>,
     /// They may begin with earlier entries.
     pub chunks: Vec<ChunkName>,
 }
@@ -154,7 +157,7 @@ impl<'a> Objects<'a> {
         let mut chunks = self.chunks()?;
         let reaching = checkpoints(&chunks).into_iter().find(|(_, until_ms)| *until_ms >= time_ms);
         chunks.truncate(reaching.ok_or_else(|| self.incomplete())?.0 + 1);
-        Ok(LogSpan { after: manifest.snapshot_indexes(), chunks })
+        Ok(LogSpan { after: manifest.snapshot_indexes(), known: Vec::new(), chunks })
     }
 
     /// Calls `take` once with each entry of `span`, and `visit` with each checkpoint. Returns the last.
@@ -165,13 +168,17 @@ impl<'a> Objects<'a> {
         mut visit: impl FnMut(&ChunkName, &Checkpoint),
     ) -> Result<Checkpoint> {
         let incomplete = || self.incomplete();
-        let (mut reached, mut checkpoint) = (span.after.clone(), None);
+        let mut reached = span.after.clone();
+        let mut history = HistoryCheck::new(&span.known);
+        let mut checkpoint = None;
         for names in span.chunks.chunks(WORKERS) {
             let chunks = parallel::map(names, |name| self.get::<Chunk>(&name.path()))?;
             for (name, chunk) in names.iter().zip(chunks) {
                 checkpoint = chunk.checkpoint.inspect(|checkpoint| visit(name, checkpoint));
                 for run in chunk.runs {
                     let reached = reached.get_mut(run.partition as usize).ok_or_else(incomplete)?;
+                    history.check(&run).map_err(|fork| fork.into_error(&self.folder))?;
+
                     // Another writer may close a gap. Otherwise the end is not reached.
                     let known = reached.checked_sub(run.after).unwrap_or(u64::MAX);
                     for command in run.commands.into_iter().skip(known as usize) {

@@ -1,5 +1,6 @@
 //! Reads positions, snapshots and log entries of this node's replicas.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use flin_data::keys::PartitionState;
 use flin_data::operation::Write;
 use flin_data::slot::PARTITIONS_MAX;
+use flin_data::standby::ArchivedEntry;
 use flin_groups::routing::requests::{Operations, Requests, Route, read_barrier};
 use flin_groups::routing::router::Router;
 use flin_proto::admin::backup_replica_server::{BackupReplica, BackupReplicaServer};
@@ -41,6 +43,8 @@ pub(crate) struct LocalReplicas {
     log: Arc<dyn Log>,
     cursors: Cursors,
     sections: Mutex<SectionIndex>,
+    /// The latest position that was asked for, so that idle partitions are not read again.
+    positions: Mutex<BTreeMap<PartitionId, LogPosition>>,
     pub(super) tasks: TaskTracker,
     pub(super) stop: CancellationToken,
 }
@@ -59,6 +63,7 @@ impl LocalReplicas {
             log,
             cursors: Cursors::new(tasks.clone(), stop.clone()),
             sections: Mutex::default(),
+            positions: Mutex::default(),
             tasks,
             stop,
         })
@@ -104,6 +109,7 @@ impl LocalReplicas {
         let (applied, applied_term) = (state.applied, state.applied_term);
         let (index, until) = (LogIndex(after.index), LogIndex(until).min(applied));
         if state.is_separate() && until > index {
+            self.check_history(partition, after)?;
             let commands = if applied_term.0 == after.term {
                 self.sections(partition, index.next()..=until)?
             } else {
@@ -132,6 +138,44 @@ impl LocalReplicas {
         Ok(ReadLogResponse { commands: entries.into_iter().map(command).collect(), term })
     }
 
+    /// The last applied entry of a partition.
+    fn position(&self, partition: PartitionId) -> Result<LogPosition, Status> {
+        let state = self.state(partition)?;
+        let mut position = LogPosition {
+            index: state.applied.0,
+            term: state.applied_term.0,
+            time_ms: state.last_time.0,
+            fingerprint: 0,
+        };
+
+        if state.is_separate() {
+            position.fingerprint = self.fingerprint(partition, position)?;
+            lock(&self.positions).insert(partition, position);
+        }
+        Ok(position)
+    }
+
+    /// Fails if the caller knows another entry at `position`, as after a rollback of the disks.
+    fn check_history(&self, partition: PartitionId, position: LogPosition) -> Result<(), Status> {
+        let own = self.fingerprint(partition, position)?;
+        if own != 0 && position.fingerprint != 0 && own != position.fingerprint {
+            return Err(Status::out_of_range("the log was replaced"));
+        }
+        Ok(())
+    }
+
+    /// The fingerprint of this node's entry at `position`; 0 if the log has dropped the entry.
+    fn fingerprint(&self, partition: PartitionId, position: LogPosition) -> Result<u32, Status> {
+        if let Some(latest) = lock(&self.positions).get(&partition)
+            && (latest.index, latest.term) == (position.index, position.term)
+        {
+            return Ok(latest.fingerprint);
+        }
+
+        let index = LogIndex(position.index);
+        Ok(self.sections(partition, index..=index)?.first().map_or(0, ArchivedEntry::fingerprint))
+    }
+
     fn sections(
         &self,
         partition: PartitionId,
@@ -149,8 +193,7 @@ impl BackupReplica for LocalReplicas {
     async fn get_position(&self, request: Request<GetPositionRequest>) -> Answer<LogPosition> {
         let partition = partition_id(request.get_ref().partition)?;
         self.read_barrier(partition).await?;
-        let state = block_in_place(|| self.state(partition))?;
-        Ok(Response::new(LogPosition { index: state.applied.0, term: state.applied_term.0 }))
+        block_in_place(|| self.position(partition)).map(Response::new)
     }
 
     async fn read_snapshot(

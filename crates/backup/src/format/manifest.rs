@@ -56,6 +56,9 @@ pub(crate) struct Snapshot {
     /// See [`flin_data::restore::RestoreState::index_offset`].
     pub index_offset: u64,
     pub keys: u64,
+    /// The time of the partition; 0 in backups from before 0.5.0.
+    #[serde(default)]
+    pub time_ms: u64,
     pub parts: u32,
     /// The token of the demotion after which the partition was [promoted](flin_data::standby::Role::Promoted), if it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]

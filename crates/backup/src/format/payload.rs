@@ -1,6 +1,9 @@
 //! The content of objects, as Protocol Buffers. Never use a tag twice.
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
+use flin_mutant::{Bug, is_active};
 use prost::Message;
 
 /// A part or a chunk is complete at this size.
@@ -75,6 +78,9 @@ pub struct User {
 }
 
 /// An entry of a partition's log.
+///
+/// Index and term do not identify it, because a cluster whose disks are rolled back reuses them.
+/// The fingerprint does. The time serves the same purpose when the nodes have dropped the entry.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Position {
     /// Its index.
@@ -83,4 +89,26 @@ pub struct Position {
     /// Its term.
     #[prost(uint64, tag = "2")]
     pub term: u64,
+    /// The time of the partition at that entry, in milliseconds since 1970; 0 if unknown.
+    #[prost(uint64, tag = "3")]
+    pub time_ms: u64,
+    /// See [`flin_data::standby::ArchivedEntry::fingerprint`]; 0 if unknown.
+    #[prost(fixed32, tag = "4")]
+    pub fingerprint: u32,
+}
+
+impl Position {
+    /// Whether a log that contains `other` cannot contain this position.
+    pub(crate) fn excludes(&self, other: &Position) -> bool {
+        let differ = |own: u64, other: u64| own != 0 && other != 0 && own != other;
+        let is_fork = match other.index.cmp(&self.index) {
+            Ordering::Less => self.time_ms != 0 && other.time_ms > self.time_ms,
+            Ordering::Equal => {
+                differ(self.time_ms, other.time_ms)
+                    || differ(self.fingerprint.into(), other.fingerprint.into())
+            }
+            Ordering::Greater => false,
+        };
+        is_fork && !is_active(Bug::IgnoreForks)
+    }
 }

@@ -132,7 +132,7 @@ pub(super) fn next_span(
     if backup.id == cursor.backup_id {
         chunks.retain(|it| it.sequence >= cursor.resume_sequence || Some(it.writer) == writer);
     }
-    Some(LogSpan { after: cursor.cut.clone(), chunks })
+    Some(LogSpan { after: cursor.cut.clone(), known: cursor.ends.clone(), chunks })
 }
 
 /// The positions of the checkpoints among `chunks` of `backup` that come after `cursor`.

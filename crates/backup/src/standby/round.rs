@@ -13,8 +13,9 @@ use super::partitions::{FIRST, Partitions, overtaken, source_of};
 use super::{Follower, Round};
 use crate::catalog::now_ms;
 use crate::error::{Error, Result};
-use crate::format::manifest::{Manifest, is_from_future};
-use crate::format::payload::{Checkpoint, Users};
+use crate::format::manifest::{CLOCK_SKEW_MS_MAX, Manifest, is_from_future};
+use crate::format::payload::{Checkpoint, Position, Users};
+use crate::history::rolled_back;
 use crate::objects::{ChunkName, LogSpan, Objects};
 use crate::restore::{Log, Scratch, cut};
 
@@ -160,6 +161,22 @@ fn next_cursor(
             "the source was restored or recovered, and its log does not continue what the standby has: make a full backup".into(),
         ));
     }
+
+    // A second archiver can be a little behind the first, but not by minutes.
+    let is_much_later = name.time_ms > Some(last.time_ms.saturating_add(CLOCK_SKEW_MS_MAX));
+    let has_forked = |(new, old): (&Position, &Position)| {
+        old.excludes(new) || (is_much_later && new.index < old.index)
+    };
+    let mut snapshots = backup.snapshots.iter().zip(&last.ends);
+    if both.clone().any(has_forked)
+        || snapshots.any(|(snapshot, old)| {
+            let start = Position { time_ms: snapshot.time_ms, fingerprint: 0, ..*old };
+            snapshot.index == old.index && old.excludes(&start)
+        })
+    {
+        return Err(rolled_back());
+    }
+
     // It would not reach the commits that `forgotten` relies on.
     if both.any(|(new, old)| new.index < old.index) {
         return Ok(None);

@@ -16,6 +16,7 @@ use flin_data::operation::{MembersWrite, Read, Reply, Write};
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_data::restore::{RestoreWrite, Row, read_pages};
 use flin_data::slot::partition_of_key;
+use flin_data::standby::ArchivedEntry;
 use flin_data::transaction::{
     self, Abort, Fetch, Rows, TransactionRead, TransactionWrite, Workspace,
 };
@@ -227,7 +228,12 @@ impl Source for Cluster {
             ends: state
                 .groups
                 .iter()
-                .map(|(group, _)| Position { index: group.applied.0, term: state.term })
+                .map(|(group, log)| Position {
+                    index: group.applied.0,
+                    term: state.term,
+                    time_ms: group.last_time.0,
+                    fingerprint: log.last().map_or(0, ArchivedEntry::fingerprint),
+                })
                 .collect(),
         })
     }

@@ -7,6 +7,7 @@ mod cluster;
 mod damage;
 mod digests;
 mod feature_levels;
+mod forks;
 mod processes;
 mod restore;
 mod retention;

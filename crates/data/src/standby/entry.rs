@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use flin_storage::ids::{FeatureLevel, PartitionId};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::apply::Digest;
 use crate::codec::Malformed;
@@ -34,6 +35,13 @@ pub enum UnreadableEntry {
 }
 
 impl ArchivedEntry {
+    /// A hash of an encoded entry: its time, its writes and the digest of their result.
+    ///
+    /// Archives store it, so it must never change. It is 0 for an entry below feature level 3.
+    pub fn fingerprint(encoded: &Bytes) -> u32 {
+        if Envelope::is_envelope(encoded) { (xxh3_64(encoded) as u32).max(1) } else { 0 }
+    }
+
     /// Decodes an entry of the log of `partition`. Entries below level 3 have no link and no digest.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! Archives that go on in other logs, have gaps, or are the wrong ones.
 
-use flin_backup::{Archiver, Error, Round, Selection};
+use flin_backup::{Archiver, Error, Round, Selection, Until};
 use flin_data::operation::Write;
 
 use super::{Regions, follow, follower};
@@ -121,6 +121,69 @@ fn standby_begins_again_if_retention_or_a_recovery_has_taken_its_log() {
         follow(&mut follower);
         assert!(follower.reloaded_because().is_some());
         assert_eq!(regions.promote_and_compare("without its log"), 30);
+    }
+}
+
+/// Replaces the source by its state before it had `a`, and writes that key `count` times.
+fn roll_back(regions: &mut Regions, count: usize) {
+    let partitions = regions.source.lock().groups.len();
+    regions.source = Cluster::new(partitions.try_into().unwrap());
+    for _ in 0..count {
+        regions.source.at(20).write(Write::set("a", "another history"));
+    }
+}
+
+#[test]
+fn standby_begins_again_after_a_rollback_of_its_source_however_far_that_has_come() {
+    // The new backup begins before, at or after the position of the standby.
+    for (before, after) in [(0, 1), (0, 3), (1, 0), (1, 2), (3, 0)] {
+        let mut regions = following();
+        roll_back(&mut regions, before);
+        regions.repository.create(regions.source.at(25), None).unwrap();
+        for _ in 0..after {
+            regions.source.at(28).write(Write::Append { key: "a".into(), value: "!".into() });
+        }
+        regions.archive_at(30);
+
+        let mut follower = regions.follower();
+        follow(&mut follower);
+        assert!(follower.reloaded_because().is_some(), "{before} {after}");
+        assert_eq!(regions.promote(), 30);
+        assert_eq!(regions.standby.rows(), regions.source.rows());
+    }
+}
+
+#[test]
+fn archiver_finds_a_rollback_that_has_reached_the_same_index_again() {
+    // The other history is younger, older, or of the same millisecond.
+    for time_ms in [20, 5, 10] {
+        assert_eq!(crate::forks::gaps_after_rollback(time_ms), 1, "{time_ms}");
+    }
+}
+
+#[test]
+fn log_that_two_copies_of_a_cluster_have_continued_is_neither_verified_nor_restored() {
+    let regions = Regions::new();
+    let partitions = regions.source.lock().groups.len();
+    let copy = Cluster::new(partitions.try_into().unwrap());
+    let mut archivers =
+        [&regions.source, &copy].map(|source| Archiver::new(&regions.repository, source));
+    for archiver in &mut archivers {
+        archiver.round(|gap| panic!("{gap}")).unwrap();
+    }
+
+    // The first writer is further than the second.
+    for (archiver, source, times_ms) in [(0, &regions.source, &[10, 11][..]), (1, &copy, &[20])] {
+        for time_ms in times_ms {
+            source.at(*time_ms).write(Write::set("a", time_ms.to_string()));
+        }
+        archivers[archiver].round(|gap| panic!("{gap}")).unwrap();
+    }
+
+    let verified = regions.repository.verify(&Selection::default()).map(drop);
+    let restored = Cluster::new(2).restore_from(&regions.repository, Until::Latest).map(drop);
+    for error in [verified.unwrap_err(), restored.unwrap_err()] {
+        assert!(error.to_string().contains("two copies of the cluster"), "{error}");
     }
 }
 

@@ -1,0 +1,106 @@
+//! Finds logs that mix two histories of one cluster.
+//!
+//! A cluster whose disks were rolled back or cloned keeps its id, and uses the same indexes again
+//! for other entries. Replaying entries of both histories would give data that never existed.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use flin_data::standby::ArchivedEntry;
+
+use crate::error::Error;
+use crate::format::payload::{Position, Run};
+
+/// How many entries of each partition are kept for comparison with a writer that lags behind.
+const WINDOW: usize = 16_384;
+
+/// Compares the runs of a log with each other, and with positions that its reader knows.
+pub(crate) struct HistoryCheck<'a> {
+    known: &'a [Position],
+    recent: BTreeMap<u32, Recent>,
+}
+
+/// The fingerprints of the latest entries of a partition.
+#[derive(Default)]
+struct Recent {
+    /// The index of the first one.
+    first: u64,
+    fingerprints: VecDeque<u32>,
+}
+
+impl Recent {
+    /// Records an entry. Returns false if another entry is known at its index.
+    fn insert(&mut self, index: u64, fingerprint: u32) -> bool {
+        let Some(offset) = index.checked_sub(self.first) else { return true };
+        if let Some(known) = self.fingerprints.get(offset as usize) {
+            return *known == fingerprint;
+        }
+
+        if offset > self.fingerprints.len() as u64 {
+            self.first = index;
+            self.fingerprints.clear();
+        } else if self.fingerprints.len() == WINDOW {
+            self.first += 1;
+            self.fingerprints.pop_front();
+        }
+        self.fingerprints.push_back(fingerprint);
+        true
+    }
+}
+
+/// Where a log departs from the history before it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Fork {
+    /// It does not continue a known position.
+    FromReader,
+    /// It has two different entries at one index.
+    WithinLog { partition: u32, index: u64 },
+}
+
+impl Fork {
+    /// The error for the backup in `directory`.
+    pub fn into_error(self, directory: &str) -> Error {
+        match self {
+            Fork::FromReader => rolled_back(),
+            Fork::WithinLog { partition, index } => Error::damaged(
+                format!("{directory}/log"),
+                format!(
+                    "two copies of the cluster have archived different entries {index} of \
+                     partition {partition}; restore an earlier time, and make a full backup"
+                ),
+            ),
+        }
+    }
+}
+
+/// The error of a standby whose source has another history.
+pub(crate) fn rolled_back() -> Error {
+    Error::Refused(
+        "the source was rolled back, and its log does not continue what the standby has".into(),
+    )
+}
+
+impl<'a> HistoryCheck<'a> {
+    pub fn new(known: &'a [Position]) -> Self {
+        Self { known, recent: BTreeMap::new() }
+    }
+
+    /// Checks the next run of the log.
+    pub fn check(&mut self, run: &Run) -> Result<(), Fork> {
+        let known = self.known.get(run.partition as usize);
+        let recent = self.recent.entry(run.partition).or_default();
+
+        for (count, command) in (1..).zip(&run.commands) {
+            let index = run.after.saturating_add(count);
+            let fingerprint = ArchivedEntry::fingerprint(command);
+            let position = Position { index, term: 0, time_ms: 0, fingerprint };
+
+            if known.is_some_and(|known| known.excludes(&position)) {
+                return Err(Fork::FromReader);
+            }
+            if !recent.insert(index, fingerprint) {
+                return Err(Fork::WithinLog { partition: run.partition, index });
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,25 @@
+//! Mutation tests for the archive, which the simulation does not run.
+//!
+//! `cargo xtask sim --mutants` builds and runs these.
+
+#![allow(clippy::unwrap_used)]
+
+// These two are public like a library, because the tests here use only a part of them.
+#[doc(hidden)]
+#[path = "it/cluster.rs"]
+pub mod cluster;
+#[path = "it/forks.rs"]
+mod forks;
+#[doc(hidden)]
+#[path = "it/store.rs"]
+pub mod store;
+
+use flin_mutant::{Bug, activate};
+
+#[test]
+fn position_that_does_not_prove_its_history_is_detected() {
+    assert_eq!(forks::gaps_after_rollback(20), 1);
+
+    activate(Some(Bug::IgnoreForks));
+    assert_eq!(forks::gaps_after_rollback(20), 0, "the ordinary test expects one gap");
+}
