@@ -63,6 +63,8 @@ pub mod reason {
     pub const FOUND_EXISTING_DATA: &str = "FoundExistingData";
     /// `spec.adopt` is set, but the volumes do not fit the spec.
     pub const ADOPTION_REFUSED: &str = "AdoptionRefused";
+    /// The objects were copied from a cluster in another namespace.
+    pub const COPIED_CLUSTER: &str = "CopiedCluster";
     /// No node has the data of this cluster.
     pub const DATA_LOST: &str = "DataLost";
     /// Some nodes cannot use their volume, because it is damaged or belongs to another cluster.

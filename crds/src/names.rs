@@ -47,6 +47,11 @@ pub const ANNOTATION_REVISION: &str = "flin.io/revision";
 /// The annotation of a pod with its entry of [`ADVERTISE_FILE`]. A change of it makes the kubelet
 /// update the file at once.
 pub const ANNOTATION_ADVERTISE: &str = "flin.io/advertise";
+/// The annotation with the namespace in which the cluster of a FlinCluster has last run.
+pub const ANNOTATION_NAMESPACE: &str = "flin.io/cluster-namespace";
+/// The annotation by which a person makes a copied FlinCluster independent. Its value is the
+/// namespace of the copy, so that a further copy does not inherit the consent.
+pub const ANNOTATION_INDEPENDENT: &str = "flin.io/independent";
 
 /// The finalizer of a FlinQueue or FlinTopic whose data is deleted with it, and of a FlinUser.
 pub const FINALIZER: &str = "flin.io/delete-data";
@@ -169,6 +174,12 @@ pub fn pod_host(cluster: &str, namespace: &str, ordinal: u32, cluster_domain: &s
 /// The DNS name of a pod.
 pub fn host(pod: &str, cluster: &str, namespace: &str, cluster_domain: &str) -> String {
     format!("{pod}.{}.{namespace}.svc.{cluster_domain}", headless_service(cluster))
+}
+
+/// The namespace in the DNS name of a pod.
+pub fn namespace_of_pod_host(host: &str) -> Option<&str> {
+    let mut labels = host.split(['.', ':']).skip(2);
+    labels.next().filter(|_| labels.next() == Some("svc"))
 }
 
 /// The labels that select the pods of a cluster. They never change, because the selector of a

@@ -35,6 +35,10 @@ pub struct ValidatedCluster {
     pub name: String,
     /// Its namespace.
     pub namespace: String,
+    /// Whether a person has allowed it to run, although it is a copy from another namespace.
+    pub is_independent: bool,
+    /// The namespace in which its cluster has last run, according to its annotation.
+    pub annotated_namespace: Option<String>,
     /// The owner reference of the objects that are created for it.
     pub owner: OwnerReference,
     /// The spec, for the fields that need no conversion.
@@ -214,6 +218,8 @@ pub fn validate(
         rollout_restarted_at: None,
     };
     Ok(ValidatedCluster {
+        is_independent: cluster.annotations().get(names::ANNOTATION_INDEPENDENT)
+            == Some(&namespace),
         name,
         namespace,
         owner,
@@ -232,6 +238,7 @@ pub fn validate(
         external_hosts: cluster.external_hosts(),
         passwords,
         tls: spec.tls.clone().unwrap_or_default(),
+        annotated_namespace: cluster.annotations().get(names::ANNOTATION_NAMESPACE).cloned(),
         annotated_id: cluster.annotations().get(names::ANNOTATION_CLUSTER_ID).cloned(),
         bootstrap: cluster.status.as_ref().and_then(|status| status.bootstrap.clone()),
         recorded: cluster.status.as_ref().map(RecordedProgress::of).unwrap_or_default(),

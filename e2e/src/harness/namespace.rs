@@ -67,7 +67,8 @@ impl TestNamespace {
         Ok(())
     }
 
-    fn path(&self, template: &str) -> String {
+    /// The path of a collection or an object, with this namespace in place of `{ns}`.
+    pub(super) fn path(&self, template: &str) -> String {
         format!("/{}", template.replace("{ns}", &format!("namespaces/{}", self.name)))
     }
 }

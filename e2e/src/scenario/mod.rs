@@ -7,6 +7,7 @@ mod bad_scale;
 mod chart_upgrade;
 mod collections;
 mod control_plane_away;
+mod copied_cluster;
 mod durability;
 mod external_access;
 mod install;
@@ -284,6 +285,13 @@ const SCENARIOS: &[Scenario] = &[
         time_max: TIME_MAX,
         about: "a FlinCluster that is deleted and created again waits, and adopts the old volumes when told to",
         run: |kubernetes| recreate::run(kubernetes).boxed_local(),
+    },
+    Scenario {
+        name: "copied-cluster",
+        tier: Tier::Long,
+        time_max: TIME_MAX,
+        about: "copies in other namespaces leave the original alone, and a clone becomes independent",
+        run: |kubernetes| copied_cluster::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "quorum-lost",

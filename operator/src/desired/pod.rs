@@ -116,15 +116,19 @@ fn container(cluster: &ValidatedCluster, pod_config: &PodConfig) -> Container {
 }
 
 fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
-    let ValidatedCluster { name, namespace, defaults, .. } = cluster;
-    // `$(...)` refers to a variable that is defined before.
+    let ValidatedCluster { name, defaults, .. } = cluster;
+    // `$(...)` refers to a variable that is defined before. A pod that is restored into another
+    // namespace so gets addresses of its own, by which the node knows that it is a copy.
+    let namespace = "$(POD_NAMESPACE)";
     let host = names::host("$(FLIN_NODE_NAME)", name, namespace, &defaults.cluster_domain);
     // The dot at the end makes the name absolute. Names with fewer than five dots are tried in
     // every search domain first, which may take longer than the timeout of the node.
-    let nodes = format!("{}.", cluster.nodes_host());
+    let service = names::service_host(&names::headless_service(name), namespace);
+    let nodes = format!("{service}.{}.", defaults.cluster_domain.trim_end_matches('.'));
     let (client, peer) = (names::SECRET_CLIENT_PASSWORD, names::SECRET_PEER_SECRET);
     vec![
         field("FLIN_NODE_NAME", "metadata.name"),
+        field("POD_NAMESPACE", "metadata.namespace"),
         // Kubernetes copies this label from the machine to its pods since 1.35. Before that it is
         // empty, and the node finds its zone beside the bootstrap file.
         field("FLIN_ZONE", "metadata.labels['topology.kubernetes.io/zone']"),

@@ -188,7 +188,11 @@ pub(super) fn published_phase(bootstrap: &Bootstrap, observed: &Observed) -> Boo
     }
 }
 
-fn new_bootstrap(cluster: &ValidatedCluster, cluster_id: &str, phase: BootstrapPhase) -> Bootstrap {
+pub(super) fn new_bootstrap(
+    cluster: &ValidatedCluster,
+    cluster_id: &str,
+    phase: BootstrapPhase,
+) -> Bootstrap {
     Bootstrap {
         cluster_id: cluster_id.to_owned(),
         phase,
@@ -212,7 +216,7 @@ fn member(cluster: &ValidatedCluster, ordinal: u32) -> BootstrapMember {
 
 /// Checks that these are all volumes of one cluster, and that the spec fits it. Returns the id of
 /// the cluster.
-fn check_adoption<'a>(
+pub(super) fn check_adoption<'a>(
     cluster: &ValidatedCluster,
     claims: &'a [VolumeClaim],
 ) -> Result<&'a str, String> {

@@ -5,6 +5,7 @@ mod advertise;
 mod bootstrap;
 mod capacity;
 mod changes;
+mod copy;
 mod disruptions;
 mod input;
 mod leader_service;
@@ -201,8 +202,12 @@ pub fn plan(
             let message = "spec.paused is set: nothing is created".to_owned();
             return Plan::blocked(Phase::Pending, reason::PAUSED, message);
         }
-        return bootstrap::plan(cluster, observed, new_id);
+        let blocked = copy::plan_adoption(input);
+        return blocked.unwrap_or_else(|| bootstrap::plan(cluster, observed, new_id));
     };
+    if let Some(step) = copy::plan(input, bootstrap) {
+        return step;
+    }
     if bootstrap.phase == BootstrapPhase::Forming
         && !cluster.spec.paused
         && let Some(step) = bootstrap::advance(input, bootstrap, new_id)

@@ -1,5 +1,7 @@
 //! The annotations that the operator writes apart from the desired objects.
 
+use std::collections::BTreeMap;
+
 use flin_crds::{Bootstrap, BootstrapPhase, FlinCluster, names};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -14,15 +16,20 @@ use crate::observe::Obstacle;
 use crate::plan::DesiredState;
 
 impl Pass<'_> {
-    /// Writes the id of a formed cluster to its FlinCluster. Backup tools restore a resource with its
-    /// annotations and without its status.
+    /// Writes the id and the namespace of a formed cluster to its FlinCluster. Backup tools restore
+    /// a resource with its annotations and without its status.
     pub(super) async fn record_identity(&self, bootstrap: &Bootstrap) -> Result<()> {
-        let (key, id) = (names::ANNOTATION_CLUSTER_ID, &bootstrap.cluster_id);
-        let is_recorded = self.object.annotations().get(key) == Some(id);
+        let identity = BTreeMap::from([
+            (names::ANNOTATION_CLUSTER_ID, bootstrap.cluster_id.clone()),
+            (names::ANNOTATION_NAMESPACE, self.object.namespace().unwrap_or_default()),
+        ]);
+        let annotations = self.object.annotations();
+        let is_recorded = identity.iter().all(|(key, value)| annotations.get(*key) == Some(value));
         if bootstrap.phase == BootstrapPhase::Forming || is_recorded {
             return Ok(());
         }
-        let patch = json!({"metadata": {"annotations": {key: id}}});
+
+        let patch = json!({"metadata": {"annotations": identity}});
         self.applier().patch_observed::<FlinCluster>(&self.object.metadata, patch).await
     }
 

@@ -14,8 +14,9 @@ const MESSAGE_CHARS_MAX: usize = 4096;
 
 /// The reasons for which a user has to act. A missing Secret or cluster is not among them, because
 /// a deployment may be about to create it.
-const STALLING: [&str; 17] = [
+const STALLING: [&str; 18] = [
     reason::ADOPTION_REFUSED,
+    reason::COPIED_CLUSTER,
     reason::CLAIMED_TWICE,
     reason::DATA_LOST,
     reason::FAILED,

@@ -1,7 +1,7 @@
-use flin_crds::{BootstrapPhase, Phase};
+use flin_crds::{BootstrapPhase, Phase, names};
 use serde_json::{Value, json};
 
-use crate::test_cluster::{DEMO, STATEFULSET, TestCluster, claim_path, requeued};
+use crate::test_cluster::{BOOTSTRAP, DEMO, STATEFULSET, TestCluster, claim_path, requeued};
 
 fn put_claim(test: &TestCluster, ordinal: usize, annotations: &Value) {
     let path = format!("/api/v1/namespaces/flin/persistentvolumeclaims/data-demo-{ordinal}");
@@ -54,6 +54,59 @@ async fn adopted_cluster_keeps_its_identity_and_is_formed() {
     let set = test.api.get(STATEFULSET).expect("it is made");
     let template = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"];
     assert_eq!(template["flin.io/cluster-id"], "old");
+}
+
+#[tokio::test]
+async fn copy_from_another_namespace_is_left_alone_until_a_person_makes_it_independent() {
+    let test = with_claims(["old", "old", "old"]);
+    for ordinal in 0..3 {
+        let labels = json!(names::selector("demo"));
+        test.api.change(&claim_path(ordinal), |claim| claim["metadata"]["labels"] = labels);
+    }
+    adopt(&test);
+    test.passes(2).await;
+    let file = || test.api.get(BOOTSTRAP).expect("it is made")["data"]["cluster.json"].clone();
+    let own_file = file();
+
+    let copied = own_file.as_str().expect("it is text").replace(".flin.svc", ".production.svc");
+    test.api.change(BOOTSTRAP, |config| config["data"]["cluster.json"] = json!(copied));
+    test.api.change(DEMO, |demo| demo["status"] = Value::Null);
+
+    let annotate = |namespace: &str| {
+        let annotations = json!({"flin.io/independent": namespace});
+        test.api.change(DEMO, |demo| demo["metadata"]["annotations"] = annotations);
+    };
+
+    // The original may itself have been a copy.
+    annotate("production");
+    test.passes(3).await;
+    assert_eq!(test.condition_summary("Stalled"), "True CopiedCluster");
+    let message = test.condition("Available").message;
+    assert!(message.contains("-n flin --overwrite flin.io/independent=flin"), "{message}");
+    assert_eq!(file(), json!(copied));
+
+    annotate("flin");
+    test.passes(2).await;
+    assert_eq!(file(), own_file);
+}
+
+#[tokio::test]
+async fn copy_without_its_bootstrap_file_needs_consent_too() {
+    let test = with_claims(["old", "old", "old"]);
+    let annotate = |key: &str, value: &str| {
+        test.api.change(DEMO, |demo| demo["metadata"]["annotations"][key] = json!(value));
+    };
+    annotate("flin.io/cluster-id", "old");
+    annotate("flin.io/cluster-namespace", "production");
+    test.passes(2).await;
+    assert_eq!(test.condition_summary("Stalled"), "True CopiedCluster");
+    assert_eq!(test.api.get(STATEFULSET), None);
+
+    annotate("flin.io/independent", "flin");
+    test.passes(3).await;
+    assert!(test.api.get(STATEFULSET).is_some());
+    let demo = test.api.get(DEMO).expect("it exists");
+    assert_eq!(demo["metadata"]["annotations"]["flin.io/cluster-namespace"], "flin");
 }
 
 #[tokio::test]

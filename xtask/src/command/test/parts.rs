@@ -55,6 +55,7 @@ const SCENARIO_PARTS: [(&str, &[&str]); 7] = [
             "standby",
             "volume-lost",
             "recreate",
+            "copied-cluster",
             "quorum-lost",
             "volumes",
             "full-volumes",
