@@ -7,8 +7,8 @@ use flin_engine::data_dir::{COPY_FILE, DataDir};
 use flin_membership::copy::{AddressBook, Original};
 use tracing::error;
 
+use super::blocking::run_blocking;
 use super::data::DataError;
-use super::identity::run_blocking;
 use super::readiness::Stage;
 use super::{NodeContext, ServerError};
 use crate::bootstrap::Bootstrap;

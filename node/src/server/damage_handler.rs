@@ -12,7 +12,7 @@ use flin_membership::repair::{prove_spare, until_due};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
 
-use super::identity::run_blocking;
+use super::blocking::run_blocking;
 use super::readiness::{Readiness, Stage};
 use super::{NodeContext, ServerError};
 use crate::cluster::{PeerNetwork, applicant, load_cached, random_nonce};

@@ -4,7 +4,8 @@ use flin_membership::join::is_formed;
 use flin_storage::ids::NodeId;
 use tracing::warn;
 
-use super::data::{DataError, LockedDataDir};
+use super::blocking::run_blocking;
+use super::data::LockedDataDir;
 use super::readiness::Stage;
 use super::{NodeContext, ServerError, copy};
 use crate::bootstrap::Phase;
@@ -69,14 +70,6 @@ pub(super) async fn determine_identity(
         Err(original) => return Err(copy::mark(data_dir.share(), original).await),
     };
     run_blocking(move || data_dir.join(cluster, &joined).map(|()| (data_dir, joined.node))).await
-}
-
-/// Runs `work` on a thread that may block.
-pub(super) async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, DataError> + Send + 'static,
-) -> Result<T, ServerError> {
-    let done = tokio::task::spawn_blocking(work).await;
-    Ok(done.map_err(|error| ServerError::Start(error.into()))??)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Runs a node: opens its data, starts its threads and ports, and shuts them down in order.
 
+mod blocking;
 mod copy;
 mod damage_handler;
 mod data;
@@ -49,9 +50,9 @@ use crate::transport::handshake::Credentials;
 use crate::transport::outbox::PeerOutbox;
 use crate::transport::peers::Peers;
 use crate::transport::snapshot::SnapshotSender;
+use blocking::run_blocking;
 use damage_handler::DamageHandler;
 use data::{DataError, LockedDataDir, OpenData};
-use identity::run_blocking;
 use log_budget::{enforce_log_budget, fit_log_budget};
 use ports::Ports;
 use readiness::{Readiness, Stage};

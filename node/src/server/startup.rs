@@ -8,9 +8,10 @@ use flin_membership::fault::Fault;
 use flin_storage::ids::NodeId;
 use tracing::warn;
 
+use super::blocking::run_blocking;
 use super::damage_handler::{DamageHandler, RETRY_PAUSE};
 use super::data::{LockedDataDir, check_identity};
-use super::identity::{determine_identity, run_blocking};
+use super::identity::determine_identity;
 use super::{NodeContext, ServerError, copy};
 use crate::bootstrap::Bootstrap;
 use crate::cluster::PeerNetwork;

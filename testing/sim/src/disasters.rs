@@ -4,38 +4,20 @@
 //! converged. It then has to converge again, and must have lost nothing.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use flin_fakes::{Crash, MemoryDisk, MemoryEngine};
-use flin_meta::ClusterState;
+use flin_fakes::Crash;
 use flin_storage::ids::NodeId;
 
 use crate::event::Event;
+use crate::fault::Disaster;
 use crate::ids::MachineId;
+use crate::machine::DiskImage;
 use crate::recovery::ForcedRecovery;
 use crate::runtime::Owner;
 use crate::simulator::Simulator;
 
 /// How long it takes to restore a disk. The other nodes have elected their leaders by then.
 const RESTORE_US: u64 = 5_000_000;
-
-/// A disaster at the end of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Disaster {
-    /// One machine gets back the disk that it had at the time of a [`crate::fault::Fault::Clone`].
-    Rollback,
-    /// Two machines lose their disks, and a person forces a recovery.
-    QuorumLoss,
-}
-
-/// A snapshot of the disk of a machine.
-pub(crate) struct DiskImage {
-    machine_id: MachineId,
-    disk_id: u64,
-    disk: MemoryDisk,
-    engine: MemoryEngine,
-    cached_state: Option<Arc<ClusterState>>,
-}
 
 impl Simulator {
     /// Takes a snapshot of a machine's disk, which a rollback may restore.

@@ -79,6 +79,15 @@ pub enum Fault {
     Leave,
 }
 
+/// A disaster at the end of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disaster {
+    /// One machine gets back the disk that it had at the time of a [`Fault::Clone`].
+    Rollback,
+    /// Two machines lose their disks, and a person forces a recovery.
+    QuorumLoss,
+}
+
 /// The end of one effect of a fault.
 #[derive(Clone, Debug)]
 pub(crate) enum FaultEnd {

@@ -19,7 +19,7 @@ mod convergence;
 mod copies;
 pub mod coverage;
 mod damage;
-pub mod disasters;
+mod disasters;
 pub mod endpoints;
 mod event;
 pub mod fault;

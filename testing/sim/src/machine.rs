@@ -92,6 +92,15 @@ pub struct Machine {
     pub process: Option<Process>,
 }
 
+/// A snapshot of the disk of a machine.
+pub(crate) struct DiskImage {
+    pub machine_id: MachineId,
+    pub disk_id: u64,
+    pub disk: MemoryDisk,
+    pub engine: MemoryEngine,
+    pub cached_state: Option<Arc<ClusterState>>,
+}
+
 /// A running node.
 pub struct Process {
     /// The identity of the node.

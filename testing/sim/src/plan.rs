@@ -3,8 +3,7 @@
 use flin_meta::{Genesis, GenesisMember};
 use flin_storage::ids::{ClusterId, NodeId};
 
-use crate::disasters::Disaster;
-use crate::fault::{Fault, Role};
+use crate::fault::{Disaster, Fault, Role};
 use crate::ids::MachineId;
 use crate::machine::LogSize;
 use crate::network::{DELAY_US, LATENCY_US};

@@ -12,12 +12,11 @@ use flin_storage::ids::{GroupId, NodeId};
 
 use crate::control_plane::{ControlPlane, DiskStatus, StartRequest};
 use crate::coverage::Coverage;
-use crate::disasters::DiskImage;
 use crate::endpoints::Endpoints;
 use crate::event::Event;
 use crate::ids::{MachineId, ProcessId};
 use crate::invariants::Invariants;
-use crate::machine::{LogSize, Machine, Process};
+use crate::machine::{DiskImage, LogSize, Machine, Process};
 use crate::network::Network;
 use crate::plan::PlannedFault;
 use crate::prng::Prng;

@@ -1,6 +1,6 @@
 //! One raft group on this node, as the worker keeps it: the replica, and the requests that wait for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
@@ -19,7 +19,6 @@ use crate::executor::progress::Proposal;
 use crate::executor::task::{ChangeSender, Permit, Reads};
 use crate::raft::flow_control::ApplyBacklog;
 use crate::raft::pending::{Pending, UNKNOWN_AFTER_REMOVAL};
-use crate::raft::quorum_proof::QuorumProof;
 use crate::raft::recipient::Recipient;
 use crate::read::lease::Lease;
 use crate::routing::requests::RequestError;
@@ -111,6 +110,18 @@ pub(crate) struct LeadershipCheck {
     /// The worker's tick at which it was made.
     pub(crate) since: u64,
     pub(crate) report: JobReport,
+}
+
+/// A [proof](super::quorum_proof) in progress. Dropping it tells the requester that it has failed.
+pub(crate) struct QuorumProof {
+    /// The context of its read index request.
+    pub(crate) context: u64,
+    /// The worker's tick at which it was requested.
+    pub(crate) since: u64,
+    /// The read index, once a majority has confirmed it.
+    pub(crate) index: Option<LogIndex>,
+    pub(crate) without: BTreeSet<NodeId>,
+    pub(crate) proven: oneshot::Sender<()>,
 }
 
 /// Reads of one request, to be answered at one moment.

@@ -10,22 +10,11 @@ use flin_storage::ids::{GroupId, LogIndex, NodeId, ReplicaId};
 use flin_storage::membership::Configuration;
 use tokio::sync::oneshot;
 
+use crate::raft::group::QuorumProof;
 use crate::raft::worker::Worker;
 
 /// A proof fails after this many election timeouts.
 const ELECTION_TIMEOUTS_MAX: u64 = 3;
-
-/// A proof in progress. Dropping it tells the requester that it has failed.
-pub(crate) struct QuorumProof {
-    /// The context of its read index request.
-    context: u64,
-    /// The worker's tick at which it was requested.
-    since: u64,
-    /// The read index, once a majority has confirmed it.
-    index: Option<LogIndex>,
-    without: BTreeSet<NodeId>,
-    proven: oneshot::Sender<()>,
-}
 
 impl Worker {
     /// Starts a proof if this node leads `group`.
