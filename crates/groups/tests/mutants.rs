@@ -29,7 +29,7 @@ fn lost_step_that_is_not_repeated_is_detected() {
 }
 
 #[test]
-#[should_panic(expected = "never done")]
+#[should_panic(expected = "LostPartition")]
 fn removal_of_a_replica_before_the_flush_is_detected() {
     activate(Some(Bug::RemoveBeforeFlush));
     rare_faults::node_whose_engine_has_not_flushed_the_freeze_keeps_the_log_of_the_source();

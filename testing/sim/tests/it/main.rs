@@ -1,7 +1,7 @@
 //! Tests of the simulation itself.
 
 use flin_check::linear::Operation;
-use flin_sim::fault::{Fault, Role};
+use flin_sim::fault::{Disaster, Fault, Role};
 use flin_sim::invariants::Counts;
 use flin_sim::plan::{Plan, PlanSize, PlannedFault};
 use flin_sim::run::run;
@@ -213,6 +213,17 @@ fn cluster_loses_nothing_in_a_rollback_of_one_disk_or_a_forced_recovery() {
         counts.add(&outcome.counts);
     }
     assert!(counts.rollbacks >= 4 && counts.recoveries >= 4 && counts.repairs > 0, "{counts:?}");
+}
+
+#[test]
+fn node_whose_disk_is_rolled_back_across_a_hand_over_repairs_itself() {
+    let plans = (70..2_000).map(|seed| Plan::from_seed(seed, SMALL));
+    let is_covered = plans.filter(|plan| plan.disaster == Some(Disaster::Rollback)).any(|plan| {
+        let outcome = run(&plan, true);
+        assert_eq!(outcome.violations, [""; 0], "seed {}", plan.seed);
+        outcome.trace.lines().iter().any(|line| line.contains("which this disk has lost"))
+    });
+    assert!(is_covered);
 }
 
 #[test]
