@@ -12,7 +12,7 @@ use crate::prng::Prng;
 const LOG: &str = "/log";
 
 /// The last bytes of the log are not damaged: a power failure may truncate or tear them, so damage there looks like a write
-/// that was never acknowledged. One raft round writes less than this.
+/// that was never acknowledged. A longer last record is spared completely.
 const END_BYTES: usize = 16 << 10;
 
 /// Flips a few bits of the log, or overwrites a sector with the content of another. Returns whether the log had anything to
@@ -27,8 +27,8 @@ pub fn damage(disk: &MemoryDisk, seed: u64) -> bool {
         let path = Path::new(LOG).join(name);
         let bytes = disk.contents(&path)?;
         let is_last = Some(name) == last.as_ref();
-        let (end, excluded) =
-            if is_last { (records_end(&bytes), END_BYTES) } else { (bytes.len(), 0) };
+        let end = if is_last { records_end(&bytes) } else { bytes.len() };
+        let excluded = if is_last { END_BYTES.max(last_record_bytes(&bytes[..end])) } else { 0 };
         let written = bytes[..end].iter().rposition(|byte| *byte != 0)? + 1;
         Some((path, written.checked_sub(excluded).filter(|length| *length > 0)?))
     };
@@ -54,6 +54,12 @@ pub fn damage(disk: &MemoryDisk, seed: u64) -> bool {
         }
     });
     true
+}
+
+/// The length of the last of the `records` of a segment.
+fn last_record_bytes(records: &[u8]) -> usize {
+    // A record is padded to eight bytes, so this cuts into its payload and makes it invalid.
+    records.len() - records_end(&records[..records.len().saturating_sub(8)])
 }
 
 #[cfg(test)]
