@@ -253,7 +253,7 @@ pub trait Engine: Reader + Send + Sync + 'static {
         keys.iter().map(|key| self.get(key)).collect()
     }
 
-    /// Whether some value on the disk may be longer than a few kilobytes.
+    /// Whether some stored value may be longer than a few kilobytes.
     fn has_large_values(&self) -> bool {
         true
     }

@@ -8,6 +8,7 @@
 //! ```text
 //! <path>/db/             the RocksDB database
 //! <path>/stages/<name>/  ranges that are being staged or installed
+//! <path>/large-values    exists once a staged range has contained a large value
 //! ```
 
 mod blob_gc;
@@ -15,6 +16,7 @@ mod block_cache;
 mod deletion;
 mod files;
 mod flush;
+mod large_values;
 mod manifest;
 mod read;
 mod replace;
@@ -43,6 +45,7 @@ use rocksdb::{
 use self::blob_gc::{BlobGc, property};
 use self::block_cache::BlockCache;
 use self::flush::flush_despite_backlog;
+use self::large_values::LargeValues;
 use self::read::{RocksReader, get};
 use self::replacements::{LastingReader, Replacements};
 use self::throttle::Throttle;
@@ -144,6 +147,7 @@ pub struct RocksEngine {
     stages: PathBuf,
     replacements: Replacements,
     blob_gc: BlobGc,
+    large_values: Arc<LargeValues>,
     throttle: Throttle,
     truncator: Option<Truncator>,
 }
@@ -164,6 +168,8 @@ impl RocksEngine {
         let db = path.join("db");
         let truncator = options.background_bytes_per_second.map(|_| Truncator::start(db.clone()));
         let truncator = truncator.transpose().map_err(|e| EngineError::new(act(), e))?;
+        let large_values = LargeValues::open(path, options.blob_bytes_min)
+            .map_err(|e| EngineError::new(act(), e))?;
         let block_cache = BlockCache::new(options.block_cache_bytes);
         let mut options =
             db_options(&options, &block_cache.cache).map_err(|e| EngineError::new(act(), e))?;
@@ -180,6 +186,7 @@ impl RocksEngine {
         let engine = RocksEngine {
             compactor: TombstoneCompactor::new(db.clone()),
             blob_gc,
+            large_values: Arc::new(large_values),
             db,
             block_cache,
             write_buffer_bytes,
@@ -325,7 +332,10 @@ impl Engine for RocksEngine {
 
         let mut out = WriteBatch::with_capacity_bytes(bytes + edits * EDIT_HEADER_BYTES);
         rows.for_each(&mut |edit| match edit {
-            RowEdit::Put { key, value } => out.put(key, value),
+            RowEdit::Put { key, value } => {
+                self.large_values.record_write(value);
+                out.put(key, value);
+            }
             RowEdit::Delete { key } => out.delete(key),
             // RocksDB refuses a range whose start is above its end.
             RowEdit::DeleteRange { from, to } if from >= to => {}
@@ -366,7 +376,7 @@ impl Engine for RocksEngine {
     }
 
     fn has_large_values(&self) -> bool {
-        blob_gc::file_bytes(&self.db) > 0
+        self.large_values.may_exist(&self.db)
     }
 
     fn borrow_cache(&self, bytes_max: usize) -> usize {

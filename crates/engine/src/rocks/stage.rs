@@ -14,7 +14,7 @@
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use bytes::{Buf, BufMut};
 use flin_data::keys::partition_of_row;
@@ -22,6 +22,7 @@ use flin_storage::engine::{EngineError, KeyRange, Result, Stage};
 use rocksdb::{Options, SstFileWriter};
 
 use super::flush::flush_despite_backlog;
+use super::large_values::LargeValues;
 use super::{RocksEngine, RocksOptions, TABLE_FILE_BYTES, db_options};
 use crate::disk::{if_exists, sync_dir, write_durably};
 
@@ -47,6 +48,7 @@ struct RocksStage {
     last: Vec<u8>,
     /// The size of all pairs so far.
     bytes: usize,
+    large_values: Arc<LargeValues>,
 }
 
 impl RocksEngine {
@@ -55,7 +57,14 @@ impl RocksEngine {
         let dir = self.stage_dir(name)?;
         let begun = fs::create_dir(&dir).and_then(|()| sync_dir(&self.stages));
         begun.map_err(failed("begin the stage", name))?;
-        Ok(Box::new(RocksStage { dir, files: 0, open: None, last: Vec::new(), bytes: 0 }))
+        Ok(Box::new(RocksStage {
+            dir,
+            files: 0,
+            open: None,
+            last: Vec::new(),
+            bytes: 0,
+            large_values: self.large_values.clone(),
+        }))
     }
 
     pub(super) fn install_stage(&self, name: &str, ranges: &[KeyRange]) -> Result<()> {
@@ -161,6 +170,7 @@ impl Stage for RocksStage {
             self.close_file()?;
         }
 
+        self.large_values.record_staged(value).map_err(|error| self.failed(error))?;
         self.bytes += key.len() + value.len();
         self.last.clear();
         self.last.extend_from_slice(key);
