@@ -113,6 +113,7 @@ impl Responder {
     async fn admit(&self, request: JoinRequest) -> Result<JoinResponse, Refusal> {
         let state = self.cluster_view.topology().cluster.clone().filter(|state| state.formed);
         let state = state.ok_or(Refusal::Unavailable("the cluster is still forming".into()))?;
+        self.check_version(&state, &request)?;
         self.check_not_a_copy(&state, &request)?;
 
         let predecessor = predecessor(&state, &request);
@@ -144,16 +145,10 @@ impl Responder {
 
     /// Checks that a node which asks to join can run side by side with all members (ADR 58). At
     /// higher feature levels, the meta group rejects a caller that is too old.
-    ///
-    /// # Errors
-    /// Which node has to be upgraded.
-    pub fn check_version(&self, request: &JoinRequest) -> Result<(), Refusal> {
-        let state = self.cluster_view.topology().cluster.clone();
-        let is_old =
-            |state: &Arc<ClusterState>| state.formed && !state.allows(FeatureLevel::OLDEST_PEER);
-        let Some(state) = state.filter(|state| !request.probe && is_old(state)) else {
+    fn check_version(&self, state: &ClusterState, request: &JoinRequest) -> Result<(), Refusal> {
+        if state.allows(FeatureLevel::OLDEST_PEER) {
             return Ok(());
-        };
+        }
 
         if FeatureLevel(request.feature_level) < FeatureLevel::OLDEST_PEER {
             return Err(Refusal::Rejected(format!(
@@ -163,7 +158,7 @@ impl Responder {
                 env!("CARGO_PKG_VERSION")
             )));
         }
-        check_versions(&self.cluster_view, &state, self.clock.monotonic_ms())
+        check_versions(&self.cluster_view, state, self.clock.monotonic_ms())
             .map_err(|unsupported| Refusal::Rejected(unsupported.to_string()))
     }
 

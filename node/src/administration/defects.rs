@@ -13,12 +13,15 @@ pub(super) fn describe(name: &str, defects: &Defects) -> Vec<Defect> {
 
     if *differs {
         let problem = format!("{name} has computed another result than its leader");
-        let remedy = "replace its volume, or first that of the leader if all followers say so";
+        let remedy = "replace its volume, or first that of the leader if all followers say so. If \
+                      a disk was restored from a snapshot, copy all volumes first: this node may \
+                      have the only copy of some writes";
         add("ReplicaDiffers", problem, remedy);
     }
     if !damage.is_empty() {
-        let remedy = "it repairs itself once the other replicas are a majority that is up to date. If \
-                      no such majority is left, stop the damaged nodes and run `flin cluster recover`";
+        let remedy = "it repairs itself once the other replicas are a majority that is up to \
+                      date. If no such majority is left, stop the damaged nodes and run `flin \
+                      cluster recover`";
         add("DataDamaged", format!("{name} cannot read a file ({damage})"), remedy);
     }
     if *time_ahead_ms > 0 {

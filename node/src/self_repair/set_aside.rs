@@ -12,8 +12,10 @@ use tracing::{info, warn};
 
 use crate::cluster::load_cached;
 
-/// How often the state of the cluster and the free space are checked.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// The pause between two checks of the cluster state and the free space. It grows slowly, because
+/// each check walks the old data, which may be kept for good.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MAX: Duration = Duration::from_secs(15);
 
 /// Returns once `directory` has no data that was set aside. The node is a member by now.
 pub(crate) async fn delete_set_aside(
@@ -21,11 +23,15 @@ pub(crate) async fn delete_set_aside(
     view: Arc<ClusterView>,
     reserve_bytes: Option<u64>,
 ) {
+    let mut interval = INTERVAL_MIN;
     loop {
         let directory = directory.clone();
         let view = view.clone();
         match spawn_blocking(move || delete_if_due(&directory, &view, reserve_bytes)).await {
-            Ok(false) => tokio::time::sleep(INTERVAL).await,
+            Ok(false) => {
+                tokio::time::sleep(interval).await;
+                interval = (interval + interval / 100).min(INTERVAL_MAX);
+            }
             Ok(true) | Err(_) => return,
         }
     }

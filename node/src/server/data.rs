@@ -58,7 +58,7 @@ pub enum DataError {
     /// The data belong to another node.
     #[error(
         "{path} holds data of node {found}, which is {owner}, but this node is {name}; volumes were \
-         swapped: give each node its own"
+         swapped or cloned: give each node its own, and a new node an empty one"
     )]
     OtherNode { path: PathBuf, name: String, found: NodeId, owner: String },
     /// There is an identity and no log.

@@ -128,11 +128,7 @@ impl Peer for PeerService {
 
     async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
         self.peers.credentials.check_unjoined(request.metadata())?;
-        let answer = async {
-            self.responder.check_version(request.get_ref())?;
-            self.responder.answer(request.into_inner()).await
-        };
-        match answer.await {
+        match self.responder.answer(request.into_inner()).await {
             Ok(answer) => Ok(Response::new(answer)),
             Err(Refusal::Rejected(reason)) => Err(Status::failed_precondition(reason)),
             Err(Refusal::Unavailable(reason)) => Err(Status::unavailable(reason)),

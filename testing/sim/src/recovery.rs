@@ -91,7 +91,7 @@ impl Survivors for ForcedRecovery {
 }
 
 fn replicas(endpoint: &Endpoint) -> Result<BTreeMap<GroupId, Sighting>, String> {
-    let (engine, log) =
-        endpoint.engine.upgrade().zip(endpoint.log.upgrade()).ok_or("it is down")?;
+    let engine = endpoint.engine.upgrade().ok_or("it is down")?;
+    let log = endpoint.log.upgrade().ok_or("it is down")?;
     survey::replicas(&*engine, &*log, &endpoint.cluster_view).map_err(|error| error.to_string())
 }
