@@ -191,6 +191,11 @@ pub enum Change {
         /// The settings to change.
         update: RebalanceUpdate,
     },
+    /// Separates the backups of a copy from the backups of its original.
+    SetBackupId {
+        /// See [`ClusterState::backup_id`](crate::ClusterState::backup_id).
+        id: ClusterId,
+    },
 }
 
 /// A hand-over to begin.
@@ -227,6 +232,7 @@ impl Change {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
+            Change::SetBackupId { .. } => FeatureLevel::FIFTH,
             Change::UpdateDraining { .. } | Change::UpdateRebalance { .. } => FeatureLevel::FOURTH,
             Change::StartHandovers { .. }
             | Change::FinishHandover { .. }

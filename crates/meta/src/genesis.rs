@@ -157,6 +157,7 @@ impl Genesis {
             next_handover_id: first_handover_id(),
             raft_groups: None,
             regrouped: Regrouped::default(),
+            backup_id: None,
         })
     }
 }

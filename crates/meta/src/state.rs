@@ -77,6 +77,10 @@ pub struct ClusterState {
     /// The hand-overs that have ended since the cluster began.
     #[serde(default, skip_serializing_if = "is_default")]
     pub regrouped: Regrouped,
+    /// The id under which an independent copy stores its backups, in place of `cluster_id`. With the
+    /// id of its original, it would continue the original's archive and prune its backups.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backup_id: Option<ClusterId>,
 }
 
 fn first_group_id() -> GroupId {

@@ -20,7 +20,7 @@ pub struct Level {
 }
 
 /// All levels that this version knows, from level 1 on. A level never changes after it was released.
-pub const LEVELS: [Level; 4] = [
+pub const LEVELS: [Level; 5] = [
     Level { version: "0.1.0", adds: "everything in the first release" },
     Level {
         version: "0.2.0",
@@ -36,6 +36,7 @@ pub const LEVELS: [Level; 4] = [
                updates of single drains and rebalance settings; resetting a partition's time; \
                timers, FIFO groups and retry delays of queues, and timers of streams",
     },
+    Level { version: "0.5.0", adds: "a backup id for an independent copy of a cluster" },
 ];
 
 impl FeatureLevel {
@@ -47,6 +48,8 @@ impl FeatureLevel {
     pub const THIRD: FeatureLevel = FeatureLevel(3);
     /// The level of replicas that discard their outdated state for a snapshot, of indexed timers, and of FIFO groups.
     pub const FOURTH: FeatureLevel = FeatureLevel(4);
+    /// The level of backup ids. It adds nothing to log entries or rows.
+    pub const FIFTH: FeatureLevel = FeatureLevel(5);
     /// The oldest level at which this version serves clients. It still applies the log entries of older ones.
     pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::THIRD;
     /// The level that every other node must know, whichever level the cluster has. A rolling
@@ -84,7 +87,7 @@ mod tests {
 
     #[test]
     fn data_have_the_last_level_that_changed_them_unless_the_level_is_unknown() {
-        assert_eq!([1, 2, 3, 4].map(|level| FeatureLevel(level).of_data().0), [1, 2, 3, 4]);
+        assert_eq!([1, 2, 3, 4, 5].map(|level| FeatureLevel(level).of_data().0), [1, 2, 3, 4, 4]);
         let unknown = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
         assert_eq!(unknown.of_data(), unknown);
     }

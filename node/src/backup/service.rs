@@ -11,6 +11,7 @@ use flin_dispatch::keyspace::OperationError;
 use flin_groups::clock::Clock;
 use flin_groups::routing::requests::{Batch, Operations, Requests, Route};
 use flin_groups::routing::router::Router;
+use flin_membership::copy::AddressBook;
 use flin_meta::ClusterState;
 use flin_proto::admin::backup_server::{Backup, BackupServer};
 use flin_proto::admin::{
@@ -18,7 +19,7 @@ use flin_proto::admin::{
     ReadSnapshotRequest, ReadSnapshotResponse, ReadUsersRequest, ReadUsersResponse, RestoreRequest,
     RestoreResponse, SetDemotedRequest, SetDemotedResponse, StoredUser,
 };
-use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
+use flin_storage::ids::{ClusterId, FeatureLevel, NodeId, PartitionId};
 use futures::{StreamExt, TryStreamExt, stream};
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};
@@ -38,6 +39,7 @@ const REQUEST_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct BackupService {
     router: Router,
     relay: Relay,
+    address_book: Arc<AddressBook>,
     auth: Arc<Auth>,
     clock: Arc<dyn Clock>,
 }
@@ -52,6 +54,7 @@ impl BackupService {
     ) -> Routes {
         let service = BackupService {
             router: local.router.clone(),
+            address_book: peers.address_book.clone(),
             relay: Relay::new(local, peers),
             auth,
             clock,
@@ -61,6 +64,15 @@ impl BackupService {
 
     fn cluster(&self) -> Result<Arc<ClusterState>, Status> {
         self.router.topology().cluster.clone().ok_or_else(|| unavailable("the node is starting"))
+    }
+
+    /// The id under which the backups of `cluster` are stored.
+    fn backup_id(&self, cluster: &ClusterState) -> Result<ClusterId, Status> {
+        let own = cluster.members.get(&self.router.topology().node);
+        if own.is_some_and(|member| self.address_book.is_foreign(&member.peer_address)) {
+            return Err(unavailable("this copy of a cluster is not independent yet"));
+        }
+        Ok(cluster.backup_id.unwrap_or(cluster.cluster_id))
     }
 
     fn leader(&self, partition: u32) -> Result<NodeId, Status> {
@@ -118,7 +130,7 @@ impl Backup for BackupService {
             .map(position)
             .buffered(POSITIONS_AT_ONCE);
         Ok(Response::new(GetPositionsResponse {
-            cluster_id: cluster.cluster_id.to_string(),
+            cluster_id: self.backup_id(&cluster)?.to_string(),
             // Programs of an older version refuse a level that they do not know, although they could read the data.
             feature_level: cluster.feature_level.of_data().0,
             time_ms,

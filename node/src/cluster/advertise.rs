@@ -10,12 +10,13 @@ use std::time::Duration;
 use flin_engine::disk::if_exists;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::router::Router;
-use flin_meta::{Change, ClusterState, GenesisMember};
-use flin_storage::ids::NodeId;
+use flin_meta::{Change, ClusterState, Genesis, GenesisMember};
+use flin_storage::ids::{ClusterId, FeatureLevel, NodeId};
 use serde::Deserialize;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 use tracing::{info, warn};
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::settings::Settings;
 
@@ -32,6 +33,8 @@ pub(crate) struct AdvertisedMember {
     zone: Option<String>,
     name: String,
     file: Option<PathBuf>,
+    /// The new backup id, if this node is a copy that is becoming independent.
+    backup_id: Option<ClusterId>,
 }
 
 /// What the advertise file has for a node. A newer operator may add fields.
@@ -50,14 +53,16 @@ impl AdvertisedMember {
             zone: settings.zone.clone(),
             name: settings.node_name.clone(),
             file: settings.advertise_file.clone(),
+            backup_id: None,
         }
     }
 
-    /// Takes the addresses that the settings lack from the bootstrap file.
-    pub(crate) fn or_listed(self, listed: &GenesisMember) -> Self {
+    /// Describes a copy, which takes the addresses that its settings lack from the bootstrap file.
+    pub(crate) fn of_copy(self, listed: &GenesisMember, genesis: &Genesis) -> Self {
         AdvertisedMember {
             peer_address: self.peer_address.or_else(|| Some(listed.peer_address.clone())),
             client_address: self.client_address.or_else(|| Some(listed.client_address.clone())),
+            backup_id: Some(backup_id_of_copy(genesis)),
             ..self
         }
     }
@@ -87,7 +92,16 @@ impl AdvertisedMember {
         let current = self.clone().with_file().await;
         let current = current.map_err(|error| format!("read advertise_file as JSON: {error}"))?;
         let Some(change) = current.change(state, node) else { return Ok(()) };
-        router.change(change).await.map_err(|error| state.with_node_names(&error.to_string()))?;
+
+        // The backup id comes first, because the node serves backups once its address is recorded.
+        let is_moving = current.peer_address.as_ref()
+            != state.members.get(&node).map(|member| &member.peer_address);
+        let backup_id = self.backup_id.filter(|_| is_moving && state.allows(FeatureLevel::FIFTH));
+        for change in backup_id.map(|id| Change::SetBackupId { id }).into_iter().chain([change]) {
+            let changed = router.change(change).await;
+            changed.map_err(|error| state.with_node_names(&error.to_string()))?;
+        }
+
         info!("updated the addresses of this node in the cluster state");
         Ok(())
     }
@@ -125,6 +139,16 @@ impl AdvertisedMember {
             tokio::time::sleep(INTERVAL).await;
         }
     }
+}
+
+/// Derives an id from the new addresses of a copy, so that all its nodes choose the same one.
+fn backup_id_of_copy(genesis: &Genesis) -> ClusterId {
+    let mut addresses: Vec<_> =
+        genesis.members.iter().map(|member| member.peer_address.as_str()).collect();
+    addresses.sort_unstable();
+
+    let text = format!("{} {}", genesis.cluster_id, addresses.join(" "));
+    ClusterId(xxh3_128(text.as_bytes()).max(1))
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ const OUTBOX_ROUNDS_MAX: usize = 256;
 /// cancelled.
 pub(crate) struct Peers {
     pub(crate) credentials: Arc<Credentials>,
-    address_book: Arc<AddressBook>,
+    pub(crate) address_book: Arc<AddressBook>,
     /// Its messages go to all peers.
     pub(crate) broker: Arc<Broker>,
     pub(crate) links: Arc<Links>,

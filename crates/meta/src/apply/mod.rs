@@ -134,6 +134,7 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
         }
         Change::FinishHandover { id, taken } => Ok(handovers::finish(cluster, *id, *taken)),
         Change::SetRaftGroups { count } => settings::set_raft_groups(cluster, *count),
+        Change::SetBackupId { id } => Ok(set(&mut cluster.backup_id, Some(*id))),
     }
 }
 

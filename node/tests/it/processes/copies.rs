@@ -3,10 +3,12 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
-use flin_proto::admin::Cluster as Answer;
+use flin_proto::admin::backup_client::BackupClient;
+use flin_proto::admin::{Cluster as Answer, GetPositionsRequest};
 
-use super::cluster::Cluster;
+use super::cluster::{CLUSTER_ID, Cluster, TIMEOUT};
 use super::place::Place;
 use super::version::Version;
 use super::{assert_keys, settled, write_keys};
@@ -36,6 +38,19 @@ fn clone_disk(original: &Cluster, copy: &Cluster, node: usize) {
 
 fn members(answer: &Answer) -> Vec<(u64, String)> {
     answer.members.iter().map(|member| (member.node_id, member.peer_address.clone())).collect()
+}
+
+/// The id under which `flin backup` would store a backup that it makes through `node`.
+async fn backup_id(cluster: &Cluster, node: usize) -> String {
+    let mut client = BackupClient::new(cluster.channel(node));
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match client.get_positions(GetPositionsRequest {}).await {
+            Ok(positions) => return positions.into_inner().cluster_id,
+            Err(status) => assert!(Instant::now() < deadline, "{status}"),
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 async fn assert_is_unchanged(original: &Cluster) {
@@ -108,11 +123,16 @@ async fn cloned_nodes_stay_out_and_become_independent_with_the_newest_of_their_d
         assert_keys(&mut copy.redis(0).await, prefix, 200).await;
     }
 
+    let copy_id = backup_id(&copy, 2).await;
+    assert_ne!(copy_id, CLUSTER_ID);
+    assert_eq!(backup_id(&original, 0).await, CLUSTER_ID);
+
     // From now on it is an ordinary cluster, of which a majority is enough.
     copy.terminate_all().await;
     (0..2).for_each(|node| copy.launch(node));
     copy.ask(0, |answer| answer.leaderless == 0).await;
     write_keys(&mut copy.redis(0).await, "copy", 10).await;
+    assert_eq!(backup_id(&copy, 0).await, copy_id);
 
     let mut redis = original.redis(0).await;
     let leaked: Vec<String> =
