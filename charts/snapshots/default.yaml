@@ -456,6 +456,21 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              keyFamilies:
+                description: |-
+                  Prefixes of keys in which one `*` stands for a name, such as `bull:*:`. All keys with the
+                  same prefix share a partition, so scripts on them stay fast on any number of nodes. Without
+                  this field a new cluster gets `bull:*:`, a standby takes the families of its source, and an
+                  existing cluster keeps what it has. They cannot be changed, and need version 0.5.0.
+                items:
+                  maxLength: 64
+                  type: string
+                maxItems: 16
+                nullable: true
+                type: array
+                x-kubernetes-validations:
+                - message: a key family must have exactly one '*' with text after it, as in 'bull:*:', and no braces, commas or spaces
+                  rule: self.all(family, family.matches('^[^*{}, ]*[*][^*{}, ]+$'))
               labels:
                 additionalProperties:
                   type: string
@@ -1109,6 +1124,14 @@ spec:
                 - Complete
                 nullable: true
                 type: string
+              keyFamilies:
+                description: The key families of the cluster, from feature level 5 on.
+                items:
+                  maxLength: 64
+                  type: string
+                maxItems: 16
+                nullable: true
+                type: array
               lastValidSpec:
                 description: |-
                   The last spec that the operator and Kubernetes accepted, as JSON. The cluster runs with it while
@@ -1218,11 +1241,19 @@ spec:
                     format: int32
                     type: integer
                   hint:
-                    description: What to do, while many requests span Raft groups.
+                    description: What would make the cluster faster.
+                    nullable: true
+                    type: string
+                  lastScaleUp:
+                    description: What the last scale-up has achieved, or why it could not help and what would.
                     nullable: true
                     type: string
                   uneven:
-                    description: Why `spec.raftGroups` is too small for the nodes to hold the data evenly.
+                    description: Why the nodes hold the data unevenly, or why keys that are used together are in several groups.
+                    nullable: true
+                    type: string
+                  unevenReason:
+                    description: 'The cause of `uneven`: TooFewRaftGroups, KeysUsedTogether, SplitForSpace or SplitForLoad.'
                     nullable: true
                     type: string
                 required:
@@ -1545,6 +1576,8 @@ spec:
           rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.bootstrap) && oldSelf.status.bootstrap.phase == 'Forming') || (has(oldSelf.status) && has(oldSelf.status.storage) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storage.size)) >= 0)
         - message: 'storage.storageClassName is fixed: it can only be changed while the phase is Forming'
           rule: (has(self.spec.storage.storageClassName) == has(oldSelf.spec.storage.storageClassName) && (!has(self.spec.storage.storageClassName) || self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName)) || (has(oldSelf.status) && has(oldSelf.status.bootstrap) && oldSelf.status.bootstrap.phase == 'Forming')
+        - message: 'keyFamilies is fixed when the cluster is created, because keys cannot be redistributed: to change it, restore a backup into a new cluster'
+          rule: '!has(self.spec.keyFamilies) || !has(oldSelf.status) || !has(oldSelf.status.bootstrap) || (has(oldSelf.spec.keyFamilies) && self.spec.keyFamilies == oldSelf.spec.keyFamilies) || (has(oldSelf.status.keyFamilies) && size(self.spec.keyFamilies) == size(oldSelf.status.keyFamilies) && oldSelf.status.keyFamilies.all(family, family in self.spec.keyFamilies))'
         - message: the name of a FlinCluster may have at most 40 characters, because names and labels are derived from it
           rule: size(self.metadata.name) <= 40
         - message: the name of a FlinCluster must begin with a letter, end with a letter or digit and have only lower case letters, digits and '-', because Services are named after it

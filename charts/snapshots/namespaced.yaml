@@ -670,6 +670,16 @@ spec:
           labels:
             severity: warning
             team: storage
+        - alert: FlinNodeOverloaded
+          annotations:
+            runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinnodeoverloaded
+            summary: The event loops of {{ $labels.namespace }}/{{ $labels.pod }} are saturated.
+          expr: |
+            rate(flin_event_loop_busy_seconds_total[5m]) > 0.9
+          for: 15m
+          labels:
+            severity: warning
+            team: storage
         - alert: FlinReplicasDiffer
           annotations:
             runbook_url: https://github.com/flin-io/flin/blob/main/docs/operate/runbooks.md#flinreplicasdiffer

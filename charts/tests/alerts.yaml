@@ -133,6 +133,16 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{pod="slow"}', value: 1}
+  - name: FlinNodeOverloaded
+    interval: 1m
+    input_series:
+      - {series: 'flin_event_loop_busy_seconds_total{pod="saturated"}', values: 0+58x30}
+      - {series: 'flin_event_loop_busy_seconds_total{pod="busy"}', values: 0+40x30}
+    promql_expr_test:
+      - expr: count by (pod) (ALERTS{alertname="FlinNodeOverloaded", alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{pod="saturated"}', value: 1}
   - name: FlinReplicasDiffer
     interval: 1m
     input_series:

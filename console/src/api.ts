@@ -60,6 +60,9 @@ export type Cluster = {
   handovers: Handover[];
   splits: number;
   merges: number;
+  lastScaleUp: string;
+  keyFamilies: string[];
+  tiedPartitions: number[];
   spanningPerSecond: number;
   transactionsPerSecond: number;
 };

@@ -36,6 +36,8 @@ use crate::tls::{MetricsEndpoint, Tls};
         .message("storage.size never shrinks below status.storage.size: a volume cannot be made smaller"),
     validation = Rule::new("(has(self.spec.storage.storageClassName) == has(oldSelf.spec.storage.storageClassName) && (!has(self.spec.storage.storageClassName) || self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName)) || (has(oldSelf.status) && has(oldSelf.status.bootstrap) && oldSelf.status.bootstrap.phase == 'Forming')")
         .message("storage.storageClassName is fixed: it can only be changed while the phase is Forming"),
+    validation = Rule::new("!has(self.spec.keyFamilies) || !has(oldSelf.status) || !has(oldSelf.status.bootstrap) || (has(oldSelf.spec.keyFamilies) && self.spec.keyFamilies == oldSelf.spec.keyFamilies) || (has(oldSelf.status.keyFamilies) && size(self.spec.keyFamilies) == size(oldSelf.status.keyFamilies) && oldSelf.status.keyFamilies.all(family, family in self.spec.keyFamilies))")
+        .message("keyFamilies is fixed when the cluster is created, because keys cannot be redistributed: to change it, restore a backup into a new cluster"),
     validation = Rule::new("size(self.metadata.name) <= 40")
         .message("the name of a FlinCluster may have at most 40 characters, because names and labels are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
@@ -74,6 +76,15 @@ pub struct FlinClusterSpec {
     #[schemars(range(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("partitions is fixed when the cluster is created: keys cannot be redistributed"))]
     pub partitions: i32,
+
+    /// Prefixes of keys in which one `*` stands for a name, such as `bull:*:`. All keys with the
+    /// same prefix share a partition, so scripts on them stay fast on any number of nodes. Without
+    /// this field a new cluster gets `bull:*:`, a standby takes the families of its source, and an
+    /// existing cluster keeps what it has. They cannot be changed, and need version 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16), inner(length(max = 64)))]
+    #[x_kube(validation = Rule::new("self.all(family, family.matches('^[^*{}, ]*[*][^*{}, ]+$'))").message("a key family must have exactly one '*' with text after it, as in 'bull:*:', and no braces, commas or spaces"))]
+    pub key_families: Option<Vec<String>>,
 
     /// The number of Raft groups that own the partitions, at most `partitions`. Without it, the
     /// number follows the nodes. Transactions and scripts within one group are faster; more groups

@@ -131,6 +131,12 @@ pub mod reason {
     pub const ZONES_UNEVEN: &str = "ZonesUneven";
     /// Nothing is left to move, but `spec.raftGroups` is too small to use all nodes evenly.
     pub const TOO_FEW_RAFT_GROUPS: &str = "TooFewRaftGroups";
+    /// Nothing is left to move, because transactions and scripts use most partitions together.
+    pub const KEYS_USED_TOGETHER: &str = "KeysUsedTogether";
+    /// Partitions that are used together are in several Raft groups, because of disk space.
+    pub const SPLIT_FOR_SPACE: &str = "SplitForSpace";
+    /// Partitions that are used together are in several Raft groups, because one leader is too slow.
+    pub const SPLIT_FOR_LOAD: &str = "SplitForLoad";
     /// Raft groups are being split or merged.
     pub const RAFT_GROUPS_CHANGING: &str = "RaftGroupsChanging";
     /// Replicas are being moved.

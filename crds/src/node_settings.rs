@@ -107,6 +107,7 @@ fn field_schema(setting: &Setting) -> Value {
         Kind::LogFilter => json!({"type": "string", "enum": LOG_LEVELS}),
         Kind::Text
         | Kind::OptionalText
+        | Kind::OptionalKeyFamilies
         | Kind::Path
         | Kind::OptionalPath
         | Kind::Address

@@ -64,6 +64,11 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft_groups: Option<RaftGroupsStatus>,
 
+    /// The key families of the cluster, from feature level 5 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16), inner(length(max = 64)))]
+    pub key_families: Option<Vec<String>>,
+
     /// The progress of a change of the number of nodes or replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scale: Option<ScaleStatus>,
@@ -391,15 +396,24 @@ pub struct PartitionsStatus {
 
 /// The Raft groups that own the partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct RaftGroupsStatus {
     /// Their number.
     pub count: i32,
 
-    /// Why `spec.raftGroups` is too small for the nodes to hold the data evenly.
+    /// Why the nodes hold the data unevenly, or why keys that are used together are in several groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uneven: Option<String>,
 
-    /// What to do, while many requests span Raft groups.
+    /// The cause of `uneven`: TooFewRaftGroups, KeysUsedTogether, SplitForSpace or SplitForLoad.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uneven_reason: Option<String>,
+
+    /// What the last scale-up has achieved, or why it could not help and what would.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_scale_up: Option<String>,
+
+    /// What would make the cluster faster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }

@@ -21,6 +21,7 @@ use flin_meta::{Change, ClusterState};
 use flin_proto::admin::{
     Cluster, ListPartitionsResponse, Node, RecoverResponse, ResetTimeResponse,
 };
+use flin_settings::KeyFamilies;
 use flin_storage::engine::Engine;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{ClusterId, NodeId, PartitionId};
@@ -53,6 +54,8 @@ pub(crate) struct AdminHandler {
     pub(crate) recovery: Arc<RecoveryCoordinator>,
     pub(crate) upgrade: Arc<UpgradeCoordinator>,
     pub(crate) health: Arc<dyn Health>,
+    /// The setting `key_families`.
+    pub(crate) key_families: Option<KeyFamilies>,
 }
 
 #[tonic::async_trait]
@@ -97,6 +100,12 @@ impl Administration for AdminHandler {
         self.check_led(&*self.state()?)?;
         if lacks_replicas_of_live_nodes(&self.get_cluster().await?) {
             return Err(AdminError::TryLater("the replicas are still starting".into()));
+        }
+
+        // Nodes of 0.4.0 may have raised the level of the forming cluster, which then has no families.
+        if self.state()?.allows(FeatureLevel::FIFTH) {
+            let families = self.key_families.clone().unwrap_or_else(KeyFamilies::of_new_cluster);
+            self.change(Change::SetKeyFamilies { families, is_standby: false }).await?;
         }
 
         self.change(Change::ConfirmFormed { cluster_id }).await?;

@@ -124,6 +124,7 @@ impl From<ServerError> for Failure {
         let code = match error {
             ServerError::Bootstrap(_)
             | ServerError::Upgrade(_)
+            | ServerError::OtherKeyFamilies { .. }
             | ServerError::Join(JoinError::NoAddress { .. }) => EXIT_USAGE,
             ServerError::Data(_)
             | ServerError::Damaged { .. }

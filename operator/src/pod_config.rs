@@ -53,6 +53,9 @@ pub struct PodConfig {
     /// Whether the HTTP port asks for credentials.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub http_auth: bool,
+    /// The setting `key_families`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_families: Option<String>,
 }
 
 impl PodConfig {
@@ -186,6 +189,7 @@ mod tests {
             restarted_at: None,
             rollout_restarted_at: None,
             http_auth: false,
+            key_families: None,
         }
     }
 

@@ -8,6 +8,7 @@ use flin_crds::{
     Quantity, Rebalance, RolloutStatus, ScaleStatus, Tls, UpgradeStatus, names, reason,
 };
 use flin_proto::admin::RebalanceSettings;
+use flin_settings::KeyFamilies;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
@@ -213,6 +214,7 @@ pub fn validate(
         config: spec.config.clone(),
         scheduling: spec.scheduling.clone(),
         http_auth: false,
+        key_families: key_families(cluster)?.map(|families| families.to_string()),
         pod_template: pod_patch.map_err(InvalidSpec)?,
         restarted_at: spec.restarted_at.clone(),
         rollout_restarted_at: None,
@@ -245,6 +247,21 @@ pub fn validate(
         spec_json: json!(spec).to_string(),
         rejection: None,
     })
+}
+
+/// `spec.keyFamilies`, which must be what the cluster has. Nodes would not start with others.
+fn key_families(cluster: &FlinCluster) -> Result<Option<KeyFamilies>, InvalidSpec> {
+    let Some(patterns) = &cluster.spec.key_families else { return Ok(None) };
+    let wanted =
+        KeyFamilies::new(patterns).map_err(|error| InvalidSpec(format!("keyFamilies: {error}")))?;
+
+    match cluster.status.as_ref().and_then(|status| status.key_families.as_ref()) {
+        Some(actual) if *actual != wanted.patterns() => Err(InvalidSpec(format!(
+            "keyFamilies is {patterns:?}, but the cluster has {actual:?}, which cannot be changed: \
+             remove the field, or restore a backup into a new cluster"
+        ))),
+        _ => Ok(Some(wanted)),
+    }
 }
 
 /// The FlinCluster with the last valid spec, because the current one has this `rejection`. `None`

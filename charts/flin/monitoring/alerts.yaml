@@ -75,6 +75,14 @@
   labels: {severity: warning}
   annotations:
     summary: "One in a hundred fsyncs of {{ $labels.namespace }}/{{ $labels.pod }} takes over 100 ms."
+- alert: FlinNodeOverloaded
+  # An autoscaler sees only the average, which idle nodes lower.
+  expr: |
+    rate(flin_event_loop_busy_seconds_total[5m]) > 0.9
+  for: 15m
+  labels: {severity: warning}
+  annotations:
+    summary: "The event loops of {{ $labels.namespace }}/{{ $labels.pod }} are saturated."
 - alert: FlinReplicasDiffer
   # Not a rate: the replicas still differ when no further entry shows it. Only the gauge survives a restart,
   # and nodes before 0.4.0 have only the counter.

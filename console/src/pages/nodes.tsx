@@ -30,7 +30,7 @@ export function NodesPage({ route }: { route: Route }) {
         {({ cluster, hints }) => (
           <>
             <Moves cluster={cluster} />
-            <Hints hints={hints} />
+            <Hints cluster={cluster} hints={hints} />
             <NodeTable members={cluster.members} />
             {history.data && <HeatMap history={history.data} />}
             <RaftGroups cluster={cluster} />

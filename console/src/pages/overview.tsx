@@ -80,7 +80,7 @@ function Health({ cluster, problems, hints }: Overview) {
         </Notice>
       )}
       <Moves cluster={cluster} />
-      <Hints hints={hints} />
+      <Hints cluster={cluster} hints={hints} />
       <Facts
         asTiles
         facts={[

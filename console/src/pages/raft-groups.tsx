@@ -6,8 +6,13 @@ import { Notice } from "../components/notices";
 import { PAGE_ROWS, Table } from "../components/table";
 import { bytes, count, counted, NONE, sentence } from "../format";
 
-export function Hints({ hints }: { hints: string[] }) {
-  return hints.length === 0 ? null : <Notice kind="warning">{hints.map(sentence).join(" ")}</Notice>;
+export function Hints({ cluster, hints }: { cluster: Cluster; hints: string[] }) {
+  return (
+    <>
+      {cluster.lastScaleUp && <p class="muted">{sentence(cluster.lastScaleUp)}</p>}
+      {hints.length > 0 && <Notice kind="warning">{hints.map(sentence).join(" ")}</Notice>}
+    </>
+  );
 }
 
 export function RaftGroups({ cluster }: { cluster: Cluster }) {
@@ -35,6 +40,9 @@ export function RaftGroups({ cluster }: { cluster: Cluster }) {
         {counted(cluster.splits, "split")} and {counted(cluster.merges, "merge")} so far.{" "}
         {count(cluster.spanningPerSecond)} of {count(cluster.transactionsPerSecond)} transactions a second
         span groups.
+        {cluster.tiedPartitions.length > 0 &&
+          ` Transactions use ${counted(cluster.tiedPartitions.length, "partition")} together.`}
+        {cluster.keyFamilies.length > 0 && ` Key families: ${cluster.keyFamilies.join(", ")}`}
         {sorted.length > PAGE_ROWS && ` The table has ${PAGE_ROWS} groups, first those that need attention.`}
       </p>
       <Table

@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use flin_data::operation::{Reply, Write};
+use flin_data::partitioner::KeyFamilies;
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
 use crate::error::{Error, Result};
+use crate::format::manifest::Manifest;
 use crate::format::payload::{Position, User};
 
 /// A cluster to back up. The contracts are those of `backup.proto`.
@@ -40,6 +42,19 @@ pub struct Positions {
     pub time_ms: u64,
     /// The last entry of each partition.
     pub ends: Vec<Position>,
+    /// How its keys are divided.
+    pub layout: Layout,
+}
+
+/// How a cluster divides its keys, besides the number of its partitions.
+#[derive(Clone, Debug, Default)]
+pub struct Layout {
+    /// Its key families.
+    pub key_families: KeyFamilies,
+    /// Whether it may take other key families if it becomes a standby.
+    pub may_adopt_key_families: bool,
+    /// The partitions that its transactions use together.
+    pub tied_partitions: Vec<u32>,
 }
 
 impl Positions {
@@ -62,12 +77,21 @@ pub trait Target: Sync {
     fn put_user(&self, _: &User) -> Result<()> {
         Err(Error::Refused("the target has no users".into()))
     }
+
+    /// Keeps together the keys that were tied in `backup`. An embedded database has no groups.
+    fn adopt_ties(&self, _backup: &Manifest) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// A cluster to keep as a standby. As a [`Source`] it tells its id, its partitions and its users.
 pub trait StandbyTarget: Source + Target {
     /// Applies a [`Write::Restore`] in one partition.
     fn restore_in(&self, partition: PartitionId, write: Write) -> Result<Reply>;
+
+    /// Makes `families` those of the cluster, whose partitions have all begun to load. Returns once
+    /// no node can route by other families any more.
+    fn adopt_key_families(&self, families: &KeyFamilies) -> Result<()>;
 
     /// Deletes an unmanaged user, if it exists.
     fn delete_user(&self, name: &str) -> Result<()>;

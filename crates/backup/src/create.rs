@@ -16,7 +16,7 @@ use flin_engine::table::exact_state;
 use flin_storage::engine::Reader;
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
-use crate::cluster::{Positions, Source};
+use crate::cluster::{Layout, Positions, Source};
 use crate::error::{Error, Result};
 use crate::format::key::random;
 use crate::format::manifest::{EMBEDDED, Manifest, Snapshot};
@@ -86,6 +86,7 @@ impl Repository {
             feature_level: format.max(FeatureLevel::THIRD),
             time_ms,
             ends,
+            layout: Layout::default(),
         };
         let created = self.write_backup(&at, None, |objects, log| {
             let snapshot = self.write_snapshot(objects, partition, |take| {
@@ -105,7 +106,7 @@ impl Repository {
         name: Option<&str>,
         write: impl FnOnce(&Objects<'_>, &mut LogWriter) -> Result<Content>,
     ) -> Result<Created> {
-        let Positions { cluster_id, feature_level, .. } = start.clone();
+        let Positions { cluster_id, feature_level, layout, .. } = start.clone();
         let name = name.map_or_else(|| default_name(start.time_ms), str::to_owned);
         check_name(&name)?;
         if feature_level > FeatureLevel::NEWEST {
@@ -126,6 +127,12 @@ impl Repository {
         // What cannot be deleted now is deleted by `prune`.
         let Content { snapshots, floors, time_ms } =
             written.inspect_err(|_| drop(objects.delete_all()))?;
+
+        // An older program would ignore the families, and load a standby that cannot find its keys.
+        let feature_level = match layout.key_families.is_empty() {
+            true => log.feature_level(),
+            false => log.feature_level().max(FeatureLevel::FIFTH),
+        };
         let manifest = Manifest {
             name,
             cluster_id,
@@ -135,10 +142,12 @@ impl Repository {
             data_bytes: objects.data_bytes.load(Relaxed),
             stored_bytes: objects.stored_bytes.load(Relaxed),
             id,
-            feature_level: log.feature_level(),
+            feature_level,
             key_iterations: passphrase.map(|passphrase| passphrase.iterations),
             snapshots,
             floors,
+            key_families: layout.key_families,
+            tied_partitions: layout.tied_partitions,
         };
         let path = Manifest::path(&manifest.cluster_id, &manifest.name);
         self.store.put(&path, manifest.encode(objects.key.as_ref()))?;

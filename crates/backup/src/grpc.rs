@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flin_data::operation::{Reply, Write};
+use flin_data::partitioner::KeyFamilies;
 use flin_proto::admin::backup_client::BackupClient;
 use flin_proto::admin::users_client::UsersClient;
 use flin_proto::admin::{
-    DeleteUserRequest, GetPositionsRequest, ListUsersRequest, LogPosition, PutUserRequest,
-    ReadLogRequest, ReadSnapshotRequest, ReadUsersRequest, RestoreRequest, StoredUser,
+    AdoptKeyFamiliesRequest, AdoptTiesRequest, DeleteUserRequest, GetPositionsRequest,
+    ListUsersRequest, LogPosition, PutUserRequest, ReadLogRequest, ReadSnapshotRequest,
+    ReadUsersRequest, RestoreRequest, StoredUser,
 };
 use flin_storage::ids::{ClusterId, FeatureLevel, PartitionId};
 use flin_storage::mutex::lock;
@@ -19,8 +21,9 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use crate::cluster::{Positions, Source, StandbyTarget, Target};
+use crate::cluster::{Layout, Positions, Source, StandbyTarget, Target};
 use crate::error::{Error, Result};
+use crate::format::manifest::Manifest;
 use crate::format::payload::{Position, User};
 
 /// How long a call is repeated: long enough for an election, or the restart of a node.
@@ -52,7 +55,8 @@ impl<I: Interceptor + Clone> GrpcCluster<I> {
     }
 
     fn send(&self, write: Write, partition: Option<u32>) -> Result<Vec<Reply>> {
-        let request = RestoreRequest { write: Write::encode_all(&[write]), partition };
+        let write = Write::encode_all(&[write]);
+        let request = RestoreRequest { write, partition, checks_key_families: true };
         let answer =
             self.call(RETRY_TIME, async |channel| client(channel).restore(request.clone()).await)?;
         Reply::decode_all(answer.replies).map_err(|error| Error::Unavailable(error.to_string()))
@@ -91,7 +95,15 @@ impl<I: Interceptor + Clone + Send> Source for GrpcCluster<I> {
             .cluster_id
             .parse::<ClusterId>()
             .map_err(|error| Error::Refused(error.to_string()))?;
+
+        let key_families = KeyFamilies::new(&answer.key_families)
+            .map_err(|error| Error::Refused(format!("use a newer program: {error}")))?;
         Ok(Positions {
+            layout: Layout {
+                key_families,
+                may_adopt_key_families: answer.may_adopt_key_families,
+                tied_partitions: answer.tied_partitions,
+            },
             cluster_id: answer.cluster_id,
             feature_level: FeatureLevel(answer.feature_level),
             time_ms: answer.time_ms,
@@ -162,6 +174,16 @@ impl<I: Interceptor + Clone + Send> Target for GrpcCluster<I> {
         self.send(write, None)
     }
 
+    fn adopt_ties(&self, backup: &Manifest) -> Result<()> {
+        let request = AdoptTiesRequest {
+            partitions: backup.partitions() as u32,
+            key_families: backup.key_families.patterns(),
+            tied_partitions: backup.tied_partitions.clone(),
+        };
+        let adopt = async |channel| client(channel).adopt_ties(request.clone()).await;
+        unless_unimplemented(self.call(RETRY_TIME, adopt))
+    }
+
     fn user_names(&self) -> Result<Vec<String>> {
         let answer = self.call(RETRY_TIME, async |channel| {
             UsersClient::new(channel).list_users(ListUsersRequest {}).await
@@ -193,6 +215,12 @@ impl<I: Interceptor + Clone + Send> StandbyTarget for GrpcCluster<I> {
         reply.ok_or_else(|| Error::Unavailable(format!("partition {partition} has not replied")))
     }
 
+    fn adopt_key_families(&self, families: &KeyFamilies) -> Result<()> {
+        let request = AdoptKeyFamiliesRequest { key_families: families.patterns() };
+        let adopt = async |channel| client(channel).adopt_key_families(request.clone()).await;
+        unless_unimplemented(self.call(RETRY_TIME, adopt))
+    }
+
     fn delete_user(&self, name: &str) -> Result<()> {
         let request = DeleteUserRequest { name: name.into(), managed_by: String::new() };
         let delete = async |channel| UsersClient::new(channel).delete_user(request.clone()).await;
@@ -202,6 +230,14 @@ impl<I: Interceptor + Clone + Send> StandbyTarget for GrpcCluster<I> {
 
 fn client<I: Interceptor>(channel: Connection<I>) -> BackupClient<Connection<I>> {
     BackupClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+}
+
+/// Nodes before 0.5.0 have neither key families nor ties.
+fn unless_unimplemented<T>(answer: Answer<T>) -> Result<()> {
+    match answer {
+        Err(status) if status.code() != Code::Unimplemented => Err(status.into()),
+        _ => Ok(()),
+    }
 }
 
 fn is_transient(status: &Status) -> bool {

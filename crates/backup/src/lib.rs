@@ -30,7 +30,7 @@ mod verify;
 
 pub use archive::Archiver;
 pub use catalog::{Catalog, Selection, Until};
-pub use cluster::{Positions, Source, StandbyTarget, Target};
+pub use cluster::{Layout, Positions, Source, StandbyTarget, Target};
 pub use create::{Created, check_name};
 pub use error::{Error, Result};
 pub use format::key::Passphrase;

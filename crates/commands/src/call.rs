@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::keys::hash_of;
 use flin_data::operation::{Reply, queue_shard_key, shard_key};
-use flin_data::slot::slot_of;
+use flin_data::partitioner::Partitioner;
 use flin_resp::Value;
 
 use crate::{Command, Flag, Group, Procedure, Result, Stop, Tx, errors};
@@ -36,12 +36,12 @@ impl Call {
         Ok(reply)
     }
 
-    /// What it does in a cluster of so many `partitions`; `None` if it is a transaction.
+    /// What it does; `None` if it is a transaction.
     ///
     /// # Errors
     /// Its reply, if its arguments alone decide that.
-    pub fn procedure(&self, partitions: u16) -> Result<Option<Procedure>, Value> {
-        match self.run(&mut Tx::dry(partitions, None)) {
+    pub fn procedure(&self, partitioner: &Partitioner) -> Result<Option<Procedure>, Value> {
+        match self.run(&mut Tx::dry(partitioner, None)) {
             Ok(reply) => Err(reply),
             Err(Stop::Dry(procedure)) => Ok(procedure.map(|procedure| *procedure)),
             Err(_) => Ok(None),
@@ -49,8 +49,8 @@ impl Call {
     }
 
     /// Its reply, once its procedure has ended with these `replies`.
-    pub fn reply_to(&self, partitions: u16, replies: Vec<Reply>) -> Value {
-        let reply = self.run(&mut Tx::dry(partitions, Some(replies)));
+    pub fn reply_to(&self, partitioner: &Partitioner, replies: Vec<Reply>) -> Value {
+        let reply = self.run(&mut Tx::dry(partitioner, Some(replies)));
         reply.unwrap_or(errors::constant(
             "ERR the command has several steps, but has begun no transaction",
         ))
@@ -86,11 +86,11 @@ impl Call {
     }
 
     /// The same number for the calls of one command, or of one script.
-    pub fn kind(&self) -> u64 {
+    pub fn kind(&self, partitioner: &Partitioner) -> u64 {
         let script = self.arguments.get(1).filter(|_| self.command.group == Group::Scripting);
-        // A rename within one slot runs in the executor, so it must not share the back-off of those that copy.
+        // A rename within one partition runs in the executor, so it must not share the back-off of those that copy.
         let renames_in_place = matches!(self.command.name, "rename" | "renamenx")
-            && matches!(&self.arguments[..], [_, from, to] if slot_of(from) == slot_of(to));
+            && self.keys().map(|key| partitioner.partition_of(&key)).is_sorted_by(PartialEq::eq);
         hash_of(script.map_or(self.command.name.as_bytes(), |script| script))
             ^ u64::from(renames_in_place)
     }

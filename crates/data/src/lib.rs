@@ -26,6 +26,7 @@ mod limits;
 mod list;
 mod members;
 pub mod operation;
+pub mod partitioner;
 mod queue;
 pub mod read;
 mod refusal;

@@ -1,4 +1,4 @@
-//! Which partition owns a key: the hash slots of Redis Cluster, so that its clients route to Flin.
+//! The hash slots of Redis Cluster, by which its clients route, and the partitions that own them.
 
 use std::ops::Range;
 
@@ -12,18 +12,18 @@ pub use flin_storage::ids::PARTITIONS_MAX;
 /// The hash slot of `key`: CRC16/XMODEM of the part inside the first `{braces}` when that is not empty,
 /// else of the whole key, modulo [`SLOTS`] (Redis Cluster specification, "hash tags").
 pub fn slot_of(key: &[u8]) -> u16 {
-    crc16(hashed_part(key)) % SLOTS
+    slot_of_part(hash_tag(key).unwrap_or(key))
+}
+
+/// The slot of the part of a key that is hashed.
+pub(crate) fn slot_of_part(part: &[u8]) -> u16 {
+    crc16(part) % SLOTS
 }
 
 /// The partition that owns `slot` when the cluster has `partitions` of them.
 pub fn partition_of(slot: u16, partitions: u16) -> PartitionId {
     let owner = u32::from(slot) * u32::from(partitions) / u32::from(SLOTS);
     PartitionId(u16::try_from(owner).expect("a slot below SLOTS maps below `partitions`, a u16"))
-}
-
-/// The partition that owns `key`.
-pub fn partition_of_key(key: &[u8], partitions: u16) -> PartitionId {
-    partition_of(slot_of(key), partitions)
 }
 
 /// The slots that `partition` owns, the inverse of [`partition_of`].
@@ -35,13 +35,11 @@ pub fn slots_of(partition: PartitionId, partitions: u16) -> Range<u16> {
     start(u32::from(partition.0))..start(u32::from(partition.0) + 1)
 }
 
-fn hashed_part(key: &[u8]) -> &[u8] {
-    let Some(open) = key.iter().position(|b| *b == b'{') else { return key };
-    let tail = &key[open + 1..];
-    match tail.iter().position(|b| *b == b'}') {
-        Some(close) if close > 0 => &tail[..close],
-        _ => key,
-    }
+/// The text inside the first pair of braces, unless it is empty.
+pub(crate) fn hash_tag(key: &[u8]) -> Option<&[u8]> {
+    let tail = &key[key.iter().position(|byte| *byte == b'{')? + 1..];
+    let close = tail.iter().position(|byte| *byte == b'}')?;
+    (close > 0).then(|| &tail[..close])
 }
 
 /// Takes four bytes at a time ("slicing by 4"), so that their lookups need not wait for each other.

@@ -23,6 +23,7 @@ pub mod transaction;
 mod usage;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use flin_commands::redis::scripting::Scripting;
 use flin_commands::{Lookups, Messages};
@@ -70,6 +71,7 @@ pub struct Services {
     shard_counts: ShardCounts,
     commit_counts: CommitCounts,
     usage: KeyUsage,
+    routed_requests: AtomicU64,
 }
 
 impl Services {
@@ -90,6 +92,7 @@ impl Services {
             scripting: Arc::new(Scripting::new(Box::new(move || monotonic.monotonic_us()))),
             shard_counts: ShardCounts::default(),
             commit_counts: CommitCounts::default(),
+            routed_requests: AtomicU64::new(0),
         })
     }
 
@@ -116,6 +119,11 @@ impl Services {
     /// The hits and misses of the reads that have run on this node.
     pub fn lookups(&self) -> Lookups {
         self.usage.lookups()
+    }
+
+    /// How many requests have come from clients that route by themselves.
+    pub fn routed_requests(&self) -> u64 {
+        self.routed_requests.load(Relaxed)
     }
 
     /// For at least so many seconds no command has used `key` through this node.

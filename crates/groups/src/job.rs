@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
 use flin_storage::ids::PartitionId;
 
@@ -18,8 +19,8 @@ pub trait Job: Send {
     /// The number of requests.
     fn count(&self) -> usize;
 
-    /// The number of partitions of the cluster.
-    fn partitions(&self) -> u16;
+    /// How the cluster assigns keys to partitions.
+    fn partitioner(&self) -> Partitioner;
 
     /// The partition of the first key of the request at `position`.
     fn partition(&self, position: usize) -> PartitionId;

@@ -6,9 +6,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Genesis, Placement, Position, RebalanceSettings, RebalanceUpdate, StoredUser, partition_ranges,
+    Genesis, Placement, Position, RebalanceSettings, RebalanceUpdate, StoredUser, Tie, Workload,
+    partition_ranges,
 };
 use flin_data::Malformed;
+use flin_data::partitioner::KeyFamilies;
 use flin_storage::ids::{
     ClusterId, FeatureLevel, GroupId, HandoverId, NodeId, PartitionId, ReplicaId,
 };
@@ -196,6 +198,32 @@ pub enum Change {
         /// See [`ClusterState::backup_id`](crate::ClusterState::backup_id).
         id: ClusterId,
     },
+    /// Sets the key families of a cluster that is forming, or of an empty standby. In a standby
+    /// they stay unconfirmed until [`Change::ConfirmKeyFamilies`].
+    SetKeyFamilies {
+        /// The families.
+        families: KeyFamilies,
+        /// Whether the proposer has found the cluster to be an empty standby.
+        is_standby: bool,
+    },
+    /// Records that every member has stored these key families.
+    ConfirmKeyFamilies {
+        /// The families. Nothing changes if the cluster has others.
+        families: KeyFamilies,
+    },
+    /// Replaces what is known about the workload. Rejected unless the state is still the one that
+    /// it was derived from.
+    SetWorkload {
+        /// The revision that it was derived from.
+        based_on: u64,
+        /// The new facts.
+        workload: Workload,
+    },
+    /// Ties partitions that a backup has recorded as tied.
+    AddTie {
+        /// The tie. Its partitions leave their earlier ties.
+        tie: Tie,
+    },
 }
 
 /// A hand-over to begin.
@@ -232,7 +260,11 @@ impl Change {
     /// The feature level that a node needs to read it.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
-            Change::SetBackupId { .. } => FeatureLevel::FIFTH,
+            Change::SetBackupId { .. }
+            | Change::SetKeyFamilies { .. }
+            | Change::ConfirmKeyFamilies { .. }
+            | Change::SetWorkload { .. }
+            | Change::AddTie { .. } => FeatureLevel::FIFTH,
             Change::UpdateDraining { .. } | Change::UpdateRebalance { .. } => FeatureLevel::FOURTH,
             Change::StartHandovers { .. }
             | Change::FinishHandover { .. }

@@ -8,8 +8,9 @@ use crate::placement::place;
 use crate::state::first_handover_id;
 use crate::{
     ClusterState, DataGroups, FIRST_LATER_GROUP, Member, MemberState, Moved, Placement,
-    RebalanceSettings, Regrouped,
+    RebalanceSettings, Regrouped, Workload,
 };
+use flin_data::partitioner::KeyFamilies;
 use flin_data::slot::PARTITIONS_MAX;
 use flin_storage::ids::{ClusterId, FeatureLevel, NodeId, ReplicaId};
 
@@ -158,6 +159,10 @@ impl Genesis {
             raft_groups: None,
             regrouped: Regrouped::default(),
             backup_id: None,
+            key_families: KeyFamilies::default(),
+            has_unconfirmed_families: false,
+            workload: Workload::default(),
+            scale_up: None,
         })
     }
 }

@@ -3,7 +3,10 @@
 //! A cluster begins with one [`Change::Form`] and serves clients after [`Change::ConfirmFormed`]. Every
 //! change is deterministic and atomic: it is applied completely, or [`Rejected`] without an effect.
 //! [`plan_moves`] plans moves of replicas, and splits and merges of groups, from the state alone.
+//! [`adapt`] decides from measurements what that state records about the workload.
 
+mod adapt;
+mod advice;
 mod apply;
 mod balance;
 mod change;
@@ -16,11 +19,14 @@ mod placement;
 mod recovery;
 mod rejected;
 mod state;
+mod workload;
 
+pub use adapt::{History, NodeSample, NodeUsage, PartitionUsage, Sample, Usage, adapt};
+pub use advice::{advice, describe_scale_up};
 pub use apply::apply_cluster;
 pub use balance::{
-    ADDITIONS_PER_NODE_MAX, BalancerInput, HANDOVERS_MAX, Plan, exposed_to_zone, plan_moves,
-    uneven_zones,
+    ADDITIONS_PER_NODE_MAX, BalancerInput, HANDOVERS_MAX, Plan, Uneven, UnevenReason,
+    exposed_to_zone, plan_moves, uneven_zones,
 };
 pub use change::{Change, Move, PlannedHandover};
 pub use genesis::{BadGenesis, Genesis, GenesisMember, MEMBERS_MAX};
@@ -32,3 +38,4 @@ pub use state::{
     ClusterState, Handover, Job, MOVES_MAX, Member, MemberState, Moved, Position,
     RebalanceSettings, RebalanceUpdate, Regrouped, StoredUser, USERS_BYTES_MAX,
 };
+pub use workload::{Peak, ScaleUp, Separation, Tie, TiePeriod, Workload};

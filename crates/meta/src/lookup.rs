@@ -1,12 +1,14 @@
 //! Lookups in the cluster's state: groups, replicas and members.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use flin_mutant::{Bug, is_active};
 
 use crate::groups::{FIRST_LATER_GROUP, Group, NO_GROUP, Origin};
+use crate::workload::Peak;
 use crate::{ClusterState, Handover, Job, MemberState, Placement, Position};
+use flin_data::partitioner::Partitioner;
 use flin_storage::ids::{FeatureLevel, GroupId, HandoverId, NodeId, PartitionId, ReplicaId};
 use flin_storage::membership::Configuration;
 
@@ -133,6 +135,42 @@ impl ClusterState {
     /// How many replicas one replica of `group` counts for in numbers that users see: one per partition, and at least one.
     pub(super) fn weight(&self, group: GroupId) -> usize {
         self.partitions_of(group).len().max(1)
+    }
+
+    /// The relative load on the leader of `group`.
+    pub(super) fn leader_weight(&self, group: GroupId) -> usize {
+        self.workload.weight_of(self.partitions_of(group)).max(1)
+    }
+
+    /// The largest shares of work and data that the placement gives to any node.
+    pub(super) fn peak(&self) -> Peak {
+        let mut led = BTreeMap::new();
+        let mut held = BTreeMap::new();
+        for group in self.data_groups() {
+            let partitions = self.partitions_of(group);
+            *led.entry(self.preferred_leader(group)).or_default() +=
+                self.workload.weight_of(partitions);
+            for placed in self.replicas_of(group) {
+                *held.entry(placed.node).or_default() += partitions.len();
+            }
+        }
+
+        let percent = |part: Option<&usize>, all: usize| (part.unwrap_or(&0) * 100 + all / 2) / all;
+        Peak {
+            led_percent: percent(led.values().max(), led.values().sum::<usize>().max(1)),
+            held_percent: percent(held.values().max(), self.partitions.into()),
+        }
+    }
+
+    /// Whether the planner may keep tied partitions in a group of their own. A fixed number of
+    /// groups takes priority, and a cluster whose nodes all hold everything has only one group.
+    pub(super) fn groups_follow_workload(&self) -> bool {
+        self.raft_groups.is_none() && self.serving().count() > usize::from(self.replication_factor)
+    }
+
+    /// How the cluster assigns keys to partitions.
+    pub fn partitioner(&self) -> Partitioner {
+        Partitioner::new(self.partitions).with_families(self.key_families.clone())
     }
 
     /// Whether the placement of `group` was reported at a later position of its log than `as_of`. An older report about its

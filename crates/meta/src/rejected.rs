@@ -3,6 +3,7 @@
 //! Members are written as `node 2`, which [`with_node_names`](super::ClusterState::with_node_names) replaces for users.
 
 use crate::{BadGenesis, MEMBERS_MAX, MOVES_MAX, USERS_BYTES_MAX};
+use flin_data::partitioner::KeyFamilies;
 use flin_storage::ids::{ClusterId, FeatureLevel, GroupId, NodeId, PartitionId, ReplicaId};
 
 /// Why a change did nothing.
@@ -161,4 +162,13 @@ pub enum Rejected {
          it so that it follows the nodes"
     )]
     BadRaftGroups { count: u16, partitions: u16 },
+    /// The partition of a stored key would change.
+    #[error(
+        "the key families of this cluster are {0}, and cannot be changed: restore a backup into a \
+         new cluster instead"
+    )]
+    FixedKeyFamilies(KeyFamilies),
+    /// A tie or a weight is about a partition that the cluster does not have.
+    #[error("the workload names partitions beyond the {0} of this cluster")]
+    UnknownPartitions(u16),
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use flin_data::keys::CLUSTER_KEY;
+use flin_data::partitioner::KeyFamilies;
 use flin_storage::engine::{EngineError, Reader};
 use flin_storage::ids::{
     ClusterId, FeatureLevel, GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term,
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::groups::{DataGroups, FIRST_LATER_GROUP, Placement, is_default};
 use crate::partition_ranges;
+use crate::workload::{ScaleUp, Workload};
 
 /// The state of the cluster at one revision: everything except the data of clients.
 ///
@@ -81,6 +83,18 @@ pub struct ClusterState {
     /// id of its original, it would continue the original's archive and prune its backups.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backup_id: Option<ClusterId>,
+    /// The patterns of keys that share a partition. They never change while the cluster has keys.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub key_families: KeyFamilies,
+    /// Whether an empty standby has changed `key_families`, and some member may not know that yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_unconfirmed_families: bool,
+    /// What the planner knows about the workload.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub workload: Workload,
+    /// The cluster before its last scale-up; `None` after a scale-down.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scale_up: Option<ScaleUp>,
 }
 
 fn first_group_id() -> GroupId {

@@ -136,6 +136,10 @@ pub enum Bug {
     AdmitCopies,
     /// Two log positions with the same index and term count as the same history.
     IgnoreForks,
+    /// A script runs concurrently with the requests of its pipeline for other Raft groups.
+    SkipScriptBarrier,
+    /// The coordinator of a transaction assigns keys to partitions by their slots alone.
+    CoordinateWithoutFamilies,
 }
 
 #[cfg(feature = "deliberate")]

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use flin_families::KeyFamilies;
+
 use crate::Value;
 
 /// The type of a setting and its allowed values.
@@ -44,6 +46,9 @@ pub enum Kind {
     /// A log level, or a list of levels by module.
     #[display("one of {}, {LOG_OFF}, or a list like info,flin_node=debug", LOG_LEVELS.join(", "))]
     LogFilter,
+    /// A list of key families; empty if it is not given.
+    #[display("patterns like `bull:*:` separated by commas, or `none`, or empty")]
+    OptionalKeyFamilies,
 }
 
 /// The log levels, from the fewest messages to the most.
@@ -91,6 +96,11 @@ impl Kind {
             }
             Kind::OneOf(words) => words.contains(&text).then(as_text),
             Kind::LogFilter => text.split(',').all(is_directive).then(as_text),
+            Kind::OptionalKeyFamilies if text.is_empty() => Some(as_text()),
+            Kind::OptionalKeyFamilies => {
+                text.parse::<KeyFamilies>().map_err(|error| format!("is invalid: {error}"))?;
+                Some(as_text())
+            }
         };
         value.ok_or_else(|| format!("must be {self}"))
     }

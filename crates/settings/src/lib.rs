@@ -15,6 +15,7 @@ mod spec;
 mod table;
 mod value;
 
+pub use flin_families::KeyFamilies;
 pub use kind::{Kind, LOG_LEVELS, Size};
 pub use markdown::markdown;
 pub use spec::{Refused, check_spec, field_name, in_spec, least_in_spec};

@@ -3,6 +3,8 @@
 use core::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use flin_families::KeyFamilies;
+
 /// A value that was parsed by the [`Kind`](crate::Kind) of its setting.
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Value {
@@ -70,6 +72,20 @@ impl FromValue for Option<u64> {
 
     fn to_text(&self) -> String {
         self.map(|number| number.to_string()).unwrap_or_default()
+    }
+}
+
+impl FromValue for Option<KeyFamilies> {
+    fn from_value(value: &Value) -> Option<Self> {
+        match value {
+            Value::Text(text) if text.is_empty() => Some(None),
+            Value::Text(text) => text.parse().ok().map(Some),
+            _ => None,
+        }
+    }
+
+    fn to_text(&self) -> String {
+        self.as_ref().map(KeyFamilies::to_string).unwrap_or_default()
     }
 }
 

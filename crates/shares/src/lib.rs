@@ -28,18 +28,37 @@ impl Shares {
     /// With two nodes in each of two zones and one in a third, each zone holds every partition once: the first four nodes get half
     /// of the partitions each, and the fifth gets all.
     pub fn by_zones(zones: &[usize], partitions: usize, replicas: usize) -> Shares {
+        Shares::on_top_of(&vec![0; zones.len()], zones, partitions, replicas)
+    }
+
+    /// Like [`Shares::by_zones`], for nodes that each hold `others` replicas of other partitions
+    /// already. The shares leave those out, and make the totals as equal as possible.
+    pub fn on_top_of(
+        others: &[usize],
+        zones: &[usize],
+        partitions: usize,
+        replicas: usize,
+    ) -> Shares {
         let sizes = zone_sizes(zones);
         let is_enough =
             |most: &usize| sizes.iter().map(|size| size.min(most)).sum::<usize>() >= replicas;
-        let per_zone = (1..replicas).find(is_enough).unwrap_or(replicas);
+        let zone_max = (1..replicas).find(is_enough).unwrap_or(replicas) * partitions;
 
-        // All nodes are filled alike, and a zone stops at its limit.
-        let in_zone = |size: usize, level: usize| (size * level).min(per_zone * partitions);
-        let held = |level: usize| sizes.iter().map(|size| in_zone(*size, level)).sum::<usize>();
-        let levels = Vec::from_iter(1..=partitions);
-        let level = levels.partition_point(|level| held(*level) <= partitions * replicas);
+        // All nodes are filled to the same level, and a zone stops at its limit.
+        let share = |node: usize, level: usize| level.saturating_sub(others[node]).min(partitions);
+        let by_zone = |level: usize| {
+            let mut held = vec![0; zones.len()];
+            (0..zones.len()).for_each(|node| held[zones[node]] += share(node, level));
+            held
+        };
+        let levels: Vec<_> = (1..=partitions + others.iter().max().unwrap_or(&0)).collect();
+        let total = |level| by_zone(level).iter().map(|held| *held.min(&zone_max)).sum::<usize>();
+        let level = levels.partition_point(|level| total(*level) <= partitions * replicas);
 
-        let each = zones.iter().map(|zone| in_zone(sizes[*zone], level) / sizes[*zone]);
+        let zone_level = |zone: usize| {
+            levels[..level].partition_point(|level| by_zone(*level)[zone] <= zone_max)
+        };
+        let each = (0..zones.len()).map(|node| share(node, zone_level(zones[node])));
         Shares::of(each.collect(), partitions, replicas)
     }
 
@@ -111,6 +130,16 @@ pub fn zone_sizes(zones: &[usize]) -> Vec<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nodes_that_hold_other_partitions_get_only_what_evens_out_the_totals() {
+        let zones = [0, 1, 2, 0, 1, 2];
+        let shares = |home: usize| {
+            Shares::on_top_of(&[home, home, home, 0, 0, 0], &zones, 64 - home, 3).each
+        };
+        assert_eq!(shares(2), [30, 30, 30, 32, 32, 32]);
+        assert_eq!(shares(60), [0, 0, 0, 4, 4, 4]);
+    }
 
     #[test]
     fn nodes_without_a_zone_share_none() {

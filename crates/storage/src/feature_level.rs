@@ -36,7 +36,11 @@ pub const LEVELS: [Level; 5] = [
                updates of single drains and rebalance settings; resetting a partition's time; \
                timers, FIFO groups and retry delays of queues, and timers of streams",
     },
-    Level { version: "0.5.0", adds: "a backup id for an independent copy of a cluster" },
+    Level {
+        version: "0.5.0",
+        adds: "key families; placement by joint work and by load; a backup id for an independent \
+               copy of a cluster",
+    },
 ];
 
 impl FeatureLevel {
@@ -48,7 +52,7 @@ impl FeatureLevel {
     pub const THIRD: FeatureLevel = FeatureLevel(3);
     /// The level of replicas that discard their outdated state for a snapshot, of indexed timers, and of FIFO groups.
     pub const FOURTH: FeatureLevel = FeatureLevel(4);
-    /// The level of backup ids. It adds nothing to log entries or rows.
+    /// The level of key families and ties. It adds nothing to log entries or rows.
     pub const FIFTH: FeatureLevel = FeatureLevel(5);
     /// The oldest level at which this version serves clients. It still applies the log entries of older ones.
     pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::THIRD;

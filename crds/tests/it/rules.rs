@@ -69,6 +69,39 @@ fn raft_groups_can_be_set_up_to_the_number_of_partitions() {
 }
 
 #[test]
+fn malformed_key_family_is_rejected() {
+    let with = |family| cluster(json!({"storage": {"size": "2Gi"}, "keyFamilies": [family]}));
+    assert_eq!(refusal(&with("jobs/*/"), None), None);
+
+    for family in ["jobs:", "jobs:*", "a*b*:", "{a}*:", ""] {
+        let message = refusal(&with(family), None).expect("refused");
+        assert!(message.contains("exactly one '*'"), "{family}: {message}");
+    }
+}
+
+#[test]
+fn key_families_of_an_existing_cluster_can_only_be_stated_or_removed() {
+    let mut old = smallest();
+    let bootstrap = json!({
+        "clusterId": "1", "phase": "Formed", "partitions": 64, "replicationFactor": 3, "members": [],
+    });
+    old.status.get_or_insert_default().bootstrap = serde_json::from_value(bootstrap).unwrap();
+    let set = |old: &FlinCluster, families: Option<&[&str]>| {
+        let mut new = old.clone();
+        new.spec.key_families = families.map(|all| all.iter().map(ToString::to_string).collect());
+        refusal(&new, Some(old))
+    };
+    assert!(set(&old, Some(&[])).expect("refused").contains("keyFamilies is fixed"));
+
+    old.status.as_mut().unwrap().key_families = Some(vec!["a*:".into(), "b*:".into()]);
+    assert_eq!(set(&old, Some(&["b*:", "a*:"])), None);
+    assert!(set(&old, Some(&["a*:"])).is_some() && set(&old, Some(&["a*:", "a*:"])).is_some());
+
+    old.spec.key_families = Some(vec!["a*:".into(), "b*:".into()]);
+    assert_eq!(set(&old, None), None);
+}
+
+#[test]
 fn too_long_name_is_rejected() {
     let spec = json!({"storage": {"size": "2Gi"}});
     assert_eq!(refusal(&cluster_named(&"a".repeat(40), spec.clone()), None), None);

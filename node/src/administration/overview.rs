@@ -1,9 +1,14 @@
 //! The cluster as this node sees it: the cluster state, and the latest reports of leaders and nodes.
 
 use flin_data::slot::slots_of;
-use flin_groups::membership::rebalance::{RebalanceMetrics, balancer_input, describe_stalls};
+use flin_groups::membership::rebalance::{
+    RebalanceMetrics, balancer_input, describe_stalls, usage,
+};
 use flin_groups::routing::cluster_view::{ClusterView, Leadership};
-use flin_meta::{ClusterState, MemberState, Plan, exposed_to_zone, plan_moves, uneven_zones};
+use flin_meta::{
+    ClusterState, MemberState, Plan, advice, describe_scale_up, exposed_to_zone, plan_moves,
+    uneven_zones,
+};
 use flin_proto::admin::member::State;
 use flin_proto::admin::{
     Cluster, Handover, Member, Partition, RaftGroup, Rebalance, RebalanceSettings,
@@ -50,7 +55,12 @@ impl Overview<'_> {
             handovers: state.handovers.iter().map(|(id, it)| self.handover(*id, it)).collect(),
             splits: state.regrouped.splits,
             merges: state.regrouped.merges,
-            uneven: plan.uneven.unwrap_or_default(),
+            last_scale_up: describe_scale_up(state, &plan).unwrap_or_default(),
+            uneven_reason: plan.uneven.as_ref().map_or("", |uneven| uneven.reason.name()).into(),
+            uneven: plan.uneven.map(|uneven| uneven.message).unwrap_or_default(),
+            advice: advice(state, &usage(self.cluster_view, state, self.now_ms)),
+            key_families: state.key_families.patterns(),
+            tied_partitions: state.workload.tied().iter().map(|id| id.0.into()).collect(),
             uneven_zones: uneven_zones(state).unwrap_or_default(),
             exposed_to_zone: exposed_to_zone(state).unwrap_or_default(),
             spanning_per_second: loads.iter().map(|load| load.spanning_per_second).sum(),

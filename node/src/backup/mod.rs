@@ -5,6 +5,7 @@
 //! its open snapshots in [`cursors`].
 
 mod cursors;
+mod layout;
 mod relay;
 mod replica;
 mod sections;

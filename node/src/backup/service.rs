@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flin_data::operation::{Refusal, Reply, Write};
+use flin_data::partitioner::{KeyFamilies, Partitioner};
 use flin_data::restore::{RestoreWrite, Row};
-use flin_data::slot::partition_of_key;
-use flin_data::standby::{Role, StandbyStatus, StandbyWrite};
+use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
 use flin_dispatch::keyspace::OperationError;
 use flin_groups::clock::Clock;
 use flin_groups::routing::requests::{Batch, Operations, Requests, Route};
@@ -15,6 +15,7 @@ use flin_membership::copy::AddressBook;
 use flin_meta::ClusterState;
 use flin_proto::admin::backup_server::{Backup, BackupServer};
 use flin_proto::admin::{
+    AdoptKeyFamiliesRequest, AdoptKeyFamiliesResponse, AdoptTiesRequest, AdoptTiesResponse,
     GetPositionRequest, GetPositionsRequest, GetPositionsResponse, ReadLogRequest, ReadLogResponse,
     ReadSnapshotRequest, ReadSnapshotResponse, ReadUsersRequest, ReadUsersResponse, RestoreRequest,
     RestoreResponse, SetDemotedRequest, SetDemotedResponse, StoredUser,
@@ -24,6 +25,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};
 
+use super::layout::Layout;
 use super::relay::Relay;
 use super::replica::{LocalReplicas, partition_id, unavailable};
 use crate::answer::Answer;
@@ -39,21 +41,27 @@ const REQUEST_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct BackupService {
     router: Router,
     relay: Relay,
+    layout: Layout,
     address_book: Arc<AddressBook>,
     auth: Arc<Auth>,
     clock: Arc<dyn Clock>,
 }
 
 impl BackupService {
-    /// The service, for the gRPC port.
+    /// The service, for the gRPC port. `has_fixed_families` says whether `key_families` is set.
     pub(crate) fn routes(
         local: Arc<LocalReplicas>,
         peers: Arc<Peers>,
         auth: Arc<Auth>,
         clock: Arc<dyn Clock>,
+        has_fixed_families: bool,
     ) -> Routes {
+        let router = local.router.clone();
+        let layout =
+            Layout { router, cluster_view: peers.cluster_view.clone(), has_fixed_families };
         let service = BackupService {
             router: local.router.clone(),
+            layout,
             address_book: peers.address_book.clone(),
             relay: Relay::new(local, peers),
             auth,
@@ -80,6 +88,16 @@ impl BackupService {
         leader.ok_or_else(|| unavailable(format!("partition {partition} has no leader")))
     }
 
+    /// Whether every partition is an emptied standby that waits for its snapshot.
+    async fn is_loading(&self) -> Result<bool, Status> {
+        let replies = self.send(1, RestoreWrite::Standby(StandbyWrite::Inquire), None).await?;
+        let is_loading = |reply| match StandbyStatus::from_reply(reply).map(|status| status.role) {
+            Some(Role::Standby(standby)) => standby.phase == StandbyPhase::Loading,
+            _ => false,
+        };
+        Ok(replies.into_iter().all(is_loading))
+    }
+
     /// Applies a step of the restore `id`, in one partition or where it belongs.
     async fn send(
         &self,
@@ -87,7 +105,12 @@ impl BackupService {
         write: RestoreWrite,
         only: Option<u32>,
     ) -> Result<Vec<Reply>, Status> {
+        // The key families are final only once the cluster is formed.
         let cluster = self.cluster()?;
+        if !cluster.formed {
+            return Err(unavailable("the cluster is still forming"));
+        }
+
         // A leader of 0.3.0 could not decode it.
         let is_new = matches!(write, RestoreWrite::InquireFormat4 | RestoreWrite::Standby(_));
         if is_new && !cluster.allows(FeatureLevel::FOURTH) {
@@ -95,7 +118,7 @@ impl BackupService {
         }
 
         let shares = match only {
-            None => by_partition(write, cluster.partitions)?,
+            None => by_partition(write, &cluster.partitioner())?,
             Some(number) if number < cluster.partitions.into() => {
                 vec![(partition_id(number)?, write)]
             }
@@ -120,7 +143,8 @@ impl BackupService {
 #[tonic::async_trait]
 impl Backup for BackupService {
     async fn get_positions(&self, _: Request<GetPositionsRequest>) -> Answer<GetPositionsResponse> {
-        let (cluster, time_ms) = (self.cluster()?, self.clock.now().0);
+        let cluster = self.cluster()?;
+        let time_ms = self.clock.now().0;
         let position = |partition| async move {
             let answer =
                 self.relay.get_position(self.leader(partition)?, GetPositionRequest { partition });
@@ -129,10 +153,19 @@ impl Backup for BackupService {
         let positions = stream::iter(0..u32::from(cluster.partitions))
             .map(position)
             .buffered(POSITIONS_AT_ONCE);
+
+        // Programs of an older version refuse a level that they do not know, although they could
+        // read the data. That is intended for key families, which they would omit.
+        let feature_level = match cluster.key_families.is_empty() {
+            true => cluster.feature_level.of_data(),
+            false => cluster.feature_level.of_data().max(FeatureLevel::FIFTH),
+        };
         Ok(Response::new(GetPositionsResponse {
             cluster_id: self.backup_id(&cluster)?.to_string(),
-            // Programs of an older version refuse a level that they do not know, although they could read the data.
-            feature_level: cluster.feature_level.of_data().0,
+            feature_level: feature_level.0,
+            key_families: cluster.key_families.patterns(),
+            may_adopt_key_families: self.layout.may_adopt_families(&cluster),
+            tied_partitions: cluster.workload.tied().iter().map(|id| id.0.into()).collect(),
             time_ms,
             positions: positions.try_collect().await?,
         }))
@@ -183,13 +216,21 @@ impl Backup for BackupService {
     }
 
     async fn restore(&self, request: Request<RestoreRequest>) -> Answer<RestoreResponse> {
-        let RestoreRequest { write, partition } = request.into_inner();
+        let RestoreRequest { write, partition, checks_key_families } = request.into_inner();
         let writes = Write::decode_all(write).unwrap_or_default();
         let Ok([Write::Restore { id: id @ 1.., write }]) = <[Write; 1]>::try_from(writes) else {
             return Err(Status::invalid_argument(
                 "this is not a step of a restore that the node knows",
             ));
         };
+
+        let begins_standby = matches!(write, RestoreWrite::Standby(StandbyWrite::Begin { .. }));
+        if begins_standby && !checks_key_families && !self.cluster()?.key_families.is_empty() {
+            return Err(Status::invalid_argument(
+                "this cluster has key families, so its follower must be of version 0.5.0 or later",
+            ));
+        }
+
         let replies = Reply::encode_all(&self.send(id, write, partition).await?);
         Ok(Response::new(RestoreResponse { replies }))
     }
@@ -209,15 +250,44 @@ impl Backup for BackupService {
         }
         Ok(Response::new(SetDemotedResponse {}))
     }
+
+    async fn adopt_key_families(
+        &self,
+        request: Request<AdoptKeyFamiliesRequest>,
+    ) -> Answer<AdoptKeyFamiliesResponse> {
+        let families = KeyFamilies::new(&request.get_ref().key_families)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+
+        let cluster = self.cluster()?;
+        if cluster.key_families != families {
+            if !self.layout.may_adopt_families(&cluster) || !self.is_loading().await? {
+                return Err(Status::invalid_argument(format!(
+                    "this cluster keeps its key families, {}: only an empty standby whose \
+                     key_families is unset can take {families}",
+                    cluster.key_families
+                )));
+            }
+            self.layout.set_families(&families).await?;
+        }
+
+        self.layout.confirm_families(&families).await?;
+        Ok(Response::new(AdoptKeyFamiliesResponse {}))
+    }
+
+    async fn adopt_ties(&self, request: Request<AdoptTiesRequest>) -> Answer<AdoptTiesResponse> {
+        let now_s = self.clock.now().0 / 1_000;
+        self.layout.adopt_ties(&*self.cluster()?, request.get_ref(), now_s).await?;
+        Ok(Response::new(AdoptTiesResponse {}))
+    }
 }
 
 /// Rows go to the partitions of their keys, other steps to all.
 fn by_partition(
     write: RestoreWrite,
-    partitions: u16,
+    partitioner: &Partitioner,
 ) -> Result<Vec<(PartitionId, RestoreWrite)>, Status> {
     let RestoreWrite::Rows(rows) = write else {
-        return Ok((0..partitions)
+        return Ok((0..partitioner.partitions())
             .map(|partition| (PartitionId(partition), write.clone()))
             .collect());
     };
@@ -225,7 +295,7 @@ fn by_partition(
     for row in rows {
         let key =
             row.user_key().ok_or_else(|| Status::invalid_argument("a row belongs to no key"))?;
-        shares.entry(partition_of_key(key, partitions)).or_default().push(row);
+        shares.entry(partitioner.partition_of(key)).or_default().push(row);
     }
     Ok(shares.into_iter().map(|(partition, rows)| (partition, RestoreWrite::Rows(rows))).collect())
 }

@@ -194,6 +194,7 @@ mod tests {
         let path = folder.path().join("advertise.json");
         let read = async |zone: Option<&str>| {
             let settings = AdvertisedMember {
+                backup_id: None,
                 peer_address: None,
                 client_address: Some("inside:1".into()),
                 zone: zone.map(Into::into),

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use flin_engine::disk::{if_exists, replace_file};
+use flin_engine::disk::{if_exists, replace_file, sync_dir};
 use flin_meta::ClusterState;
 
 /// The state in `path`; `None` if there is no file or it is damaged, for it is only a hint.
@@ -18,5 +18,11 @@ pub(crate) fn try_load(path: &Path) -> io::Result<Option<ClusterState>> {
 
 /// Replaces the state in `path`; a crash leaves the old one or the new one.
 pub(crate) fn store(path: &Path, state: &ClusterState) -> io::Result<()> {
-    replace_file(path, &serde_json::to_vec(state)?)
+    replace_file(path, &serde_json::to_vec(state)?)?;
+
+    // A node that lost this state in a crash would route keys by the old families of a standby.
+    match path.parent() {
+        Some(directory) if state.has_unconfirmed_families => sync_dir(directory),
+        _ => Ok(()),
+    }
 }

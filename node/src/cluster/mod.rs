@@ -68,10 +68,16 @@ pub(crate) async fn distribute(
             return;
         }
         peers.update_members(&state);
-        let (groups, path) = (groups.clone(), cache.clone());
+        let groups = groups.clone();
+        let path = cache.clone();
+        let cluster_view = cluster_view.clone();
         let told = tokio::task::spawn_blocking(move || {
-            if let Err(error) = cache::store(&path, &state) {
-                warn!(%error, path = %path.display(), "cannot write the cluster state that a restart would need");
+            match cache::store(&path, &state) {
+                Ok(()) => cluster_view.set_stored_revision(state.revision),
+                Err(error) => {
+                    let path = path.display();
+                    warn!(%error, %path, "cannot write the cluster state that a restart would need");
+                }
             }
             groups.tell_blocking(Input::Cluster(state))
         });

@@ -6,6 +6,7 @@ use flin_commands::{Call as CommandCall, Command, Flag, Group, Procedure};
 use flin_data::database::Database;
 use flin_data::keys::{prefix_end, successor};
 use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Kind, Read};
+use flin_data::partitioner::Partitioner;
 use flin_dispatch::keyspace::reply::unexpected;
 use flin_resp::Value as Resp;
 use flin_storage::ids::PartitionId;
@@ -211,7 +212,8 @@ fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandC
     let [name] = command.keys(&arguments).collect::<Vec<_>>()[..] else { return None };
     let (key, call) = (database.key(name), CommandCall::new(command, database, arguments));
     // Invalid arguments get the error of the command.
-    matches!(call.procedure(1), Ok(Some(Procedure::Operations(_))) | Err(_)).then_some((call, key))
+    let procedure = call.procedure(&Partitioner::new(1));
+    matches!(procedure, Ok(Some(Procedure::Operations(_))) | Err(_)).then_some((call, key))
 }
 
 fn to_json(value: Resp, strings_left: &mut usize) -> ApiResult {

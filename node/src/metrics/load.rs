@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_commands::{Command, Flag};
+use flin_dispatch::Services;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_proto::peer::NodeLoad;
+use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
+use super::Metrics;
 use crate::resp::{LATENCY_BOUNDS_US, Stats, percentile_us};
 
 type Buckets = [u64; LATENCY_BOUNDS_US.len() + 1];
@@ -18,33 +21,53 @@ struct Totals {
     calls: u64,
     transactions: u64,
     spanning: u64,
+    routed: u64,
+    /// The average over the event loops.
+    busy: Duration,
     /// Without commands that can block, whose time is mostly that of waiting for data.
     latency: Buckets,
 }
 
 /// Measures for ever.
-pub(crate) async fn measure(stats: Arc<Stats>, cluster_view: Arc<ClusterView>) {
-    let (mut before, mut since) = (Totals::of(&stats), Instant::now());
+pub(crate) async fn measure(
+    metrics: Arc<Metrics>,
+    services: Arc<Services>,
+    loops: Handle,
+    cluster_view: Arc<ClusterView>,
+) {
+    let stats = &metrics.resp;
+    let mut before = Totals::of(stats, &services, &loops);
+    let mut since = Instant::now();
     loop {
         sleep(Duration::from_secs(1)).await;
-        let totals = Totals::of(&stats);
+        let totals = Totals::of(stats, &services, &loops);
         let seconds = std::mem::replace(&mut since, Instant::now()).elapsed().as_secs_f64();
         let rate = |count: u64| (count as f64 / seconds).round();
+        let busy_seconds = totals.busy.saturating_sub(before.busy).as_secs_f64();
+
+        metrics.loops_busy_seconds.inc_by(busy_seconds);
         cluster_view.set_own_load(NodeLoad {
             commands_per_second: rate(totals.calls - before.calls) as u64,
             transactions_per_second: rate(totals.transactions - before.transactions) as u32,
             spanning_per_second: rate(totals.spanning - before.spanning) as u32,
             p99_us: p99_us(std::array::from_fn(|at| totals.latency[at] - before.latency[at])),
             connections: stats.connections(),
+            routed_commands_per_second: rate(totals.routed - before.routed) as u64,
+            busy_percent: (busy_seconds / seconds * 100.0) as u32,
         });
         before = totals;
     }
 }
 
 impl Totals {
-    fn of(stats: &Stats) -> Totals {
+    fn of(stats: &Stats, services: &Services, loops: &Handle) -> Totals {
+        let loops = loops.metrics();
+        let busy = (0..loops.num_workers()).map(|worker| loops.worker_total_busy_duration(worker));
+        let busy = busy.sum::<Duration>() / loops.num_workers() as u32;
+
+        let routed = services.routed_requests();
         let (transactions, spanning) = stats.transactions.totals();
-        let mut totals = Totals { transactions, spanning, ..Totals::default() };
+        let mut totals = Totals { transactions, spanning, routed, busy, ..Totals::default() };
         for (command, counts) in Command::all().iter().zip(stats.commands()) {
             totals.calls += counts.calls;
             if !command.has(Flag::Blocking) {

@@ -9,6 +9,7 @@ mod resp;
 mod running;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use flin_dispatch::client_memory::ClientMemory;
 use flin_groups::membership::rebalance::RebalanceMetrics;
@@ -40,6 +41,7 @@ pub struct Metrics {
     pub(crate) running: running::RunningCollector,
     pub(crate) leaderless: Gauge,
     pub(crate) scrubs: Counter,
+    pub(crate) loops_busy_seconds: Counter<f64, AtomicU64>,
 }
 
 impl Metrics {
@@ -65,6 +67,9 @@ impl Metrics {
         registry.register("partitions_leaderless", help, leaderless.clone());
         let scrubs = Counter::default();
         registry.register("scrubs", "Times all data were read and found intact", scrubs.clone());
+        let loops_busy_seconds = Counter::default();
+        let help = "Time that the event loops were busy, on average";
+        registry.register("event_loop_busy_seconds", help, loops_busy_seconds.clone());
         let tls = TlsMetrics::register(&mut registry);
         let registry = Arc::new(registry);
         Arc::new(Metrics {
@@ -73,6 +78,7 @@ impl Metrics {
             running,
             leaderless,
             scrubs,
+            loops_busy_seconds,
             core,
             rebalance,
             resp,

@@ -115,7 +115,12 @@ fn is_held(engine: &dyn Engine, partition: PartitionId) -> bool {
 pub(super) fn measure(path: &Path) -> io::Result<DiskSpace> {
     let volume = rustix::fs::statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(volume.f_frsize);
-    Ok(DiskSpace { total: bytes(volume.f_blocks), free: bytes(volume.f_bavail), is_short: false })
+    Ok(DiskSpace {
+        total: bytes(volume.f_blocks),
+        free: bytes(volume.f_bavail),
+        is_short: false,
+        reserve: 0,
+    })
 }
 
 /// Decides whether `disk` is short of space. Once it is, a quarter more than the reserve has to be free again: otherwise writes
@@ -123,7 +128,7 @@ pub(super) fn measure(path: &Path) -> io::Result<DiskSpace> {
 fn check_reserve(disk: DiskSpace, reserve_bytes: Option<u64>, was_short: bool) -> DiskSpace {
     let reserve = reserve_of(disk, reserve_bytes);
     let enough = if was_short { reserve.saturating_add(reserve / 4) } else { reserve };
-    DiskSpace { is_short: disk.free < enough, ..disk }
+    DiskSpace { is_short: disk.free < enough, reserve, ..disk }
 }
 
 /// How many more bytes of snapshots the volume at `path` can take now. None if that cannot be measured.
@@ -147,7 +152,7 @@ fn reserve_of(disk: DiskSpace, setting: Option<u64>) -> u64 {
 }
 
 fn log_change(before: DiskSpace, now: DiskSpace) {
-    let DiskSpace { free, total, is_short } = now;
+    let DiskSpace { free, total, is_short, .. } = now;
     match (before.is_short, is_short) {
         (false, true) => {
             warn!(free, total, "the data volume is nearly full: writes that need space are refused")
@@ -174,7 +179,7 @@ mod tests {
     #[test]
     fn snapshots_never_make_a_disk_short_and_get_half_the_reserve_of_one_that_is() {
         let free = |free: u64, is_short| {
-            let disk = DiskSpace { total: 10_000 * MIB, free: free * MIB, is_short };
+            let disk = DiskSpace { total: 10_000 * MIB, free: free * MIB, is_short, reserve: 0 };
             free_beside_reserve(disk, Some(640 * MIB)) / MIB
         };
         assert_eq!([free(1_000, false), free(660, false), free(641, false)], [340, 0, 0]);
@@ -184,7 +189,8 @@ mod tests {
     #[test]
     fn space_is_short_below_the_reserve_until_a_little_more_has_come_back() {
         let is_short = |total: u64, free: u64, reserve, was| {
-            let disk = DiskSpace { total: total * MIB, free: free * MIB, is_short: false };
+            let disk =
+                DiskSpace { total: total * MIB, free: free * MIB, is_short: false, reserve: 0 };
             check_reserve(disk, reserve, was).is_short
         };
         // A tenth, and a quarter more once it was short.

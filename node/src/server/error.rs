@@ -3,6 +3,7 @@
 use flin_groups::Fatal;
 use flin_groups::membership::feature_level::UnsupportedUpgrade;
 use flin_membership::fault::Fault;
+use flin_settings::KeyFamilies;
 use flin_storage::engine::EngineError;
 
 use super::data::DataError;
@@ -24,6 +25,12 @@ pub enum ServerError {
     /// The node was started in a rolling upgrade from a version that is too old.
     #[error(transparent)]
     Upgrade(#[from] UnsupportedUpgrade),
+    /// The setting `key_families` contradicts the cluster.
+    #[error(
+        "key_families is {wanted}, but the key families of this cluster are {actual} and cannot be \
+         changed: remove the setting (spec.keyFamilies), or restore a backup into a new cluster"
+    )]
+    OtherKeyFamilies { wanted: KeyFamilies, actual: KeyFamilies },
     /// The cluster removed the node; its data directory is marked to be emptied.
     #[error("removed from the cluster; starts anew as a new node")]
     Removed,

@@ -128,11 +128,17 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         recovery: node.recovery.clone(),
         upgrade: node.upgrade.clone(),
         health: node.readiness.clone(),
+        key_families: settings.key_families.clone(),
     });
     let console = start_console(node, admin_handler.clone(), services.clone());
     console_slot.get_or_init(|| console.clone());
-    let routes =
-        BackupService::routes(replicas, node.peers.clone(), node.auth.clone(), node.clock.clone());
+    let routes = BackupService::routes(
+        replicas,
+        node.peers.clone(),
+        node.auth.clone(),
+        node.clock.clone(),
+        settings.key_families.is_some(),
+    );
     let options = GrpcOptions {
         routes: routes.add_service(console.catalog_service()),
         auth: node.auth.clone(),
@@ -149,7 +155,12 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
 
 /// It runs also where the web console is off, for `flin top`.
 fn start_console(node: &Node, admin: Arc<AdminHandler>, services: Arc<Services>) -> Arc<Console> {
-    node.spawn(metrics::load::measure(node.metrics.resp.clone(), node.cluster_view.clone()));
+    node.spawn(metrics::load::measure(
+        node.metrics.clone(),
+        services.clone(),
+        node.threads.loops.handle.clone(),
+        node.cluster_view.clone(),
+    ));
     Console::start(console::Dependencies {
         admin,
         services,

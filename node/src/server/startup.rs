@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use flin_engine::data_dir::DataDir;
+use flin_engine::data_dir::{CLUSTER_STATE_FILE, DataDir};
 use flin_membership::copy::{Original, is_earlier_pod};
 use flin_membership::fault::Fault;
 use flin_storage::ids::NodeId;
@@ -14,7 +14,7 @@ use super::data::{LockedDataDir, check_identity};
 use super::identity::determine_identity;
 use super::{NodeContext, ServerError, copy};
 use crate::bootstrap::Bootstrap;
-use crate::cluster::PeerNetwork;
+use crate::cluster::{PeerNetwork, load_cached};
 use crate::error_chain::error_chain;
 use crate::settings::Settings;
 
@@ -93,6 +93,19 @@ pub(super) async fn prepare(
 
     let (data_dir, id) = determine_identity(data_dir, &network, context).await?;
     let directory = data_dir.share();
+    check_key_families(settings, &directory)?;
+
     let damage = DamageHandler::new(directory.clone(), network.clone(), context);
     Ok(Prepared { id, directory, network, damage, is_copy })
+}
+
+/// The setting only has an effect when a cluster forms, so a later change would be ignored silently.
+fn check_key_families(settings: &Settings, directory: &DataDir) -> Result<(), ServerError> {
+    let Some(wanted) = settings.key_families.clone() else { return Ok(()) };
+    match load_cached(&directory.path().join(CLUSTER_STATE_FILE)) {
+        Some(state) if state.formed && state.key_families != wanted => {
+            Err(ServerError::OtherKeyFamilies { wanted, actual: state.key_families })
+        }
+        _ => Ok(()),
+    }
 }

@@ -190,6 +190,7 @@ fn flag(setting: &'static Setting) -> Arg {
         Kind::OptionalHostPort => arg.value_name("HOST:PORT"),
         Kind::Number { .. } => arg.value_name("NUMBER"),
         Kind::Bytes { .. } | Kind::OptionalBytes { .. } => arg.value_name("SIZE"),
+        Kind::OptionalKeyFamilies => arg.value_name("LIST"),
         Kind::OneOf(_) | Kind::LogFilter => arg.value_name("WORD"),
     }
 }

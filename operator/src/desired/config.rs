@@ -2,6 +2,7 @@
 
 use flin_crds::{NodeSettings, names};
 use k8s_openapi::api::core::v1::ConfigMap;
+use serde::Serialize;
 use serde_json::json;
 
 use super::metadata;
@@ -14,6 +15,10 @@ pub(super) fn config(cluster: &ValidatedCluster, state: &DesiredState) -> Config
     if state.pod_config.http_auth {
         file.push_str(HTTP_AUTH_SETTING);
     }
+    if let Some(families) = &state.pod_config.key_families {
+        file.push_str(&toml_line("key_families", families));
+    }
+
     ConfigMap {
         metadata: metadata(cluster, names::config_map(&cluster.name)),
         data: Some([(names::CONFIG_FILE.to_owned(), file)].into()),
@@ -25,7 +30,11 @@ pub(super) fn config(cluster: &ValidatedCluster, state: &DesiredState) -> Config
 /// others.
 fn toml(settings: &NodeSettings) -> String {
     let mut text = String::from("# Written by flin-operator from spec.config.\n");
-    // The JSON of a number, flag or word is valid TOML.
-    text.extend(settings.iter().map(|(key, value)| format!("{key} = {}\n", json!(value))));
+    text.extend(settings.iter().map(|(key, value)| toml_line(key, value)));
     text
+}
+
+/// The JSON of a number, flag or word is valid TOML.
+fn toml_line(key: &str, value: impl Serialize) -> String {
+    format!("{key} = {}\n", json!(value))
 }

@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 use std::io;
 
 use flin_proto::admin::{Member, Rebalance, RebalanceSettings, Transfer};
-use flin_proto::raft_groups::Spanning;
 use tonic::{Code, Status};
 
 use crate::units::bytes_roughly;
@@ -47,6 +46,8 @@ pub struct Report {
     pub rebalance: Rebalance,
     /// The Raft groups.
     pub raft_groups: RaftGroups,
+    /// The key families.
+    pub key_families: Vec<String>,
     /// The version of the node.
     pub version: String,
     /// The feature level of the cluster; 0 if the node is of the first release, which has level 1.
@@ -127,10 +128,16 @@ pub struct RaftGroups {
     pub wanted: u32,
     /// The number of splits and merges in progress.
     pub handovers_running: u32,
-    /// Why the fixed number is too small for the nodes.
+    /// Why the nodes hold the data unevenly, or why keys that are used together are apart.
     pub uneven: Option<String>,
-    /// How many requests spanned groups in the last second.
-    pub spanning: Spanning,
+    /// The cause of `uneven`, as the reason of a condition. Nodes before 0.5.0 send none.
+    pub uneven_reason: String,
+    /// The size of the group that has most of the tied partitions; 0 if none are tied.
+    pub home_bytes: u64,
+    /// What the last scale-up has achieved, or why it could not help.
+    pub last_scale_up: Option<String>,
+    /// What would make the cluster faster.
+    pub advice: Vec<String>,
 }
 
 /// The feature level from which a cluster takes [`AdminCommand::UpdateDraining`].

@@ -119,6 +119,7 @@ fn report(address: &str, cluster: admin::Cluster, version: String) -> Report {
     Report {
         address: address.to_owned(),
         raft_groups: raft_groups(&cluster),
+        key_families: cluster.key_families,
         cluster_id: cluster.cluster_id,
         formed: cluster.formed,
         partitions: cluster.partitions,
@@ -143,6 +144,18 @@ fn raft_groups(cluster: &admin::Cluster) -> RaftGroups {
         wanted: cluster.wanted_raft_groups,
         handovers_running: u32::try_from(cluster.handovers.len()).unwrap_or(u32::MAX),
         uneven: Some(cluster.uneven.clone()).filter(|uneven| !uneven.is_empty()),
-        spanning: cluster.spanning(),
+        uneven_reason: cluster.uneven_reason.clone(),
+        home_bytes: home_bytes(cluster),
+        last_scale_up: Some(cluster.last_scale_up.clone()).filter(|text| !text.is_empty()),
+        advice: cluster.advice.clone(),
     }
+}
+
+fn home_bytes(cluster: &admin::Cluster) -> u64 {
+    let tied_and_bytes = |group: &admin::RaftGroup| {
+        let tied = group.partitions.iter().filter(|id| cluster.tied_partitions.contains(id));
+        (tied.count(), group.bytes)
+    };
+    let home = cluster.raft_groups.iter().map(tied_and_bytes).max();
+    home.filter(|(tied, _)| *tied > 0).map_or(0, |(_, bytes)| bytes)
 }

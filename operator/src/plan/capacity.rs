@@ -94,11 +94,15 @@ pub(super) fn check(
 ) -> Result<(), DiskShortage> {
     let held: f64 = report.members.iter().map(|member| member.data_bytes as f64).sum();
     let data_bytes = held / f64::from(report.replication_factor.max(1));
+
+    // Tied partitions move as one group, and any node may get it.
+    let home_bytes =
+        if distribution.raft_groups.is_none() { report.raft_groups.home_bytes } else { 0 };
     let shortage = |(member, share): (&&Member, usize)| {
         let reserve = (member.disk_total_bytes / (100 / RESERVE_PERCENT)).min(RESERVE_BYTES_MAX);
         let room_bytes = member.disk_free_bytes.saturating_sub(reserve);
-        let needed_bytes =
-            distribution.bytes_of(share, data_bytes).saturating_sub(member.data_bytes);
+        let final_bytes = distribution.bytes_of(share, data_bytes).max(home_bytes);
+        let needed_bytes = final_bytes.saturating_sub(member.data_bytes);
         let (node, nodes) = (member.name.clone(), remaining_members.len());
         let is_short = member.disk_total_bytes > 0 && needed_bytes > room_bytes;
         is_short.then_some(DiskShortage { node, nodes, needed_bytes, room_bytes })
@@ -215,6 +219,20 @@ mod tests {
         assert_eq!(of(&["a", "b", "c", "a", "b"], 3).as_deref(), Some("c"));
         assert_eq!(of(&["a", "b", "c", "a", "b"], 4), None);
         assert_eq!(of(&["a", "b", "c"], 3), None);
+    }
+
+    #[test]
+    fn tied_partitions_need_space_on_one_node() {
+        let members = [("a", 6), ("b", 6), ("c", 0), ("d", 0), ("e", 0), ("f", 6)]
+            .map(|(name, data)| node(name, data, 10, if data == 0 { 6 } else { 3 }));
+        let five: Vec<_> = members[..5].iter().collect();
+        let mut report =
+            Report { members: members.to_vec(), replication_factor: 3, ..Report::default() };
+        assert_eq!(super::check(&report, &five, Distribution::of(&report)), Ok(()));
+
+        report.raft_groups.home_bytes = 6 * GIB;
+        let shortage = super::check(&report, &five, Distribution::of(&report)).unwrap_err();
+        assert_eq!((shortage.needed_bytes, shortage.room_bytes), (6 * GIB, 5 * GIB));
     }
 
     #[test]

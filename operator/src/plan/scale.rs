@@ -325,7 +325,7 @@ impl<'a> Planner<'a> {
     }
 
     fn shared_zones(&self) -> Option<SharedZones> {
-        // With too few Raft groups some nodes hold nothing, and their zones do not matter.
+        // In an uneven layout some nodes may hold nothing, and their zones do not matter.
         let all_hold = self.report.raft_groups.uneven.is_none();
         let holders: Vec<_> =
             self.remaining_members().filter(|member| all_hold || member.replicas > 0).collect();

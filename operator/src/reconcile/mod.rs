@@ -22,7 +22,6 @@ mod monitoring;
 mod preflight;
 mod requeue;
 mod security;
-mod spanning;
 mod status_writer;
 
 pub use deadline::Failures;
@@ -55,7 +54,6 @@ use crate::requests;
 use crate::status::{self, StatusInput};
 use crate::validate::{Defaults, ValidatedCluster, last_valid, validate};
 use requeue::{REQUEUE_CHANGING, REQUEUE_HEALTHY, REQUEUE_UNHEALTHY, requeue_delay};
-use spanning::SpanningTimers;
 
 /// How often a pass plans at most.
 const PLANS_MAX: usize = 8;
@@ -82,7 +80,6 @@ pub struct Context {
     /// The labels of PodMonitors; `None` if clusters get none.
     pub pod_monitor_labels: Option<BTreeMap<String, String>>,
     recorder: Recorder,
-    spanning: SpanningTimers,
 }
 
 impl Context {
@@ -107,7 +104,6 @@ impl Context {
             failures: Failures::default(),
             failpoints,
             pod_monitor_labels: None,
-            spanning: SpanningTimers::default(),
         }
     }
 
@@ -368,10 +364,6 @@ impl Pass<'_> {
         self.act_on_pod(&mut state).await?;
         let mut status = status::applied(status_input(object), cluster, &state, observed);
         tls.report(&mut status, status_input(object));
-        if let (Some(groups), Some(report)) = (&mut status.raft_groups, &observed.report) {
-            let (uid, reported) = (&cluster.owner.uid, report.raft_groups.spanning);
-            context.spanning.update_hint(uid, groups, reported, Timestamp::now());
-        }
         self.keep_pod_monitor(&state, &status).await;
         let is_changing = writes > 0 || (tls.is_loading() && observed.ready() > 0);
         let waits_for_pods = observed.statefulset.is_some()

@@ -105,6 +105,7 @@ pub fn applied(
         members: members::members(input.prior, cluster, state, observed),
         partitions: partitions(input, state, observed),
         raft_groups: raft_groups::status(input.prior, observed.report.as_ref()),
+        key_families: raft_groups::key_families(input.prior, observed.report.as_ref()),
         restore: state.restore.as_ref().map(|restore| restore.status.clone()),
         standby: state.standby.clone(),
         demotion: state.demotion,

@@ -1,31 +1,59 @@
-//! `status.raftGroups`, and the events for its changes.
+//! `status.raftGroups` and `status.keyFamilies`, and the events for changes of the groups.
 
 use flin_crds::{FlinClusterStatus, RaftGroupsStatus, reason};
+use flin_proto::raft_groups::WORKLOAD_FEATURE_LEVEL;
 
 use super::event::{ClusterEvent, truncated};
-use crate::nodes::Report;
+use crate::nodes::{RaftGroups, Report};
 use crate::units::as_i32;
 
-/// The Raft groups as last reported. The hint is carried over while there are groups to span; the
-/// pass decides when it changes.
+/// The Raft groups as last reported.
 pub(super) fn status(
     prior: Option<&FlinClusterStatus>,
     report: Option<&Report>,
 ) -> Option<RaftGroupsStatus> {
-    let prior = prior.and_then(|prior| prior.raft_groups.as_ref());
-    let Some(report) = report.filter(|report| report.formed) else { return prior.cloned() };
+    let Some(report) = report.filter(|report| report.formed) else {
+        return prior?.raft_groups.clone();
+    };
+
     let groups = &report.raft_groups;
     Some(RaftGroupsStatus {
         count: as_i32(groups.count),
         uneven: groups.uneven.clone(),
-        hint: prior.and_then(|prior| prior.hint.clone()).filter(|_| groups.count > 1),
+        uneven_reason: groups.uneven.as_ref().map(|_| uneven_reason(groups).to_owned()),
+        hint: Some(groups.advice.join("; ")).filter(|hint| !hint.is_empty()),
+        last_scale_up: groups.last_scale_up.clone(),
     })
+}
+
+/// The key families as last reported. Below their feature level, a standby could not report the
+/// families that it will have, and older nodes would not start with the setting.
+pub(super) fn key_families(
+    prior: Option<&FlinClusterStatus>,
+    report: Option<&Report>,
+) -> Option<Vec<String>> {
+    match report.filter(|report| report.formed && report.feature_level >= WORKLOAD_FEATURE_LEVEL) {
+        Some(report) => Some(report.key_families.clone()),
+        None => prior?.key_families.clone(),
+    }
+}
+
+/// The reason of the condition Rebalancing while the layout is uneven.
+pub(super) fn uneven_reason(groups: &RaftGroups) -> &'static str {
+    known_reason(&groups.uneven_reason)
+}
+
+/// Nodes before 0.5.0 name no reason, because they know only one.
+fn known_reason(name: &str) -> &'static str {
+    let known = [reason::KEYS_USED_TOGETHER, reason::SPLIT_FOR_SPACE, reason::SPLIT_FOR_LOAD];
+    known.into_iter().find(|reason| *reason == name).unwrap_or(reason::TOO_FEW_RAFT_GROUPS)
 }
 
 /// The events for a change from `old` to `new`.
 pub(super) fn events(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Vec<ClusterEvent> {
     let (Some(old), Some(new)) = (&old.raft_groups, &new.raft_groups) else { return Vec::new() };
     let mut events = Vec::new();
+
     let (from, to) = (old.count, new.count);
     if from != to {
         let reason = if to > from { "RaftGroupsSplit" } else { "RaftGroupsMerged" };
@@ -33,13 +61,21 @@ pub(super) fn events(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Vec<Cl
         // Kubernetes merges events with the same reason and action.
         events.push(ClusterEvent::normal(reason, note).about(format!("RaftGroups{from}To{to}")));
     }
-    for (reason, before, now) in [
-        (reason::TOO_FEW_RAFT_GROUPS, &old.uneven, &new.uneven),
-        ("RequestsSpanRaftGroups", &old.hint, &new.hint),
-    ] {
-        if let (None, Some(message)) = (before, now) {
-            events.push(ClusterEvent::normal(reason, truncated(message)));
-        }
+
+    let reason_of = |status: &RaftGroupsStatus| {
+        let name = status.uneven_reason.as_deref().unwrap_or_default();
+        status.uneven.as_ref().map(|_| known_reason(name))
+    };
+    if let (Some(reason), Some(message)) = (reason_of(new), &new.uneven)
+        && reason_of(old) != Some(reason)
+    {
+        events.push(ClusterEvent::normal(reason, truncated(message)));
+    }
+
+    if let Some(hint) = new.hint.as_ref().filter(|_| new.hint != old.hint) {
+        let is_spanning = hint.contains("span Raft groups");
+        let reason = if is_spanning { "RequestsSpanRaftGroups" } else { "ScalingAdvice" };
+        events.push(ClusterEvent::normal(reason, truncated(hint)));
     }
     events
 }

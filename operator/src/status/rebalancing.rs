@@ -7,6 +7,7 @@ use flin_proto::admin::Rebalance;
 
 use super::conditions::ConditionState;
 use super::conditions::ConditionStatus::{False, True};
+use super::raft_groups::uneven_reason;
 use crate::nodes::Report;
 use crate::plan::SharedZones;
 use crate::units::replicas;
@@ -23,7 +24,7 @@ pub(super) fn assess(report: &Report, shared_zones: Option<&SharedZones>) -> Con
             let message = "every replica is in its place; leaderships are left to move";
             True.because(reason::LEADERS_MOVING, message)
         }
-        (None, Some(uneven)) => False.because(reason::TOO_FEW_RAFT_GROUPS, uneven),
+        (None, Some(uneven)) => False.because(uneven_reason(&report.raft_groups), uneven),
         (None, None) => {
             let even =
                 report.uneven_zones.as_ref().map_or(reason::BALANCED, |_| reason::ZONES_UNEVEN);

@@ -10,7 +10,8 @@ use flin_data::keys::{
     EngineKey, GroupState, HASH_BITS, PartitionState, Record, Space, hash_of, partition_range,
     space_range,
 };
-use flin_data::slot::{PARTITIONS_MAX, SLOTS, partition_of_key, slot_of, slots_of};
+use flin_data::partitioner::Partitioner;
+use flin_data::slot::{PARTITIONS_MAX, SLOTS, slot_of, slots_of};
 use flin_fuzz::input::Input;
 use flin_fuzz::memory;
 use flin_storage::ids::{PartitionId, Timestamp};
@@ -146,7 +147,7 @@ fn partition(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let partitions = 1 + (input.word() % u64::from(PARTITIONS_MAX)) as u16;
     let key = input.rest();
-    let (slot, partition) = (slot_of(key), partition_of_key(key, partitions));
+    let (slot, partition) = (slot_of(key), Partitioner::new(partitions).partition_of(key));
     assert!(slot < SLOTS && partition.0 < partitions);
     assert!(slots_of(partition, partitions).contains(&slot));
     assert_eq!(partition.first_group().first_partition(), Some(partition));

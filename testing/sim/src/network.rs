@@ -22,7 +22,7 @@ pub enum Payload {
     /// Raft messages of one round, in order.
     Raft(Vec<Message>),
     /// The groups that the sender leads.
-    Report(LeaderReport),
+    Report(Box<LeaderReport>),
     /// Operations for a group that the receiver leads.
     Request { id: u64, group: u32, operations: Operations },
     /// The outcome of a request.

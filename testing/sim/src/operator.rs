@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use flin_data::partitioner::KeyFamilies;
 use flin_groups::clock::Clock;
 use flin_groups::membership::feature_level::next_raise;
 use flin_groups::routing::requests::{RequestError, Requests};
-use flin_meta::{Change, ClusterState, MemberState};
+use flin_meta::{Change, ClusterState, MemberState, Tie, TiePeriod};
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{ClusterId, NodeId};
+use flin_storage::ids::{ClusterId, NodeId, PartitionId};
 use tokio::sync::oneshot;
 
 use crate::control_plane::{ControlPlane, DiskStatus};
@@ -23,12 +24,17 @@ const RECONCILE_US: u64 = 300_000;
 /// How many reconciliations change the number of raft groups, in a run that does so.
 const REGROUP_PERCENT: u64 = 30;
 
+/// How many of those reconciliations tie partitions instead.
+const TIE_PERCENT: u64 = 30;
+
 /// The operator of one cluster.
 pub struct Operator {
     /// The cluster.
     pub cluster_id: ClusterId,
     /// See [`Plan::has_old_groups`](crate::plan::Plan::has_old_groups).
     pub has_old_groups: bool,
+    /// The key families with which it forms the cluster.
+    pub key_families: KeyFamilies,
     /// The simulated time.
     pub time: Time,
     /// The nodes that it can connect to.
@@ -57,6 +63,10 @@ impl Operator {
                 self.finalize_upgrade(machine_id, &endpoint, &state).await;
                 continue;
             }
+            if !state.formed && state.key_families != self.key_families {
+                self.set_key_families(machine_id, &endpoint, &state).await;
+                continue;
+            }
             if !state.formed {
                 let change = Change::ConfirmFormed { cluster_id: self.cluster_id };
                 self.request(machine_id, &endpoint, change).await;
@@ -67,19 +77,40 @@ impl Operator {
             }
             self.reconcile_members(machine_id, &endpoint, &state).await;
             if self.control_plane.regroups() && self.prng.percent(REGROUP_PERCENT) {
-                let count = self
-                    .prng
-                    .pick(&[
-                        None,
-                        Some(1),
-                        Some(state.partitions.div_ceil(2)),
-                        Some(state.partitions),
-                    ])
-                    .copied()
-                    .flatten();
-                self.request(machine_id, &endpoint, Change::SetRaftGroups { count }).await;
+                let change = self.random_regrouping(&endpoint, &state);
+                self.request(machine_id, &endpoint, change).await;
             }
         }
+    }
+
+    async fn set_key_families(
+        &self,
+        machine_id: MachineId,
+        endpoint: &Endpoint,
+        state: &ClusterState,
+    ) {
+        if state.feature_level < FeatureLevel::FIFTH {
+            return self.finalize_upgrade(machine_id, endpoint, state).await;
+        }
+
+        let change =
+            Change::SetKeyFamilies { families: self.key_families.clone(), is_standby: false };
+        self.request(machine_id, endpoint, change).await;
+    }
+
+    /// A new number of Raft groups, or a tie of random partitions that ends within seconds.
+    fn random_regrouping(&mut self, endpoint: &Endpoint, state: &ClusterState) -> Change {
+        if state.feature_level >= FeatureLevel::FIFTH && self.prng.percent(TIE_PERCENT) {
+            let partitions =
+                (0..state.partitions).filter(|_| self.prng.percent(60)).map(PartitionId);
+            let now_s = endpoint.clock.now().0 / 1_000;
+            let period =
+                TiePeriod { since_s: now_s.saturating_sub(1), until_s: now_s, is_required: false };
+            return Change::AddTie { tie: Tie { partitions: partitions.collect(), period } };
+        }
+
+        let counts = [None, Some(1), Some(state.partitions.div_ceil(2)), Some(state.partitions)];
+        Change::SetRaftGroups { count: self.prng.pick(&counts).copied().flatten() }
     }
 
     /// Raises the feature level once every member runs the new version.

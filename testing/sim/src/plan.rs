@@ -1,5 +1,6 @@
 //! Plans of runs: the cluster, its clients and the faults, all derived from a seed.
 
+use flin_data::partitioner::{KeyFamilies, Partitioner};
 use flin_meta::{Genesis, GenesisMember};
 use flin_storage::ids::{ClusterId, NodeId};
 
@@ -235,6 +236,20 @@ impl Plan {
     /// When the last fault is injected.
     pub fn last_fault_us(&self) -> u64 {
         self.faults.last().map_or(0, |planned| planned.at_us)
+    }
+
+    /// The key families of the cluster. In half of the plans that begin with this version, a family
+    /// matches some keys of the transactions.
+    pub fn key_families(&self) -> KeyFamilies {
+        if self.seed.is_multiple_of(2) || self.mixes_versions || self.has_old_groups {
+            return KeyFamilies::default();
+        }
+        KeyFamilies::new(&["list*a"]).expect("the pattern is valid")
+    }
+
+    /// How the cluster assigns keys to partitions.
+    pub fn partitioner(&self) -> Partitioner {
+        Partitioner::new(self.partitions).with_families(self.key_families())
     }
 
     /// The initial state of the cluster.

@@ -148,7 +148,7 @@ impl Simulator {
             }
         };
         for to in receivers {
-            let payload = Payload::Report(report.clone());
+            let payload = Payload::Report(Box::new(report.clone()));
             self.send(id, Packet { from: node, to, payload }, now_us);
         }
     }

@@ -44,6 +44,9 @@ fn plan(bug: Bug, seed: u64) -> Plan {
             initial_members: 3,
             ..plan
         },
+        Bug::SkipScriptBarrier | Bug::CoordinateWithoutFamilies => {
+            Plan { mixes_versions: false, partitions: 4, initial_members: 4, machines: 6, ..plan }
+        }
         Bug::ReadAtAnyPosition | Bug::ShareEarlierQuestion | Bug::SplitPartsByPartition => {
             Plan { mixes_versions: false, ..plan }
         }
@@ -105,6 +108,16 @@ fn follower_notices_by_the_digest_that_it_computes_another_result() {
 #[test]
 fn pipeline_that_keeps_its_order_only_within_a_partition() {
     assert_detected_as(Bug::SplitPartsByPartition, "lost its order");
+}
+
+#[test]
+fn script_that_is_no_barrier_for_other_groups() {
+    assert_detected_as(Bug::SkipScriptBarrier, "lost its order");
+}
+
+#[test]
+fn coordinator_that_ignores_key_families() {
+    assert_detected(Bug::CoordinateWithoutFamilies);
 }
 
 #[test]

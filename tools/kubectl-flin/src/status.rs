@@ -44,10 +44,11 @@ fn summary(cluster: &Value) -> String {
     parts.join(", ")
 }
 
-/// Splits, merges and too few Raft groups are in the condition Rebalancing.
+/// Splits, merges and an uneven layout are in the condition Rebalancing.
 fn hints(cluster: &Value) -> Vec<Row> {
-    let hint = text(cluster, "/status/raftGroups/hint");
-    if hint.is_empty() { Vec::new() } else { vec![vec![hint]] }
+    let texts =
+        ["lastScaleUp", "hint"].map(|field| text(cluster, &format!("/status/raftGroups/{field}")));
+    texts.into_iter().filter(|text| !text.is_empty()).map(|text| vec![text]).collect()
 }
 
 fn condition(condition: &Value) -> Row {

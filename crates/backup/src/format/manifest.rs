@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
+use flin_data::partitioner::KeyFamilies;
 use flin_storage::ids::{FeatureLevel, PartitionId};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
@@ -45,6 +46,12 @@ pub struct Manifest {
     pub(crate) snapshots: Vec<Snapshot>,
     /// The index of each partition after all snapshots were taken. Every restore includes at least these entries.
     pub(crate) floors: Vec<u64>,
+    /// The key families of the cluster. A backup with any has feature level 5 or higher.
+    #[serde(default, skip_serializing_if = "KeyFamilies::is_empty")]
+    pub(crate) key_families: KeyFamilies,
+    /// The partitions that its transactions were using together.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) tied_partitions: Vec<u32>,
 }
 
 /// The snapshot of one partition.

@@ -95,6 +95,11 @@ impl Repository {
         };
         send_partitions(&replay, &backup.snapshots)?;
         let users = users.map(|users| users::add(users, target)).transpose()?;
+
+        // Only now can the target tell whether the tied partitions fit on the disks of one group.
+        if !backup.tied_partitions.is_empty() {
+            target.adopt_ties(&backup)?;
+        }
         ingest.finish()?;
         Ok(Restored { backup, time_ms, keys: Some(ingest.keys()), users })
     }

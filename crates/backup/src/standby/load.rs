@@ -20,6 +20,7 @@ impl<'a> Follower<'a> {
         let own_id = Partitions::of(self.target)?.cluster_id;
         let backup = &self.backups.newest(self.cluster_id.as_deref(), &own_id)?;
         let (partitions, phases) = self.begin(backup)?;
+        self.target.adopt_key_families(&backup.key_families)?;
 
         let (objects, progress) = (self.backups.open(backup)?, &*self.repository.progress);
         progress.begin(partitions.count);
@@ -78,11 +79,18 @@ impl<'a> Follower<'a> {
 
 fn check_fit(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
     let (needed, count) = (backup.partitions(), standby.count);
+    let families = &standby.layout.key_families;
     Err(Error::Refused(if backup.cluster_id == standby.cluster_id {
         "a cluster cannot follow its own archive".into()
     } else if needed != count {
         format!(
             "a standby needs the {needed} partitions of its source, and this cluster has {count}"
+        )
+    } else if backup.key_families != *families && !standby.layout.may_adopt_key_families {
+        format!(
+            "a standby needs the key families of its source, {}, and this cluster keeps {families}: \
+             create it with version 0.5.0 or later, and leave its key families unset",
+            backup.key_families
         )
     } else if backup.feature_level < FeatureLevel::THIRD {
         "the source needs a finalized upgrade to 0.3.0 or later, and a backup after that".into()

@@ -23,13 +23,18 @@ use std::path::Path;
 
 use flin_data::standby::{Role, StandbyPhase, StandbyWrite};
 
+use crate::catalog::now_ms;
 use crate::cluster::StandbyTarget;
 use crate::error::{Error, Result};
+use crate::format::manifest::Manifest;
 use crate::repository::Repository;
 use cursor::Cursor;
 use logs::Backups;
 use partitions::{FIRST, Partitions};
 use users::UserMirror;
+
+/// How often a standby is given the ties of its source.
+const TIE_RENEWAL_MS: u64 = 3_600_000;
 
 /// Follows the archive of one cluster.
 pub struct Follower<'a> {
@@ -47,6 +52,8 @@ pub struct Follower<'a> {
     reloaded_because: Option<String>,
     /// The id of the last backup that could not be read to its end, and why.
     unreadable: Option<(String, String)>,
+    /// When the standby was last given the ties of its source.
+    tied_ms: u64,
 }
 
 /// The moment of its source that a standby has.
@@ -106,6 +113,7 @@ impl<'a> Follower<'a> {
             moment: None,
             reloaded_because: None,
             unreadable: None,
+            tied_ms: 0,
         }
     }
 
@@ -181,6 +189,15 @@ impl<'a> Follower<'a> {
                 Ok(Round::Advanced)
             }
             (result, _) => result,
+        }
+    }
+
+    /// A standby has no joint work of its own, so its ties would end within a day. They only affect
+    /// its speed after a promotion, so a failure does not stop the round.
+    fn renew_ties(&mut self, backup: &Manifest) {
+        if !backup.tied_partitions.is_empty() && now_ms().abs_diff(self.tied_ms) > TIE_RENEWAL_MS {
+            self.tied_ms = now_ms();
+            let _ = self.target.adopt_ties(backup);
         }
     }
 

@@ -6,7 +6,7 @@ use flin_data::restore::RestoreWrite;
 use flin_data::standby::{Role, Standby, StandbyPhase, StandbyStatus, StandbyWrite};
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
-use crate::cluster::{Positions, StandbyTarget};
+use crate::cluster::{Layout, Positions, StandbyTarget};
 use crate::error::{Error, Result};
 use crate::format::manifest::Manifest;
 use crate::parallel;
@@ -21,6 +21,7 @@ pub(super) struct Partitions<'a> {
     /// The cluster's own id.
     pub cluster_id: String,
     pub count: usize,
+    pub layout: Layout,
     feature_level: FeatureLevel,
     /// See [`Standby::id`].
     pub id: u64,
@@ -29,8 +30,8 @@ pub(super) struct Partitions<'a> {
 impl<'a> Partitions<'a> {
     /// Those of `target`. They can only be inquired before they have an [id](Partitions::with_id).
     pub fn of(target: &'a dyn StandbyTarget) -> Result<Self> {
-        let Positions { cluster_id, ends, feature_level, .. } = target.positions()?;
-        Ok(Partitions { target, cluster_id, count: ends.len(), feature_level, id: 1 })
+        let Positions { cluster_id, ends, feature_level, layout, .. } = target.positions()?;
+        Ok(Partitions { target, cluster_id, count: ends.len(), layout, feature_level, id: 1 })
     }
 
     pub fn with_id(self, id: u64) -> Self {
@@ -39,7 +40,7 @@ impl<'a> Partitions<'a> {
 
     /// Checks that the nodes can apply the log of `backup`.
     pub fn check_level(&self, backup: &Manifest) -> Result<()> {
-        if backup.feature_level <= self.feature_level {
+        if backup.feature_level.of_data() <= self.feature_level {
             return Ok(());
         }
         Err(Error::Refused(format!(

@@ -63,6 +63,7 @@ impl<'a> Follower<'a> {
         mut span: LogSpan,
     ) -> Result<Round> {
         partitions.check_level(backup)?;
+        self.renew_ties(backup);
         let objects = self.backups.open(backup)?;
         let first = new_checkpoints(cursor, backup, &span.chunks).first().map_or(0, |at| at + 1);
         match self.take_round(partitions, cursor, (&objects, backup), &span) {

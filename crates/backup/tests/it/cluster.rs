@@ -5,17 +5,17 @@ use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
 use flin_backup::{
-    Error, Position, Positions, Repository, Restored, Result, Selection, Source, StandbyTarget,
-    Target, Until, User,
+    Error, Layout, Manifest, Position, Positions, Repository, Restored, Result, Selection, Source,
+    StandbyTarget, Target, Until, User,
 };
 use flin_data::apply::Apply;
 use flin_data::command::{Command, Committed, Content};
 use flin_data::envelope::{Envelope, Section};
 use flin_data::keys::{Kind, PartitionState, Space, space_range};
 use flin_data::operation::{MembersWrite, Read, Reply, Write};
+use flin_data::partitioner::{KeyFamilies, Partitioner};
 use flin_data::read::{ReadOutcome, read_partition};
 use flin_data::restore::{RestoreWrite, Row, read_pages};
-use flin_data::slot::partition_of_key;
 use flin_data::standby::ArchivedEntry;
 use flin_data::transaction::{
     self, Abort, Fetch, Rows, TransactionRead, TransactionWrite, Workspace,
@@ -46,6 +46,10 @@ pub struct State {
     pub groups: Vec<(PartitionState, Vec<Bytes>)>,
     /// `None` as in a cluster that cannot tell them.
     pub users: Option<Vec<User>>,
+    /// It is only reported: keys are stored by their slots.
+    pub layout: Layout,
+    /// How often the cluster was given the ties of a backup.
+    pub adopted_ties: usize,
 }
 
 /// The value is too long for the record, so the field has a row.
@@ -111,7 +115,7 @@ impl Cluster {
     }
 
     pub fn write(&self, write: Write) -> Reply {
-        self.write_to(partition_of_key(&write.keys()[0], self.partitions), write)
+        self.write_to(Partitioner::new(self.partitions).partition_of(&write.keys()[0]), write)
     }
 
     pub fn write_to(&self, partition: PartitionId, write: Write) -> Reply {
@@ -139,8 +143,12 @@ impl Cluster {
     }
 
     pub fn read(&self, read: Read) -> Reply {
-        transaction::Source::read(self, partition_of_key(&read.keys()[0], self.partitions), read)
-            .unwrap()
+        transaction::Source::read(
+            self,
+            Partitioner::new(self.partitions).partition_of(&read.keys()[0]),
+            read,
+        )
+        .unwrap()
     }
 
     /// Those of the keys, each one letter, that exist.
@@ -204,7 +212,8 @@ impl Cluster {
 
     /// Runs a transaction, and returns the `Prepare` of each of its partitions, in their order.
     pub fn prepares(&self, writes: impl IntoIterator<Item = Write>) -> Vec<TransactionWrite> {
-        let mut workspace = Workspace::new(self.partitions, Timestamp(self.lock().now_ms));
+        let mut workspace =
+            Workspace::new(Partitioner::new(self.partitions), Timestamp(self.lock().now_ms));
         for write in writes {
             workspace.transaction(self).write(write).unwrap();
         }
@@ -225,6 +234,7 @@ impl Source for Cluster {
             cluster_id: ClusterId(state.id).to_string(),
             feature_level: state.feature_level,
             time_ms: state.now_ms,
+            layout: state.layout.clone(),
             ends: state
                 .groups
                 .iter()
@@ -271,7 +281,7 @@ impl Target for Cluster {
         let apply = |partition, write| self.restore_in(partition, Write::Restore { id, write });
         let store = |row: Row| {
             apply(
-                partition_of_key(row.user_key().unwrap(), self.partitions),
+                Partitioner::new(self.partitions).partition_of(row.user_key().unwrap()),
                 RestoreWrite::Rows(vec![row]),
             )
         };
@@ -281,6 +291,11 @@ impl Target for Cluster {
                 .map(|partition| apply(PartitionId(partition), write.clone()))
                 .collect(),
         }
+    }
+
+    fn adopt_ties(&self, _: &Manifest) -> Result<()> {
+        self.lock().adopted_ties += 1;
+        Ok(())
     }
 
     fn user_names(&self) -> Result<Vec<String>> {
@@ -305,6 +320,11 @@ impl StandbyTarget for Cluster {
             *left = left.checked_sub(1).ok_or(Error::Cancelled)?;
         }
         Ok(self.write_to(partition, write))
+    }
+
+    fn adopt_key_families(&self, families: &KeyFamilies) -> Result<()> {
+        self.lock().layout.key_families = families.clone();
+        Ok(())
     }
 
     fn delete_user(&self, name: &str) -> Result<()> {

@@ -4,6 +4,7 @@ use flin_backup::{Archiver, Repository, Until};
 use flin_data::database::Database;
 use flin_data::keys::Kind;
 use flin_data::operation::{ExpireCondition, ExpireTime, MembersWrite, Write};
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{
     Page, PrepareFlush, Source as _, TransactionId, TransactionWrite, Workspace,
 };
@@ -172,7 +173,7 @@ fn flush_at_the_cut_removes_the_transaction_that_it_waits_for() {
 /// The steps that rename `a`, in partition 1, to `b` with one field in each page; and how many lead to the second `Prepare`.
 pub fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
     let lock = |key: &'static str| TransactionWrite::Lock { keys: vec![key.into()] };
-    let mut workspace = Workspace::new(2, Timestamp(0)).with_pages_of(1);
+    let mut workspace = Workspace::new(Partitioner::new(2), Timestamp(0)).with_pages_of(1);
     workspace.transaction(cluster).rename(&"a".into(), &"b".into()).unwrap();
     let (mut writes, mut copy) = (vec![lock("b"), lock("a")], workspace.paged_copy().unwrap());
     while let Some(fetch) = copy.next_fetch() {

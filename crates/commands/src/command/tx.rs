@@ -17,7 +17,7 @@ use flin_data::database::Database;
 use flin_data::operation::{
     End, ListRead, ListWrite, QueueWrite, Read, Refusal, Reply, WaitFor, Write,
 };
-use flin_data::slot::partition_of_key;
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_resp::Value;
 
@@ -44,8 +44,6 @@ pub type Effect = Box<dyn FnOnce() + Send + Sync>;
 /// One run of a request.
 pub struct Tx<'a, 't> {
     rows: Rows<'a, 't>,
-    /// The number of partitions of the cluster.
-    pub(crate) partitions: u16,
     /// The selected database. The keys among a command's arguments are already those in it, except
     /// for scripts.
     pub(crate) database: Database,
@@ -62,7 +60,7 @@ pub struct Tx<'a, 't> {
 enum Rows<'a, 't> {
     Of(&'a mut Transaction<'t>, &'a dyn Environment),
     /// With the replies of the procedure, if that is done.
-    Dry(Option<Vec<Reply>>),
+    Dry(&'a Partitioner, Option<Vec<Reply>>),
 }
 
 /// What a run has done beside its operations.
@@ -78,6 +76,8 @@ pub struct Outcome {
     pub has_published: bool,
     /// Whether it pops a whole large collection, which takes a few seconds at most.
     pub is_large_pop: bool,
+    /// Whether a script was stopped at its time limit.
+    pub has_timed_out: bool,
 }
 
 /// Why a function ends early.
@@ -133,25 +133,17 @@ impl Stop {
 impl<'a, 't> Tx<'a, 't> {
     /// A run on the rows of `transaction`.
     pub fn new(transaction: &'a mut Transaction<'t>, environment: &'a dyn Environment) -> Self {
-        Tx::on(transaction.partitions(), Rows::Of(transaction, environment))
+        Tx::on(Rows::Of(transaction, environment))
     }
 
-    /// A dry run in a cluster of so many `partitions`.
-    pub(crate) fn dry(partitions: u16, replies: Option<Vec<Reply>>) -> Self {
-        Tx::on(partitions, Rows::Dry(replies))
+    /// A dry run.
+    pub(crate) fn dry(partitioner: &'a Partitioner, replies: Option<Vec<Reply>>) -> Self {
+        Tx::on(Rows::Dry(partitioner, replies))
     }
 
-    fn on(partitions: u16, rows: Rows<'a, 't>) -> Self {
+    fn on(rows: Rows<'a, 't>) -> Self {
         let (database, outcome) = (Database::DEFAULT, Outcome::default());
-        Tx {
-            rows,
-            partitions,
-            database,
-            shard: None,
-            renames_events: false,
-            monitored_bytes: 0,
-            outcome,
-        }
+        Tx { rows, database, shard: None, renames_events: false, monitored_bytes: 0, outcome }
     }
 
     /// Executes a `request` as the client has sent it, with the right number of arguments. The error
@@ -180,9 +172,17 @@ impl<'a, 't> Tx<'a, 't> {
         self.call(Command::find(&request[0]).expect("the command is in the table"), request)
     }
 
+    /// How the cluster assigns keys to partitions.
+    pub(crate) fn partitioner(&self) -> &Partitioner {
+        match &self.rows {
+            Rows::Of(transaction, _) => transaction.partitioner(),
+            Rows::Dry(partitioner, _) => partitioner,
+        }
+    }
+
     /// Whether this is a dry run.
     pub(crate) fn is_dry(&self) -> bool {
-        matches!(self.rows, Rows::Dry(_))
+        matches!(self.rows, Rows::Dry(..))
     }
 
     /// Says that operations follow which depend on each other. From now on the request has a time
@@ -203,14 +203,14 @@ impl<'a, 't> Tx<'a, 't> {
     pub fn transaction(&mut self) -> Result<&mut Transaction<'t>> {
         match &mut self.rows {
             Rows::Of(transaction, _) => Ok(transaction),
-            Rows::Dry(_) => Err(Stop::Dry(None)),
+            Rows::Dry(..) => Err(Stop::Dry(None)),
         }
     }
 
     pub(crate) fn environment(&self) -> Result<&'a dyn Environment> {
         match self.rows {
             Rows::Of(_, environment) => Ok(environment),
-            Rows::Dry(_) => Err(Stop::Dry(None)),
+            Rows::Dry(..) => Err(Stop::Dry(None)),
         }
     }
 
@@ -229,7 +229,7 @@ impl<'a, 't> Tx<'a, 't> {
         let reply = match (&mut self.rows, operation) {
             (Rows::Of(transaction, _), Operation::Read(read)) => transaction.read(read)?,
             (Rows::Of(..), Operation::Write(write)) => self.apply(write)?,
-            (Rows::Dry(_), operation) => self.execute_each(vec![operation])?.remove(0),
+            (Rows::Dry(..), operation) => self.execute_each(vec![operation])?.remove(0),
         };
         Ok(reply.accepted()?)
     }
@@ -242,7 +242,7 @@ impl<'a, 't> Tx<'a, 't> {
     /// Executes a `read` of one key. Unless the transaction has used that key, it does not conflict with later changes.
     pub(crate) fn read_committed(&mut self, read: Read) -> Result<Reply> {
         let (key, transaction) = (&read.keys()[0], self.transaction()?);
-        let partition = partition_of_key(key, transaction.partitions());
+        let partition = transaction.partitioner().partition_of(key);
         let reply = match transaction.has_used(key) {
             true => transaction.read(read)?,
             false => transaction.read_committed(partition, read)?,
@@ -274,7 +274,7 @@ impl<'a, 't> Tx<'a, 't> {
     ) -> Vec<Vec<T>> {
         let mut parts: BTreeMap<_, Vec<T>> = BTreeMap::new();
         for item in items {
-            parts.entry(partition_of_key(key(&item), self.partitions)).or_default().push(item);
+            parts.entry(self.partitioner().partition_of(key(&item))).or_default().push(item);
         }
         parts.into_values().collect()
     }
@@ -283,8 +283,8 @@ impl<'a, 't> Tx<'a, 't> {
     pub fn apply(&mut self, write: Write) -> Result<Reply> {
         match write {
             Write::List { key, write: ListWrite::Move { from, to, into } }
-                if partition_of_key(&key, self.partitions)
-                    != partition_of_key(&to, self.partitions) =>
+                if self.partitioner().partition_of(&key)
+                    != self.partitioner().partition_of(&to) =>
             {
                 self.begin()?;
                 Ok(move_value(self.transaction()?, (key, from), (to, into))?)
@@ -317,7 +317,7 @@ impl<'a, 't> Tx<'a, 't> {
     /// and the reply of each source that was used.
     pub(crate) fn wait(&mut self, wait: Wait) -> Result<Vec<(Value, Reply)>> {
         wait.sources.iter().try_for_each(|source| source.operation.check())?;
-        let Rows::Dry(_) = self.rows else { return self.take_now(wait.sources, wait.uses_all) };
+        let Rows::Dry(..) = self.rows else { return self.take_now(wait.sources, wait.uses_all) };
 
         let names = Vec::from_iter(wait.sources.iter().map(|source| key_name(&source.key)));
         let found = names.into_iter().zip(self.defer(Procedure::Wait(wait))?);
@@ -347,14 +347,14 @@ impl<'a, 't> Tx<'a, 't> {
     pub(crate) fn on_clients_node(&mut self, name: &str, procedure: Procedure) -> Result {
         match self.rows {
             Rows::Of(..) => Ok(errors::not_in_transaction(name)),
-            Rows::Dry(_) => Err(Stop::Dry(Some(procedure.into()))),
+            Rows::Dry(..) => Err(Stop::Dry(Some(procedure.into()))),
         }
     }
 
     /// In a dry run: the replies of `procedure` if it is done, and else the end of the function.
     pub(crate) fn defer(&mut self, procedure: Procedure) -> Result<Vec<Reply>> {
         match &mut self.rows {
-            Rows::Dry(replies @ Some(_)) => Ok(replies.take().unwrap_or_default()),
+            Rows::Dry(_, replies @ Some(_)) => Ok(replies.take().unwrap_or_default()),
             _ => Err(Stop::Dry(Some(procedure.into()))),
         }
     }

@@ -10,6 +10,7 @@ use std::error::Error;
 use bytes::BytesMut;
 use flin_commands::{Call, Command, Operation, Procedure, Scope, Stop, Tx};
 use flin_data::database::Database;
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::Workspace;
 use flin_resp::{Limits, RequestDecoder, Value};
 use flin_storage::ids::FeatureLevel;
@@ -52,7 +53,8 @@ impl Runner for ScriptRunner {
 
 /// Does what a node does for a command over several Raft groups.
 fn run_by_operations(call: &Call, tx: &mut Tx) -> Result<Value, Stop> {
-    let Ok(Some(Procedure::Operations(operations))) = call.procedure(PARTITIONS) else {
+    let Ok(Some(Procedure::Operations(operations))) = call.procedure(&Partitioner::new(PARTITIONS))
+    else {
         return call.run(tx);
     };
 
@@ -63,7 +65,7 @@ fn run_by_operations(call: &Call, tx: &mut Tx) -> Result<Value, Stop> {
             Operation::Write(write) => tx.apply(write)?,
         });
     }
-    Ok(call.reply_to(PARTITIONS, replies))
+    Ok(call.reply_to(&Partitioner::new(PARTITIONS), replies))
 }
 
 fn shown(value: &Value) -> String {
@@ -87,8 +89,8 @@ fn shown(value: &Value) -> String {
 }
 
 fn run_script(name: &str) -> std::io::Result<()> {
-    let workspaces =
-        [(); 2].map(|()| Workspace::new(PARTITIONS, NOW).at_level(FeatureLevel::NEWEST));
+    let workspaces = [(); 2]
+        .map(|()| Workspace::new(Partitioner::new(PARTITIONS), NOW).at_level(FeatureLevel::NEWEST));
     let mut runner = ScriptRunner { workspaces, environments: Default::default() };
     goldenscript::run(&mut runner, format!("tests/scripts/{name}"))
 }

@@ -9,8 +9,8 @@ use flin_data::database::Database;
 use flin_data::event::KeyEvent;
 use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Reply};
+use flin_data::partitioner::Partitioner;
 use flin_data::read::{ReadOutcome, read_partition};
-use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Fetch, Rows, Source, TransactionRead};
 use flin_proto::peer::Publication;
 use flin_resp::Value;
@@ -42,7 +42,7 @@ impl Reader for Empty {
 impl Source for Empty {
     fn fetch(&self, key: &Bytes, fetch: Fetch) -> Result<Rows, Abort> {
         let read = Read::Transaction(TransactionRead::Rows { key: key.clone(), fetch });
-        let reply = self.read(partition_of_key(key, PARTITIONS), read)?;
+        let reply = self.read(Partitioner::new(PARTITIONS).partition_of(key), read)?;
         Rows::from_reply(reply).ok_or(Abort::Unavailable)
     }
 

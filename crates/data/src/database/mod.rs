@@ -53,6 +53,11 @@ impl Database {
         }
     }
 
+    /// The name of a stored key within its database.
+    pub fn name_of(key: &[u8]) -> &[u8] {
+        if Database::of(key) == Database::DEFAULT { key } else { &key[PREFIX.len() + 1..] }
+    }
+
     /// The database of a stored key.
     pub fn of(key: &[u8]) -> Database {
         let number = key.strip_prefix(PREFIX).and_then(<[u8]>::first);

@@ -1,5 +1,6 @@
 //! A transaction that a leader runs in its open entry. Its operations are function calls on the rows of the group's partitions.
 
+use std::borrow::Cow;
 use std::mem;
 
 use bytes::Bytes;
@@ -11,9 +12,9 @@ use crate::apply::{OpenEntry, RUN_BYTES_MAX};
 use crate::key_map::KeyMap;
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::operation::{Read, Write};
+use crate::partitioner::Partitioner;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::slot::partition_of_key;
 use crate::transaction::remote::{Abort, Source};
 use crate::transaction::scope::{Call, OPERATION_STEPS, Scope, Slice, Transaction};
 
@@ -40,7 +41,7 @@ pub trait Admission {
 struct InEntry<'e, 'a> {
     entry: &'e mut OpenEntry<'a>,
     admission: &'e mut dyn Admission,
-    partitions: u16,
+    partitioner: &'e Partitioner,
     slice: Option<Slice>,
     read_bytes: usize,
     used: KeyMap<PartitionId>,
@@ -52,13 +53,13 @@ struct InEntry<'e, 'a> {
 
 impl OpenEntry<'_> {
     /// Runs `body` as a transaction at the time of `partition`; if that aborts, the entry is as
-    /// before. The cluster has so many `partitions`, and `source` serves the reads of other groups.
+    /// before. `source` serves the reads of other groups.
     ///
     /// # Errors
     /// Those of the engine; the entry is then of no use.
     pub fn run(
         &mut self,
-        partitions: u16,
+        partitioner: &Partitioner,
         partition: PartitionId,
         source: &dyn Source,
         admission: &mut dyn Admission,
@@ -68,14 +69,15 @@ impl OpenEntry<'_> {
         let mut scope = InEntry {
             entry: self,
             admission,
-            partitions,
+            partitioner,
             slice: None,
             read_bytes: 0,
             used: KeyMap::default(),
             used_bytes: 0,
             failure: None,
         };
-        let result = body(&mut Transaction::new(&mut scope, source, partitions, now));
+        let partitioner = Cow::Borrowed(partitioner);
+        let result = body(&mut Transaction::new(&mut scope, source, partitioner, now));
 
         let failure = scope.failure;
         self.reader.limit(usize::MAX);
@@ -97,7 +99,7 @@ impl InEntry<'_, '_> {
         };
         self.entry.reader.count(steps + keys.len());
 
-        let partition = partition_of_key(&keys[0], self.partitions);
+        let partition = self.partitioner.partition_of(&keys[0]);
         let is_overfull = self.entry.is_overfull() || self.used_bytes > RUN_BYTES_MAX;
         if is_overfull || !self.entry.has(partition) {
             return Err(Abort::Declined);

@@ -1,5 +1,7 @@
 //! A transaction that only reads, on the rows of one moment.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use flin_storage::engine::{self, EngineError, Reader};
 use flin_storage::ids::{PartitionId, Timestamp};
@@ -8,9 +10,9 @@ use crate::apply::MeteredReader;
 use crate::apply::meter::STEP_BYTES;
 use crate::limits::COMMAND_BYTES_MAX;
 use crate::operation::{Read, Write};
+use crate::partitioner::Partitioner;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::slot::partition_of_key;
 use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::remote::{Abort, Source};
 use crate::transaction::scope::{Call, OPERATION_STEPS, SLICE_STEPS, Scope, Slice, Transaction};
@@ -22,26 +24,27 @@ type ReadRows<'a> =
 struct OnSnapshot<'a, 'r> {
     reader: MeteredReader<'a>,
     read: &'a mut ReadRows<'r>,
-    partitions: u16,
+    partitioner: &'a Partitioner,
     read_bytes: usize,
     failure: Option<EngineError>,
 }
 
-/// Runs `body` at the time `now`, in a cluster of so many `partitions`. `read` executes its reads
+/// Runs `body` at the time `now`. `read` executes its reads
 /// on the rows of `snapshot`. A write is [declined](Abort::Declined).
 ///
 /// # Errors
 /// Those of `read`.
 pub fn run_on_snapshot(
     snapshot: &dyn Reader,
-    partitions: u16,
+    partitioner: &Partitioner,
     now: Timestamp,
     read: &mut ReadRows<'_>,
     body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
 ) -> engine::Result<Result<(), Abort>> {
     let reader = MeteredReader::new(snapshot);
-    let mut scope = OnSnapshot { reader, read, partitions, read_bytes: 0, failure: None };
-    let result = body(&mut Transaction::new(&mut scope, &NoSource, partitions, now));
+    let mut scope = OnSnapshot { reader, read, partitioner, read_bytes: 0, failure: None };
+    let partitioner = Cow::Borrowed(partitioner);
+    let result = body(&mut Transaction::new(&mut scope, &NoSource, partitioner, now));
     scope.failure.map_or(Ok(result), Err)
 }
 
@@ -51,7 +54,7 @@ impl Scope for OnSnapshot<'_, '_> {
     }
 
     fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort> {
-        self.read_committed(partition_of_key(&read.keys()[0], self.partitions), read, call)
+        self.read_committed(self.partitioner.partition_of(&read.keys()[0]), read, call)
     }
 
     fn read_committed(

@@ -1,14 +1,16 @@
 //! What the body of a transaction works with, wherever it runs: in a leader's entry, on a
 //! snapshot, or in a workspace.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use flin_storage::ids::{PartitionId, Timestamp};
 
 use crate::event::EventLog;
 use crate::operation::{Read, Write};
+use crate::partitioner::Partitioner;
 use crate::refusal::Refusal;
 use crate::reply::Reply;
-use crate::slot::partition_of_key;
 use crate::transaction::remote::{Abort, Source};
 
 /// The time slice in [steps](crate::apply::MeteredReader): a few milliseconds, in which others wait.
@@ -40,8 +42,10 @@ impl Slice {
 pub struct Transaction<'a> {
     scope: &'a mut dyn Scope,
     source: &'a dyn Source,
-    partitions: u16,
+    partitioner: Cow<'a, Partitioner>,
     now: Timestamp,
+    /// See [`Transaction::used_partitions`]; `None` until the time slice begins.
+    used_partitions: Option<Vec<PartitionId>>,
     /// The keyspace events of its writes.
     pub event_log: EventLog,
 }
@@ -100,15 +104,16 @@ impl<'a> Transaction<'a> {
     pub(super) fn new(
         scope: &'a mut dyn Scope,
         source: &'a dyn Source,
-        partitions: u16,
+        partitioner: Cow<'a, Partitioner>,
         now: Timestamp,
     ) -> Self {
-        Transaction { scope, source, partitions, now, event_log: EventLog::default() }
+        let event_log = EventLog::default();
+        Transaction { scope, source, partitioner, now, used_partitions: None, event_log }
     }
 
-    /// The number of partitions of the cluster.
-    pub fn partitions(&self) -> u16 {
-        self.partitions
+    /// How the cluster assigns keys to partitions.
+    pub fn partitioner(&self) -> &Partitioner {
+        &self.partitioner
     }
 
     /// When this attempt began. Time stands still in a transaction.
@@ -125,6 +130,7 @@ impl<'a> Transaction<'a> {
         if let Err(refusal) = write.check().and_then(|()| self.check_keys(&keys)) {
             return Ok(refusal.into());
         }
+        self.record_use(&keys[0]);
         let (scope, call) = self.call();
         scope.write(&keys, write, call)
     }
@@ -136,6 +142,7 @@ impl<'a> Transaction<'a> {
         if let Err(refusal) = self.check_keys(keys).and_then(|()| read.check()) {
             return Ok(refusal.into());
         }
+        self.record_use(&keys[0]);
         let (scope, call) = self.call();
         scope.read(read, call)
     }
@@ -149,7 +156,13 @@ impl<'a> Transaction<'a> {
     /// Begins the time slice. From now on the transaction is [declined](Abort::Declined) if it
     /// keeps others waiting for long. A command of one operation needs none: it could not run anywhere else.
     pub fn begin_slice(&mut self, slice: Slice) {
+        self.used_partitions.get_or_insert_default().clear();
         self.scope.begin_slice(slice);
+    }
+
+    /// The partitions whose keys were read or written since the time slice began, in order.
+    pub fn used_partitions(&self) -> &[PartitionId] {
+        self.used_partitions.as_deref().unwrap_or_default()
     }
 
     /// Counts computing that is no operation against the time slice, in steps of about half a microsecond.
@@ -215,10 +228,18 @@ impl<'a> Transaction<'a> {
     }
 
     fn check_keys(&self, keys: &[Bytes]) -> Result<(), Refusal> {
-        let partition = |key: &Bytes| partition_of_key(key, self.partitions);
+        let partition = |key: &Bytes| self.partitioner.partition_of(key);
         let (first, others) = keys.split_first().ok_or(Refusal::NotInBatch)?;
         let is_together = others.iter().all(|key| partition(key) == partition(first));
         if is_together { Ok(()) } else { Err(Refusal::NotInBatch) }
+    }
+
+    fn record_use(&mut self, key: &[u8]) {
+        let Some(used) = &mut self.used_partitions else { return };
+        let partition = self.partitioner.partition_of(key);
+        if let Err(position) = used.binary_search(&partition) {
+            used.insert(position, partition);
+        }
     }
 
     fn call(&mut self) -> (&mut dyn Scope, Call<'_>) {

@@ -1,5 +1,6 @@
 //! A transaction while it runs on its coordinator, where nobody else sees it.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::slice;
@@ -15,8 +16,8 @@ use crate::key_map::KeyMap;
 use crate::keys::{PartitionState, Record};
 use crate::limits::{PREPARE_BYTES_MAX, TRANSACTION_BYTES_MAX};
 use crate::operation::{Read, Write};
+use crate::partitioner::Partitioner;
 use crate::reply::Reply;
-use crate::slot::partition_of_key;
 use crate::transaction::change::KeyChange;
 use crate::transaction::fetch::{Fetch, Rows};
 use crate::transaction::operation::{NEVER_REMOVED, Prepare};
@@ -33,7 +34,7 @@ const EXPECTED_KEYS_MAX: usize = 1 << 18;
 
 /// What one attempt of a transaction has read and changed.
 pub struct Workspace {
-    partitions: u16,
+    partitioner: Partitioner,
     now: Timestamp,
     /// See [`Workspace::at_level`].
     level: FeatureLevel,
@@ -77,10 +78,10 @@ struct Share {
 }
 
 impl Workspace {
-    /// An empty workspace at the time `now`, for a cluster of so many `partitions`.
-    pub fn new(partitions: u16, now: Timestamp) -> Self {
+    /// An empty workspace at the time `now`.
+    pub fn new(partitioner: Partitioner, now: Timestamp) -> Self {
         Workspace {
-            partitions,
+            partitioner,
             now,
             level: FeatureLevel::FIRST,
             shares: BTreeMap::new(),
@@ -117,7 +118,7 @@ impl Workspace {
     /// [`Abort::TooLarge`] if the workspace is full.
     pub fn insert(&mut self, key: Bytes, rows: Rows) -> Result<(), Abort> {
         let new = || Share { read_set: ReadSet::new(&rows, self.now), ..Share::default() };
-        let share = self.shares.entry(partition_of_key(&key, self.partitions)).or_insert_with(new);
+        let share = self.shares.entry(self.partitioner.partition_of(&key)).or_insert_with(new);
         self.bytes -= share.bytes();
         share.read_set.insert(key, rows);
         self.bytes += share.bytes();
@@ -131,8 +132,9 @@ impl Workspace {
 
     /// The transaction that runs here.
     pub fn transaction<'a>(&'a mut self, source: &'a dyn Source) -> Transaction<'a> {
-        let (partitions, now) = (self.partitions, self.now);
-        Transaction::new(self, source, partitions, now)
+        let partitioner = Cow::Owned(self.partitioner.clone());
+        let now = self.now;
+        Transaction::new(self, source, partitioner, now)
     }
 
     /// The keys that the transaction has used.
@@ -154,7 +156,7 @@ impl Workspace {
         let with_messages = with_messages.map(|(partition, _)| *partition).collect();
 
         let (copy, mut results) = (self.paged_copy, Vec::new());
-        let copied_to = copy.as_ref().map(|copy| partition_of_key(&copy.to, self.partitions));
+        let copied_to = copy.as_ref().map(|copy| self.partitioner.partition_of(&copy.to));
         let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
         let prepare = |(partition, Share { read_set, buffered, watched, ids_given, grows })| {
             let mark = |key: &Bytes| {
@@ -216,7 +218,7 @@ impl Scope for Workspace {
     }
 
     fn has_used(&self, key: &[u8]) -> bool {
-        let partition = partition_of_key(key, self.partitions);
+        let partition = self.partitioner.partition_of(key);
         self.shares.get(&partition).is_some_and(|share| share.buffered.contains(partition, key))
     }
 
@@ -262,7 +264,7 @@ impl Scope for Workspace {
 impl Workspace {
     /// The pages are read from the partition, so the transaction must not have changed the source.
     fn plan_paged_copy(&self, from: &Bytes, to: &Bytes, record: &Record) -> Option<PagedCopy> {
-        let share = self.shares.get(&partition_of_key(from, self.partitions))?;
+        let share = self.shares.get(&self.partitioner.partition_of(from))?;
         let is_unchanged = share.read_set.records.get(from)?.as_ref() == Some(record);
         let is_possible = is_unchanged && self.paged_copy.is_none();
         PagedCopy::new(from, to, record, self.page_elements.filter(|_| is_possible)?)
@@ -325,7 +327,7 @@ impl Workspace {
 
     fn mark(&mut self, key: Bytes, call: Call<'_>) -> Result<u64, Abort> {
         let existing = self.record(&key, call)?.as_ref().map(Record::mark);
-        let partition = partition_of_key(&key, self.partitions);
+        let partition = self.partitioner.partition_of(&key);
         let share = self.shares.get_mut(&partition).expect("the key was fetched");
         let absent = share.read_set.absent_marks.get(&key).copied();
         share.watched.extend(absent.map(|mark| (key, mark)));
@@ -352,8 +354,7 @@ impl Workspace {
         {
             let next = self.expected.as_slice()[first..].keys().take(FETCHED_KEYS_MAX);
             let is_missing = |key: &&Bytes| {
-                partition_of_key(key, self.partitions) == partition
-                    && !self.has_record(partition, key)
+                self.partitioner.partition_of(key) == partition && !self.has_record(partition, key)
             };
             let keys: Vec<Bytes> = next.filter(is_missing).cloned().collect();
             let found = source.fetch_records(partition, &keys)?;
@@ -376,7 +377,7 @@ impl Workspace {
         if let Some(copy) = self.paged_copy.take_if(|copy| keys.contains(&copy.to)) {
             self.fetch_pages(copy, Call { source, event_log })?;
         }
-        let partition = partition_of_key(&keys[0], self.partitions);
+        let partition = self.partitioner.partition_of(&keys[0]);
         keys.iter().try_for_each(|key| self.fetch(partition, key, source))?;
         let share = self.shares.get_mut(&partition).expect("a key of it was fetched");
         self.bytes -= share.bytes();

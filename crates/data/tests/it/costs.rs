@@ -12,6 +12,7 @@ use flin_data::operation::{
     MemberPart, MembersRead, MembersWrite, Message, Overflow, QueueRead, QueueWrite, Read, Refusal,
     Reply, Score, SortedSetRead, SortedSetWrite, StringWrite, Write,
 };
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{self, Abort, Fetch, Rows, Workspace};
 use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use flin_storage::ids::{FeatureLevel, PartitionId, Term, Timestamp};
@@ -197,7 +198,10 @@ fn transaction_fetches_a_long_list_in_pages() {
         });
         let read = Read::List { key: "k".into(), read: ListRead::Range { start: 0, stop: -1 } };
         let expected = remote.0.read(1, &read);
-        assert!(Workspace::new(1, Timestamp(1)).transaction(&remote).read(read) == Ok(expected));
+        assert!(
+            Workspace::new(Partitioner::new(1), Timestamp(1)).transaction(&remote).read(read)
+                == Ok(expected)
+        );
         assert!(remote.1.get() < 40, "{:?} requests", remote.1);
     }
 }

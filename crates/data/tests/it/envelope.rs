@@ -6,6 +6,7 @@ use flin_data::command::Command;
 use flin_data::envelope::{Envelope, Section};
 use flin_data::handover::{HandoverStep, Outcome};
 use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Admission, Fetch, Rows, Slice, Source};
 use flin_storage::engine::{Reader, Result, Visit};
 use flin_storage::ids::{
@@ -268,12 +269,18 @@ impl Admission for AdmitAll {
 fn digest_has_nothing_of_an_undone_transaction() {
     let entry = lead(&mut Partition::default(), Timestamp(1), |entry| {
         entry.write_all(PARTITION, vec![increment("kept")]).unwrap();
-        let undone = entry.run(1, PARTITION, &NoOtherPartition, &mut AdmitAll, |transaction| {
-            transaction.begin_slice(Slice::Short);
-            assert_eq!(transaction.write(increment("kept")), Ok(Reply::Int(-2)));
-            assert_eq!(transaction.write(increment("undone")), Ok(Reply::Int(-1)));
-            Err(Abort::Declined)
-        });
+        let undone = entry.run(
+            &Partitioner::new(1),
+            PARTITION,
+            &NoOtherPartition,
+            &mut AdmitAll,
+            |transaction| {
+                transaction.begin_slice(Slice::Short);
+                assert_eq!(transaction.write(increment("kept")), Ok(Reply::Int(-2)));
+                assert_eq!(transaction.write(increment("undone")), Ok(Reply::Int(-1)));
+                Err(Abort::Declined)
+            },
+        );
         assert_eq!(undone.unwrap(), Err(Abort::Declined));
     });
     assert_eq!(follow(&mut Partition::default(), &[entry]), [true]);
@@ -290,13 +297,19 @@ fn deletion_logs_only_the_keys_that_have_a_record() {
         entry.write_all(PARTITION, writes).unwrap();
     });
     let second = lead(&mut leader, Timestamp(9), |entry| {
-        let ran = entry.run(1, PARTITION, &NoOtherPartition, &mut AdmitAll, |transaction| {
-            transaction.write(increment("new"))?;
-            let keys = ["x", "b", "expired", "y", "new", "a", "b"];
-            assert_eq!(transaction.write(delete(&keys)), Ok(Reply::Int(3)));
-            assert_eq!(transaction.write(delete(&["a", "x"])), Ok(Reply::Int(0)));
-            Ok(())
-        });
+        let ran = entry.run(
+            &Partitioner::new(1),
+            PARTITION,
+            &NoOtherPartition,
+            &mut AdmitAll,
+            |transaction| {
+                transaction.write(increment("new"))?;
+                let keys = ["x", "b", "expired", "y", "new", "a", "b"];
+                assert_eq!(transaction.write(delete(&keys)), Ok(Reply::Int(3)));
+                assert_eq!(transaction.write(delete(&["a", "x"])), Ok(Reply::Int(0)));
+                Ok(())
+            },
+        );
         assert_eq!(ran.unwrap(), Ok(()));
     });
 

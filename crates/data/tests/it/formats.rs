@@ -10,6 +10,7 @@ use flin_data::operation::{
     Expiry, Kind, ListRead, ListWrite, MemberPart, MembersRead, MembersWrite, Overflow, Read,
     Refusal, Reply, StringWrite, Write,
 };
+use flin_data::partitioner::Partitioner;
 use flin_data::restore::{RestoreWrite, Row, read_pages};
 use flin_data::transaction::{Status, TransactionWrite, Workspace};
 use flin_storage::ids::{FeatureLevel, Timestamp};
@@ -197,7 +198,7 @@ impl Generator {
 
 /// Executes writes in a workspace, where renaming is copying, and commits them.
 fn transact(partition: &mut Partition, writes: &[Write]) -> Vec<Reply> {
-    let mut workspace = Workspace::new(1, partition.state.last_time);
+    let mut workspace = Workspace::new(Partitioner::new(1), partition.state.last_time);
     let mut transaction = workspace.transaction(partition);
     let replies = writes.iter().map(|write| match write {
         Write::Rename { key, to } => transaction

@@ -7,6 +7,7 @@ use flin_data::operation::{
     KEY_BYTES_MAX, PATTERN_BYTES_MAX, Read, Refusal, Reply, STRING_BYTES_MAX, VALUE_BYTES_MAX,
     Write,
 };
+use flin_data::partitioner::Partitioner;
 use flin_data::read::{ReadOutcome, read_all};
 use flin_data::transaction::{Abort, Slice};
 use flin_storage::ids::{FeatureLevel, NodeId, PartitionId, ReplicaId, Term, Timestamp};
@@ -113,15 +114,21 @@ fn a_run_says_when_it_is_full() {
 fn operations_until_declined(operation: impl Fn(u32) -> Write) -> u32 {
     let (mut leader, mut done) = (Replica::new(), 0);
     let entry = leader.lead(1, |entry| {
-        let ran = entry.run(1, PartitionId(0), &NoOtherPartition, &mut AdmitAll, |transaction| {
-            transaction.begin_slice(Slice::Bulk);
-            assert_eq!(transaction.write(Write::set("first", "1"))?, Reply::Ok);
-            while done < 2_000 {
-                transaction.write(operation(done))?;
-                done += 1;
-            }
-            Ok(())
-        });
+        let ran = entry.run(
+            &Partitioner::new(1),
+            PartitionId(0),
+            &NoOtherPartition,
+            &mut AdmitAll,
+            |transaction| {
+                transaction.begin_slice(Slice::Bulk);
+                assert_eq!(transaction.write(Write::set("first", "1"))?, Reply::Ok);
+                while done < 2_000 {
+                    transaction.write(operation(done))?;
+                    done += 1;
+                }
+                Ok(())
+            },
+        );
         assert_eq!(ran.expect("the store does not fail"), Err(Abort::Declined));
     });
 

@@ -5,8 +5,8 @@ use flin_data::apply::{Apply, MeteredReader, OpenEntry};
 use flin_data::envelope::Envelope;
 use flin_data::keys::PartitionState;
 use flin_data::operation::{Read, Reply, Write};
+use flin_data::partitioner::Partitioner;
 use flin_data::read::{ReadOutcome, read_partition};
-use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Transaction};
 use flin_storage::engine::WriteBatch;
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp};
@@ -75,7 +75,7 @@ impl Replica {
 
     /// Reads at the time of the last entry.
     pub fn read(&self, read: &Read) -> Reply {
-        let partition = partition_of_key(&read.keys()[0], 2);
+        let partition = Partitioner::new(2).partition_of(&read.keys()[0]);
         let state = &self.states[usize::from(partition.0)];
         match read_partition(&self.store, partition, state, state.last_time, read) {
             Ok(ReadOutcome::Reply(reply)) => reply,
@@ -89,7 +89,8 @@ pub fn run(
     entry: &mut OpenEntry<'_>,
     body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
 ) {
-    let result = entry.run(2, PARTITIONS[0], &NoOtherPartition, &mut AdmitAll, body);
+    let result =
+        entry.run(&Partitioner::new(2), PARTITIONS[0], &NoOtherPartition, &mut AdmitAll, body);
     _ = result.expect("the store does not fail");
 }
 

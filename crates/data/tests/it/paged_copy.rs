@@ -8,6 +8,7 @@ use flin_data::operation::{
     ListWrite, MembersWrite, NewEntryId, Read, Reply, Score, SortedSetWrite, StartPosition,
     StreamWrite, Write,
 };
+use flin_data::partitioner::Partitioner;
 use flin_data::restore::{Row, read_pages};
 use flin_data::transaction::{
     Abort, Page, PagedCopy, Prepare, PrepareFlush, Source, Status, TransactionId, TransactionWrite,
@@ -82,7 +83,7 @@ fn with_list() -> Partition {
 }
 
 fn workspace() -> Workspace {
-    Workspace::new(1, Timestamp(NOW)).with_pages_of(PAGE_ELEMENTS)
+    Workspace::new(Partitioner::new(1), Timestamp(NOW)).with_pages_of(PAGE_ELEMENTS)
 }
 
 fn lock(partition: &mut Partition) {
@@ -293,31 +294,32 @@ fn transaction_may_change_the_value_before_or_after_it_renames_it() {
 #[test]
 fn computed_value_in_pages_equals_the_same_in_one_prepare() {
     for writes in values() {
-        let [whole, paged] = [Workspace::new(1, Timestamp(NOW)), workspace()].map(|workspace| {
-            let mut workspace = workspace.at_level(FeatureLevel::FOURTH);
-            let mut partition = Partition { level: FeatureLevel::FOURTH, ..with_list() };
-            let mut transaction = workspace.transaction(&partition);
-            for write in
-                [Write::Delete { keys: vec!["k".into()] }].into_iter().chain(writes.clone())
-            {
-                assert!(transaction.write(write).unwrap().accepted().is_ok());
-            }
-            let is_paged = transaction.has_paged_copy();
+        let [whole, paged] = [Workspace::new(Partitioner::new(1), Timestamp(NOW)), workspace()]
+            .map(|workspace| {
+                let mut workspace = workspace.at_level(FeatureLevel::FOURTH);
+                let mut partition = Partition { level: FeatureLevel::FOURTH, ..with_list() };
+                let mut transaction = workspace.transaction(&partition);
+                for write in
+                    [Write::Delete { keys: vec!["k".into()] }].into_iter().chain(writes.clone())
+                {
+                    assert!(transaction.write(write).unwrap().accepted().is_ok());
+                }
+                let is_paged = transaction.has_paged_copy();
 
-            let mut commit = workspace.into_commit().unwrap();
-            lock(&mut partition);
-            let pages = commit.results.into_iter().flatten().map(TransactionWrite::Stage);
-            let pages = Vec::from_iter(pages);
-            assert_eq!(pages.len() > 1, is_paged);
-            stage(&mut partition, &pages);
+                let mut commit = workspace.into_commit().unwrap();
+                lock(&mut partition);
+                let pages = commit.results.into_iter().flatten().map(TransactionWrite::Stage);
+                let pages = Vec::from_iter(pages);
+                assert_eq!(pages.len() > 1, is_paged);
+                stage(&mut partition, &pages);
 
-            let mut share = commit.prepares.pop_first().unwrap().1;
-            share.read_index = LogIndex(u64::MAX);
-            let prepare_bytes = share.size_bytes();
-            let prepare = TransactionWrite::Prepare(share.into());
-            assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);
-            ((keys(&partition), elements(&partition)), is_paged, prepare_bytes)
-        });
+                let mut share = commit.prepares.pop_first().unwrap().1;
+                share.read_index = LogIndex(u64::MAX);
+                let prepare_bytes = share.size_bytes();
+                let prepare = TransactionWrite::Prepare(share.into());
+                assert_eq!(step(&mut partition, ID.nonce, prepare), Status::Committed);
+                ((keys(&partition), elements(&partition)), is_paged, prepare_bytes)
+            });
         assert_eq!((whole.0, whole.1, paged.1), (paged.0, false, true));
         assert!(paged.2 < whole.2, "the elements are not in the `Prepare`");
     }

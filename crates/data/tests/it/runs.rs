@@ -2,6 +2,7 @@
 
 use flin_data::command::Command;
 use flin_data::operation::{NewEntryId, Reply, StreamWrite, Write};
+use flin_data::partitioner::Partitioner;
 use flin_data::restore::RestoreWrite;
 use flin_data::transaction::{PrepareFlush, TransactionId, TransactionWrite, Workspace};
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
@@ -55,7 +56,7 @@ impl Step {
             Step::Write(write) => return Some(write),
             Step::Prepare(nonce, writes, is_alone) => (nonce, writes, is_alone),
         };
-        let mut workspace = Workspace::new(1, Timestamp(NOW));
+        let mut workspace = Workspace::new(Partitioner::new(1), Timestamp(NOW));
         let mut running = workspace.transaction(partition);
         writes.into_iter().try_for_each(|write| running.write(write).map(drop)).ok()?;
         let (_, mut prepare) = workspace.into_commit().ok()?.prepares.pop_first()?;

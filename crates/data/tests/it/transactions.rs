@@ -5,6 +5,7 @@ use flin_data::command::Command;
 use flin_data::operation::{
     End, ExpireCondition, ExpireTime, ListRead, ListWrite, Read, Refusal, Reply, Write,
 };
+use flin_data::partitioner::Partitioner;
 use flin_data::read::ReadOutcome;
 use flin_data::transaction::{
     Abort, Fetch, Rows, Source, Status, TransactionId, TransactionRead, TransactionWrite, Vote,
@@ -37,7 +38,7 @@ impl Source for Partition {
 
 /// Runs a transaction that has another participant; returns its replies and its `Prepare`.
 pub fn run(partition: &Partition, writes: Vec<Write>) -> (Vec<Reply>, TransactionWrite) {
-    let mut workspace = Workspace::new(1, Timestamp(NOW));
+    let mut workspace = Workspace::new(Partitioner::new(1), Timestamp(NOW));
     let mut transaction = workspace.transaction(partition);
     let replies =
         writes.into_iter().map(|write| transaction.write(write).expect("a valid reply")).collect();

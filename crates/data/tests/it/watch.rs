@@ -1,6 +1,7 @@
 //! From feature level 3 on, WATCH sees every write of its key.
 
 use flin_data::operation::{Condition, Expiry, Message, QueueWrite, Read, Reply, Write};
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Status, TransactionWrite, Workspace};
 use flin_storage::ids::{FeatureLevel, Timestamp};
 
@@ -92,7 +93,7 @@ fn key_that_came_and_went_in_a_transaction_fails_only_prepares_that_watch_it() {
     for (nonce, read, status) in
         [(1, &mark, Status::Aborted), (2, &mark, Status::Aborted), (3, &get, Status::Committed)]
     {
-        let mut workspace = Workspace::new(1, Timestamp(NOW));
+        let mut workspace = Workspace::new(Partitioner::new(1), Timestamp(NOW));
         let reply = workspace.transaction(&partition).read(read.clone());
         assert_eq!(reply, Ok(partition.read(NOW, read)));
         let (_, prepare) = workspace.into_commit().unwrap().prepares.pop_first().unwrap();

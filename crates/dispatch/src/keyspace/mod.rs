@@ -16,7 +16,6 @@ use bytes::Bytes;
 use flin_commands::{Call, Command, Exec, Mode, Step};
 use flin_data::database::Database;
 use flin_data::operation::{Read, Refusal, Reply, Write};
-use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::{
     BatchResult, Operations, RequestError, Requests, Route, Topology,
 };
@@ -142,8 +141,9 @@ impl<'a> Keyspace<'a> {
     pub async fn write_all(&self, writes: Vec<Write>) -> Result<Vec<Reply>> {
         let mut replies = vec![Reply::Nil; writes.len()];
         let mut by_partition: BTreeMap<PartitionId, (Vec<usize>, Vec<Write>)> = BTreeMap::new();
+        let topology = self.services.router.topology();
         for (position, write) in writes.into_iter().enumerate() {
-            let partition = self.partition_of(&write.keys()[0]);
+            let partition = topology.partitioner.partition_of(&write.keys()[0]);
             let (positions, writes) = by_partition.entry(partition).or_default();
             positions.push(position);
             writes.push(write);
@@ -198,7 +198,7 @@ impl<'a> Keyspace<'a> {
 
     /// The partition that has `key`.
     pub fn partition_of(&self, key: &[u8]) -> PartitionId {
-        partition_of_key(key, self.partitions)
+        self.services.router.topology().partitioner.partition_of(key)
     }
 
     fn check_database(&self, key: &[u8]) -> Result<(), Refusal> {

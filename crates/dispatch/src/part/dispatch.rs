@@ -13,6 +13,7 @@ use flin_mutant::{Bug, is_active};
 use futures::future::join_all;
 
 use super::request::Content;
+use super::rounds::Rounds;
 use super::{Answer, Finished, Part, StepError};
 use crate::client_memory::{Exhausted, MemoryReservation};
 use crate::errors;
@@ -32,32 +33,44 @@ impl Part {
                 self.run_first(count, reservation).await;
             } else {
                 let finished = Box::pin(self.split_front(count).run_by_group(reservation)).await;
-                self.finished.extend(finished.into_iter().flatten());
+                self.finished.extend(finished);
             }
         }
         self.finished
     }
 
-    /// Runs the requests of all groups at the same time.
-    async fn run_by_group(self, reservation: &MemoryReservation) -> Vec<Vec<Finished>> {
-        let parts = self.into_parts().map(|mut part| async move {
-            part.run_first(part.requests.len(), reservation).await;
-            part.finished
-        });
-        join_all(parts).await
+    /// Runs the requests of several groups, as concurrently as their order allows.
+    async fn run_by_group(self, reservation: &MemoryReservation) -> Vec<Finished> {
+        let mut finished = Vec::with_capacity(self.requests.len());
+        for round in self.into_rounds() {
+            let parts = round.into_iter().map(|mut part| async move {
+                part.run_first(part.requests.len(), reservation).await;
+                part.finished
+            });
+            finished.extend(join_all(parts).await.into_iter().flatten());
+        }
+        finished
     }
 
-    /// One part for each group.
-    fn into_parts(self) -> impl Iterator<Item = Part> {
-        let mut parts = BTreeMap::new();
+    /// For each round, one part for each of its groups.
+    fn into_rounds(self) -> Vec<Vec<Part>> {
+        // A client that routes by itself sends its requests to several nodes, in no order.
+        let mut rounds = (self.submission.mode == Mode::Proxy).then(Rounds::default);
+        let mut parts = BTreeMap::<usize, BTreeMap<_, Part>>::new();
+
         for request in self.requests {
-            let new = || Part::new(self.submission.clone(), self.topology.clone(), [].into());
+            let round = match (&mut rounds, &request.content) {
+                (None, _) | (_, Content::Typed(_)) => 0,
+                (Some(rounds), _) => rounds.assign(&request, &self.topology.partitioner),
+            };
             let partition =
                 request.location.partition.filter(|_| is_active(Bug::SplitPartsByPartition));
-            let part = parts.entry((request.location.group, partition)).or_insert_with(new);
-            part.requests.push_back(request);
+
+            let new = || Part::new(self.submission.clone(), self.topology.clone(), [].into());
+            let part = parts.entry(round).or_default().entry((request.location.group, partition));
+            part.or_insert_with(new).requests.push_back(request);
         }
-        parts.into_values()
+        parts.into_values().map(|round| round.into_values().collect()).collect()
     }
 
     /// Finishes at least the first `count` requests, in their order.
@@ -81,7 +94,7 @@ impl Part {
     /// Finishes at least one request.
     async fn advance(&mut self, reservation: &MemoryReservation) {
         let (services, earlier) = (self.submission.services.clone(), self.finished.len());
-        let mut search = LeaderSearch::new(&services.router, self.submission.mode == Mode::Proxy);
+        let mut search = LeaderSearch::new(&services.router, self.may_forward(&self.requests[0]));
         while self.finished.len() == earlier {
             self.locate(services.router.topology());
             let reason = match self.step().await {
@@ -117,7 +130,7 @@ impl Part {
     async fn step(&mut self) -> Result<(), StepError> {
         let count = self.step_len();
         let (location, stale_reads) = (self.requests[0].location, self.requests[0].stale_reads);
-        let may_forward = self.submission.mode == Mode::Proxy;
+        let may_forward = self.may_forward(&self.requests[0]);
         let failed = |error| StepError::Failed { count, error };
         self.topology.serving.clone().map_err(|why| failed(RequestError::TryLater(why)))?;
 
@@ -151,12 +164,13 @@ impl Part {
     /// Whether the first `count` requests run on the leader of the first key.
     ///
     /// Requests over several groups stay, and share a commit with those of this node's other
-    /// clients: `MSET` is a quarter slower otherwise. But the scripts of a job queue begin with the
-    /// same key. So while transactions conflict here, scripts meet on one node, and stop conflicting.
+    /// clients: `MSET` is a quarter slower otherwise. But the scripts or `MULTI` blocks of a job
+    /// queue begin with the same key. So while transactions conflict here, these meet on one node,
+    /// and stop conflicting.
     fn needs_leader(&self, count: usize) -> bool {
         let first = &self.requests[0];
         first.location.group.is_some()
-            || (first.content.has_script()
+            || ((first.content.has_script() || matches!(first.content, Content::Exec(_)))
                 && self.requests.iter().take(count).all(|request| request.location.keys > 0)
                 && self.submission.services.transactions.coordinator.is_contended())
     }

@@ -42,7 +42,11 @@ impl Part {
         // The scripts of an `EXEC` would each get the time of one.
         let first = &mut self.requests[0];
         if (matches!(first.content, Content::Call(_)) || !first.content.has_script())
-            && !self.submission.services.failed_bulk.skips(first.content.kind())
+            && !self
+                .submission
+                .services
+                .failed_bulk
+                .skips(first.content.kind(&self.topology.partitioner))
         {
             first.bulk = Bulk::Possible;
         }
@@ -83,9 +87,10 @@ impl Part {
     /// Runs the first request, which a leader would not, as an optimistic transaction. The next
     /// ones of its kind among the first `count` would fare no better, and share its commit.
     pub(super) async fn run_declined(&mut self, count: usize) -> Result<(), StepError> {
-        let kind = self.requests[0].content.kind();
+        let kind_of = |request: &PartRequest| request.content.kind(&self.topology.partitioner);
+        let kind = kind_of(&self.requests[0]);
         let next = self.requests.iter().take(count.min(OPTIMISTIC_REQUESTS_MAX));
-        let count = next.take_while(|request| request.content.kind() == kind).count();
+        let count = next.take_while(|request| kind_of(request) == kind).count();
         self.run_optimistically(count).await
     }
 
@@ -100,8 +105,8 @@ impl Part {
             }
         };
 
-        let locations = self.requests.iter().take(done).map(|request| request.location);
-        let spanning = locations.filter(|it| it.keys > 0 && it.group.is_none()).count();
+        let committed = self.requests.iter().take(done);
+        let spanning = committed.filter(|request| request.spans_groups(&self.topology)).count();
         self.submission.services.metrics.spanning.inc_by(spanning as u64);
         self.finish_first(done);
         Ok(())
@@ -140,6 +145,7 @@ impl WorkspaceJob for Part {
         scheduling: Scheduling,
     ) -> Result<usize, Interrupt> {
         let submission = &*self.submission;
+        let partitioner = &self.topology.partitioner;
         if submission.is_handed_back() || self.is_bulk() {
             return Ok(0);
         }
@@ -152,7 +158,7 @@ impl WorkspaceJob for Part {
             if submission.is_forwarded() && reply_bytes >= STEP_BYTES_MAX {
                 return Ok(());
             }
-            reply_bytes += request.run(transaction, scheduling, submission)?;
+            reply_bytes += request.run(transaction, scheduling, submission, partitioner)?;
             done += 1;
             match transaction.has_paged_copy() {
                 // A large copy may take longer than the sender of a part waits.

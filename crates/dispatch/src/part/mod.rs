@@ -1,7 +1,7 @@
 //! How the requests of a client reach their data (ADR 59).
 //!
 //! The requests of a pipeline are divided by Raft group, in their order, into one *part* for each
-//! group. All parts are sent at once. A part goes to the leader of its group as the client's own
+//! group. The parts are sent concurrently. A part goes to the leader of its group as the client's own
 //! arguments, and the leader runs the commands one after the other. gRPC, the console and the loops
 //! over shards put [typed operations](typed) into parts in the same way.
 //!
@@ -27,7 +27,7 @@
 //!
 //! - **Within a group, a request begins only after those before it have run**, reads included. A
 //!   request over several groups, or without keys, waits for all before it and holds up all after
-//!   it. Between groups there is no other order.
+//!   it. Between groups, only scripts and pushes have an order ([rounds]).
 //! - **A write is sent again only if it was surely not done.** If its outcome is lost, its reply
 //!   says so. The reads behind it are sent again.
 
@@ -35,8 +35,10 @@ mod answer;
 mod dispatch;
 mod environment;
 mod forward;
+mod joint;
 mod local;
 pub(crate) mod request;
+mod rounds;
 pub(crate) mod typed;
 
 use std::collections::VecDeque;
@@ -44,8 +46,8 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::{Interrupt, Outcome, Scheduling};
-use flin_data::slot::partition_of_key;
+use flin_commands::{Interrupt, Mode, Outcome, Scheduling};
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_groups::routing::router::Attempt;
@@ -124,16 +126,23 @@ impl Part {
     /// How many of the first requests the next step may do; at least one.
     fn step_len(&self) -> usize {
         let first = &self.requests[0];
+        let may_forward = self.may_forward(first);
         let mut bytes = 0;
         let together = self.requests.iter().take_while(|request| {
             let has_room = bytes < STEP_BYTES_MAX;
             bytes += request.location.bytes;
-            has_room && request.goes_with(first)
+            has_room && request.goes_with(first) && self.may_forward(request) == may_forward
         });
         match first.location.group {
             Some(_) => together.count(),
             None => together.take(OPTIMISTIC_REQUESTS_MAX).count(),
         }
+    }
+
+    /// Whether `request` is sent to its leader, rather than redirected. A client that routes by
+    /// slot cannot find the leader of a family key.
+    fn may_forward(&self, request: &PartRequest) -> bool {
+        self.submission.mode == Mode::Proxy || request.location.has_family
     }
 
     fn only_reads(&self, count: usize) -> bool {
@@ -178,7 +187,8 @@ impl Part {
         }
 
         let (slot, is_write) = (request.location.slot, !request.only_reads);
-        let (mode, topology) = (self.submission.mode, &self.topology);
+        let mode = if self.may_forward(request) { Mode::Proxy } else { Mode::Redirect };
+        let topology = &self.topology;
         match (&request.content, error) {
             // A read has no effect that could be unknown, so it can always be sent again.
             (Content::Typed(_), RequestError::Unknown(words)) if request.only_reads => {
@@ -201,8 +211,8 @@ impl Job for Part {
         self.requests.len()
     }
 
-    fn partitions(&self) -> u16 {
-        self.topology.partitions()
+    fn partitioner(&self) -> Partitioner {
+        self.topology.partitioner.clone()
     }
 
     fn partition(&self, position: usize) -> PartitionId {
@@ -213,7 +223,7 @@ impl Job for Part {
         let PartRequest { content, location, .. } = &self.requests[position];
         let only = location.partition.filter(|_| !location.spans_partitions);
         let partition =
-            |key: &Bytes| only.unwrap_or_else(|| partition_of_key(key, self.partitions()));
+            |key: &Bytes| only.unwrap_or_else(|| self.topology.partitioner.partition_of(key));
         content.each_key(&mut |key| visit(partition(key), key));
     }
 
@@ -221,10 +231,12 @@ impl Job for Part {
         let request = &mut self.requests[position];
         let is_bulk = request.bulk == Bulk::Yes;
         let scheduling = if is_bulk { Scheduling::Bulk } else { Scheduling::Executor };
-        request.run(transaction, scheduling, &self.submission).map_err(|why| match why {
-            Interrupt::Aborted(abort) => abort,
-            Interrupt::Slow => Abort::Declined,
-        })
+        request.run(transaction, scheduling, &self.submission, &self.topology.partitioner).map_err(
+            |why| match why {
+                Interrupt::Aborted(abort) => abort,
+                Interrupt::Slow => Abort::Declined,
+            },
+        )
     }
 
     fn refuse(&mut self, position: usize, error: RequestError) {

@@ -8,7 +8,7 @@ use flin_commands::{
     Call, Exec, Group, Interrupt, Outcome, Procedure, Scheduling, Scope, Stop, Tx,
 };
 use flin_data::operation::REPLY_BYTES_MAX;
-use flin_data::slot::{partition_of, slot_of};
+use flin_data::partitioner::{KeyLocation, Partitioner};
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::{Protocol, Value};
@@ -16,6 +16,7 @@ use flin_storage::ids::{GroupId, PartitionId};
 
 use super::answer::Answer;
 use super::environment::RunEnvironment;
+use super::joint::JointWork;
 use super::typed::TypedRequest;
 use crate::Services;
 use crate::transaction::submission::Submission;
@@ -67,6 +68,8 @@ pub(crate) struct Location {
     pub(crate) group: Option<GroupId>,
     pub(crate) spans_slots: bool,
     pub(crate) spans_partitions: bool,
+    /// Whether some key belongs to a key family.
+    pub(crate) has_family: bool,
     pub(crate) keys: usize,
     /// The size of the arguments.
     pub(crate) bytes: usize,
@@ -78,6 +81,7 @@ pub(super) struct Output {
     /// About the size of the answer.
     pub(super) bytes: usize,
     pub(super) outcome: Outcome,
+    joint_work: JointWork,
 }
 
 impl Content {
@@ -107,14 +111,13 @@ impl Content {
     }
 
     /// The same number for requests of one kind, such as the calls of one script.
-    pub(super) fn kind(&self) -> u64 {
-        self.calls().map(Call::kind).fold(0, u64::wrapping_add)
+    pub(super) fn kind(&self, partitioner: &Partitioner) -> u64 {
+        self.calls().map(|call| call.kind(partitioner)).fold(0, u64::wrapping_add)
     }
 }
 
 impl Location {
     pub(crate) fn of(content: &Content, topology: &Topology) -> Self {
-        let partitions = topology.partitions();
         let bytes = match content {
             Content::Typed(typed) => typed.size_bytes(),
             _ => content.calls().map(Call::size_bytes).sum(),
@@ -122,14 +125,14 @@ impl Location {
         let mut location = Location { bytes, ..Location::default() };
 
         content.each_key(&mut |key| {
-            let slot = slot_of(key);
-            let partition = partition_of(slot, partitions);
+            let KeyLocation { slot, partition, has_family } = topology.partitioner.locate(key);
             let group = topology.group_of(partition);
             if location.keys == 0 {
                 (location.slot, location.partition) = (Some(slot), Some(partition));
                 location.group = group;
             }
             location.keys += 1;
+            location.has_family |= has_family;
             location.spans_slots |= location.slot != Some(slot);
             location.spans_partitions |= location.partition != Some(partition);
             location.group.take_if(|first| Some(*first) != group);
@@ -154,7 +157,7 @@ impl PartRequest {
         // A follower may have applied a transaction to only some of its partitions. Only commands
         // whose operations do not depend on each other, such as `MGET`, may see that.
         let is_independent = |call: &Call| {
-            matches!(call.procedure(topology.partitions()), Ok(Some(Procedure::Operations(_))))
+            matches!(call.procedure(&topology.partitioner), Ok(Some(Procedure::Operations(_))))
         };
         let stale_reads = stale_reads
             && only_reads
@@ -212,6 +215,7 @@ impl PartRequest {
         transaction: &mut Transaction<'_>,
         scheduling: Scheduling,
         submission: &Submission,
+        partitioner: &Partitioner,
     ) -> Result<usize, Interrupt> {
         if let Some(reply) = self.rolled_back.as_deref().cloned() {
             submission.services.metrics.runs.inc();
@@ -219,7 +223,8 @@ impl PartRequest {
             return Ok(self.set_output(self.answer_of(reply), outcome));
         }
 
-        let (allows_bulk, kind) = (self.bulk == Bulk::Possible, &|| self.content.kind());
+        let allows_bulk = self.bulk == Bulk::Possible;
+        let kind = &|| self.content.kind(partitioner);
         let environment = RunEnvironment { submission, scheduling, allows_bulk, kind };
         let mut tx = Tx::new(transaction, &environment);
         let (result, outcome) = (self.run_commands(&mut tx, &environment), tx.outcome);
@@ -232,17 +237,23 @@ impl PartRequest {
             && outcome.is_transaction
             && (is_declined || result.is_ok())
         {
-            submission.services.declined.record(self.content.kind(), is_declined);
+            submission.services.declined.record(kind(), is_declined);
         }
         if scheduling == Scheduling::Bulk {
-            submission.services.failed_bulk.record(self.content.kind(), result.is_err());
+            submission.services.failed_bulk.record(kind(), result.is_err());
         }
 
         match result {
             Ok(answer)
                 if !submission.is_forwarded() || fits_into_message(&answer, self.protocol) =>
             {
-                Ok(self.set_output(answer, outcome))
+                let joint_work = match outcome.is_transaction {
+                    true => self.joint_work(transaction, scheduling),
+                    false => JointWork::default(),
+                };
+                let bytes = answer.size_bytes();
+                self.output = Some(Output { answer, bytes, outcome, joint_work });
+                Ok(bytes)
             }
             Ok(_) | Err(Stop::HandBack) => Err(submission.hand_back()),
             // It would run alone next, for longer than its sender waits. Only scripts and pops have a time limit.
@@ -258,7 +269,12 @@ impl PartRequest {
                 self.bulk = Bulk::Yes;
                 Err(Abort::Restart.into())
             }
-            Err(Stop::Rollback(reply)) => {
+            Err(Stop::Rollback(mut reply)) => {
+                if outcome.has_timed_out {
+                    let router = &submission.services.router;
+                    let work = self.joint_work(transaction, scheduling);
+                    reply = work.report_timeout(router, transaction.fetched_keys(), reply);
+                }
                 self.rolled_back = Some(reply.into());
                 Err(Abort::Restart.into())
             }
@@ -266,6 +282,34 @@ impl PartRequest {
                 unreachable!("a command that has rows makes these its reply")
             }
         }
+    }
+
+    /// The joint work of the run that has just ended in `transaction`.
+    fn joint_work(&self, transaction: &Transaction<'_>, scheduling: Scheduling) -> JointWork {
+        // `MGET` and `DEL` are hardly slower across groups, and would tie every cache.
+        let is_joint = match &self.content {
+            Content::Exec(_) => true,
+            Content::Call(call) if call.command.scope == Scope::PartitionEach => false,
+            Content::Call(_) | Content::Typed(_) => !self.only_reads,
+        };
+        let used = transaction.used_partitions();
+        let spans_partitions = self.location.spans_partitions
+            || used.iter().any(|partition| Some(*partition) != self.location.partition);
+        if !is_joint || !spans_partitions {
+            return JointWork::default();
+        }
+
+        // A key that is declared and not used still decides where the request runs.
+        let mut partitions = used.to_vec();
+        let partitioner = transaction.partitioner();
+        self.content.each_key(&mut |key| partitions.push(partitioner.partition_of(key)));
+        JointWork::new(partitions, scheduling == Scheduling::Bulk)
+    }
+
+    /// Whether its keys, declared or used in its last run, are in several groups.
+    pub(super) fn spans_groups(&self, topology: &Topology) -> bool {
+        (self.location.keys > 0 && self.location.group.is_none())
+            || self.output.as_ref().is_some_and(|output| output.joint_work.spans_groups(topology))
     }
 
     fn run_commands(
@@ -305,15 +349,18 @@ impl PartRequest {
 
     /// Keeps the output of a run, and returns about the bytes of its `answer`.
     pub(super) fn set_output(&mut self, answer: Answer, outcome: Outcome) -> usize {
-        self.output.insert(Output { bytes: answer.size_bytes(), answer, outcome }).bytes
+        let joint_work = JointWork::default();
+        self.output.insert(Output { bytes: answer.size_bytes(), answer, outcome, joint_work }).bytes
     }
 
     /// Carries out the effects of its last run, which is committed.
     pub(super) fn committed(&mut self, services: &Services) {
-        let outcome = &mut self.output.as_mut().expect("what has committed has run").outcome;
+        let Output { outcome, joint_work, .. } =
+            self.output.as_mut().expect("what has committed has run");
         services.usage.add(outcome.lookups);
         if outcome.is_transaction {
             services.metrics.committed.inc();
+            joint_work.report(&services.router);
         }
         mem::take(&mut outcome.effects).into_iter().for_each(|effect| effect());
     }

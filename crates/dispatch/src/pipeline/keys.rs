@@ -46,7 +46,7 @@ impl Pipeline {
 
         let mut operations = Vec::new();
         for call in request.content.calls() {
-            match call.procedure(self.topology.partitions()) {
+            match call.procedure(&self.topology.partitioner) {
                 Ok(Some(Procedure::Operations(all))) => operations.extend(all),
                 Ok(procedure) => operations.push(procedure?.into_operation()?),
                 Err(_invalid) => {}

@@ -57,7 +57,7 @@ pub struct Pipeline {
 /// The last request of a pipeline, which begins after everything before it.
 enum LastRequest {
     /// A command on keys, with what its dry run asks for.
-    Procedure { call: Call, procedure: Procedure, stale_reads: bool },
+    Procedure { call: Call, procedure: Procedure, stale_reads: bool, mode: Mode },
     /// `INFO`, with the sections of the node.
     Info(&'static Command, Bytes),
     /// A command of the node.
@@ -168,7 +168,7 @@ impl Pipeline {
         protocol: Protocol,
         stale_reads: bool,
     ) -> Result<(), Value> {
-        let partitions = self.topology.cluster.as_ref().ok_or(LOADING)?.partitions;
+        self.topology.cluster.as_ref().ok_or(LOADING)?;
         let request = PartRequest::new(self.len(), content, protocol, stale_reads, &self.topology);
         if self.mode == Mode::Redirect && request.location.spans_slots {
             return Err(CROSSSLOT);
@@ -179,15 +179,18 @@ impl Pipeline {
 
         match &request.content {
             Content::Call(call) if may_be_procedure(call, &request) => {
-                match call.procedure(partitions)?.filter(|it| !self.fits_part(it, call, &request)) {
+                let procedure = call.procedure(&self.topology.partitioner)?;
+                match procedure.filter(|it| !self.fits_part(it, call, &request)) {
                     None => {}
                     Some(procedure) if self.can_choose_shard(&procedure, &request) => {
                         self.unplaced.push_back((request.place, procedure));
                     }
                     Some(procedure) => {
                         let call = call.clone();
-                        self.last_request =
-                            Some(LastRequest::Procedure { call, procedure, stale_reads }.into());
+                        let mode =
+                            if request.location.has_family { Mode::Proxy } else { self.mode };
+                        let last = LastRequest::Procedure { call, procedure, stale_reads, mode };
+                        self.last_request = Some(last.into());
                     }
                 }
             }

@@ -2,8 +2,9 @@
 
 use std::mem;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
-use flin_commands::Lookups;
+use flin_commands::{Lookups, Mode};
 use flin_resp::Value;
 
 use super::{LastRequest, Pipeline, PipelineReply};
@@ -24,6 +25,9 @@ impl Pipeline {
         client: &dyn Client,
     ) -> impl Iterator<Item = PipelineReply> + use<> {
         self.services.usage.touch(mem::take(&mut self.used), now_s(&*self.services.clock));
+        if self.mode == Mode::Redirect {
+            self.services.routed_requests.fetch_add(self.len() as u64, Relaxed);
+        }
 
         while !self.requests.is_empty() {
             let (requests, mode) = match self.unplaced.is_empty() {
@@ -51,12 +55,12 @@ impl Pipeline {
 
     async fn run_last(&mut self, last_request: LastRequest, client: &dyn Client) -> Value {
         let watched = &mut self.replies.last_mut().expect("each request has a reply").watched;
-        let context = |command, stale_reads| Context {
+        let context = |command, stale_reads, mode| Context {
             command,
             keyspace: Keyspace::new(&self.services),
             client,
             caller: client.caller(),
-            mode: self.mode,
+            mode,
             stale_reads,
             topology: &self.topology,
         };
@@ -64,10 +68,11 @@ impl Pipeline {
         match last_request {
             LastRequest::Future(reply) => reply.await,
             LastRequest::Info(command, sections) => {
-                statistics::info(&context(command, false), &sections).await
+                statistics::info(&context(command, false, self.mode), &sections).await
             }
-            LastRequest::Procedure { call, procedure, stale_reads } => {
-                let reply = context(call.command, stale_reads).run(&call, procedure, watched).await;
+            LastRequest::Procedure { call, procedure, stale_reads, mode } => {
+                let context = context(call.command, stale_reads, mode);
+                let reply = context.run(&call, procedure, watched).await;
                 let mut lookups = Lookups::default();
                 lookups.count(call.command, &reply);
                 self.services.usage.add(lookups);

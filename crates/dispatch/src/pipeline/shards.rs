@@ -9,7 +9,6 @@ use flin_commands::shards::queues::pick_shard;
 use flin_commands::shards::topics::{next_turn, shard_of};
 use flin_commands::{Group, Mode, Procedure};
 use flin_data::operation::{QueueWrite, queue_shard_key, shard_key, split_shard};
-use flin_data::slot::partition_of_key;
 use flin_storage::ids::FeatureLevel;
 
 use super::Pipeline;
@@ -25,7 +24,7 @@ impl Pipeline {
         request: &PartRequest,
     ) -> bool {
         let is_beside = |key: Bytes| {
-            let partition = partition_of_key(&key, self.topology.partitions());
+            let partition = self.topology.partitioner.partition_of(&key);
             self.topology.group_of(partition) == request.location.group
         };
         self.topology.allows(FeatureLevel::FOURTH)
@@ -43,6 +42,7 @@ impl Pipeline {
     /// Whether `procedure` is done by one shard. A client that knows the cluster is told where a queue is instead.
     pub(super) fn can_choose_shard(&self, procedure: &Procedure, request: &PartRequest) -> bool {
         let is_redirected = self.mode == Mode::Redirect
+            && !request.location.has_family
             && !request.location.partition.is_some_and(|it| self.topology.leads(it));
         self.topology.allows(FeatureLevel::FOURTH)
             && match procedure {

@@ -44,7 +44,7 @@ impl Context<'_> {
         procedure: Procedure,
         watched: &mut Vec<(Bytes, u64)>,
     ) -> Value {
-        let reply_to = |replies| call.reply_to(self.keyspace.partitions, replies);
+        let reply_to = |replies| call.reply_to(&self.topology.partitioner, replies);
         let failed = |error| self.error(None, &error);
         match procedure {
             Procedure::Operations(all) => split::run(self, all).await.map_or_else(failed, reply_to),

@@ -94,7 +94,7 @@ mod tests {
         let mut stage = engine.stage("snapshot").unwrap();
         stage.put(b"a", &vec![7; LARGE_BYTES]).unwrap();
         stage.finish().unwrap();
-        engine.install("snapshot", &[(Bytes::from("a"), Bytes::from("b"))]).unwrap();
+        engine.install("snapshot", &[(b"a".to_vec(), b"b".to_vec())]).unwrap();
         assert!(engine.has_large_values());
 
         drop(engine);

@@ -387,20 +387,22 @@ impl Execution<'_> {
         let others = OtherPartitions { fetched, partitions, needed: OnceLock::new() };
         let mut admission = JobAdmission::new(self.executor, self.group, self.eviction.is_full);
         let (mut done, mut is_declined, mut reply_bytes, mut events) = (0, false, 0, Vec::new());
+        let partitioner = job.partitioner();
         while done < job.count()
             && self.entry.has(job.partition(done))
             && (done == 0 || (!self.entry.is_exhausted() && reply_bytes < job::STEP_BYTES_MAX))
         {
             // A panic must not stop the executor. The request runs again in a workspace, where only
             // its batch fails.
-            let (count, partition) = (job.partitions(), job.partition(done));
+            let partition = job.partition(done);
             let run = |transaction: &mut Transaction<'_>| {
                 let ran = catch_unwind(AssertUnwindSafe(|| job.run(done, transaction)));
                 ran.unwrap_or(Err(Abort::Declined)).map(|bytes| reply_bytes += bytes)
             };
-            let result = self.entry.run(count, partition, &others, &mut admission, run)?;
+            let result = self.entry.run(&partitioner, partition, &others, &mut admission, run)?;
 
             let traffic = &partitions.of(partition).traffic;
+            traffic.sample(job, done);
             match result.map_err(|abort| (abort, admission.discard())) {
                 Ok(()) => match admission.accept() {
                     0 => traffic.add_reads(1),

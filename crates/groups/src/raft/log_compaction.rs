@@ -176,7 +176,7 @@ mod tests {
             (catching_up(500), 100, false, 100),
             (catching_up(500), 9_000, true, 100),
         ] {
-            let disk = DiskSpace { total: 10_000, free, is_short };
+            let disk = DiskSpace { total: 10_000, free, is_short, reserve: 0 };
             assert_eq!(limit_bytes(100, lagging, 100, disk), limit, "{lagging:?} {disk:?}");
         }
     }

@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flin_data::handover::Outcome;
-use flin_proto::peer::{HandoverOutcome, LeaderReport, LedGroup, PartitionLoad};
+use flin_proto::peer::{
+    DominantName, HandoverOutcome, LeaderReport, LedGroup, PartitionLoad, WorkReport,
+};
 use flin_storage::ids::{FeatureLevel, GroupId, PartitionId};
 use tracing::warn;
 
@@ -13,6 +15,7 @@ use crate::error::Result;
 use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, Group};
 use crate::raft::pace::CommitTimes;
+use crate::raft::traffic::Traffic;
 use crate::raft::worker::Worker;
 use crate::read::lease;
 use crate::routing::cluster_view::UPGRADING;
@@ -77,8 +80,7 @@ impl Worker {
         }
         if self.tick.is_multiple_of(REPORT_TICKS) {
             let now_ms = self.deps.clock.monotonic_ms();
-            let served = self.groups.values().flat_map(|hosted| &hosted.ownership.partitions);
-            served.for_each(|it| self.shared.partitions.of(*it).traffic.measure(now_ms));
+            self.traffic().for_each(|traffic| traffic.measure(now_ms));
         }
         // A hand-over begins once the leaders of its groups have reported them as healthy.
         self.report_due |= self.has_handovers();
@@ -241,12 +243,15 @@ impl Worker {
         let disk = cluster_view.disk(cluster_view.node());
         let report = LeaderReport {
             node_id: cluster_view.node().0,
+            work: Some(self.work_report(&led)),
             groups: led,
             clock_ms: self.deps.clock.machine_now().0,
             leaving: self.stepping_down,
             disk_total_bytes: disk.total,
             disk_free_bytes: disk.free,
             disk_is_short: disk.is_short,
+            disk_reserve_bytes: disk.reserve,
+            stored_revision: cluster_view.stored_revision(cluster_view.node()),
             version: self.deps.build.version.clone(),
             feature_level: self.deps.build.feature_level.0,
             lease_us: lease::length_us(self.deps.timing),
@@ -290,6 +295,34 @@ impl Worker {
             decided: outcome(hosted.ownership.decided),
             cannot_evict: view.cannot_evict(group),
         }
+    }
+
+    /// The traffic of each partition of the cluster, in order.
+    fn traffic(&self) -> impl Iterator<Item = &Traffic> {
+        let partitions = self.cluster.as_ref().map_or(0, |state| state.partitions);
+        (0..partitions).map(|partition| &self.shared.partitions.of(PartitionId(partition)).traffic)
+    }
+
+    fn work_report(&self, led: &[LedGroup]) -> WorkReport {
+        let mut joint_per_second: Vec<_> = self.traffic().map(Traffic::joint_rate).collect();
+        let used = joint_per_second.iter().rposition(|rate| *rate > 0);
+        joint_per_second.truncate(used.map_or(0, |last| last + 1));
+
+        let now_ms = self.deps.clock.monotonic_ms();
+        let required = (0..).zip(self.traffic()).filter(|(_, one)| one.requires_tie(now_ms));
+        let required_partitions = required.map(|(partition, _)| partition).collect();
+
+        let loads = || led.iter().flat_map(|group| &group.partitions);
+        let busiest =
+            loads().max_by_key(|load| load.reads_per_second.saturating_add(load.writes_per_second));
+        let largest = loads().max_by_key(|load| load.bytes);
+        let named = |load: &PartitionLoad| {
+            let name = self.traffic().nth(load.partition as usize)?.dominant_name()?;
+            Some(DominantName { partition: load.partition, name })
+        };
+        let dominant_names = busiest.into_iter().chain(largest).filter_map(named).collect();
+
+        WorkReport { joint_per_second, required_partitions, dominant_names }
     }
 
     fn load(&self, partition: PartitionId) -> PartitionLoad {

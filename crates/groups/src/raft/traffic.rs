@@ -1,8 +1,24 @@
-//! How many operations a partition's leader serves, for the reports to other nodes.
+//! How a partition is used on this node, for the reports to other nodes.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
+use bytes::Bytes;
+use flin_data::database::Database;
 use flin_data::operation::Read;
+use flin_storage::mutex::lock;
+
+use crate::job::Job;
+
+/// For so long the reports say that a script needs a tie, so that a lost report does no harm.
+const REQUIRED_MS: u64 = 10_000;
+
+/// One in so many requests votes for the dominant name.
+const REQUESTS_PER_VOTE: u32 = 64;
+/// A name is dominant once it leads by so many votes. Its lead is limited to twice that, so that
+/// another name can soon take its place.
+const DOMINANT_LEAD: u8 = 8;
+const NAME_BYTES_MAX: usize = 80;
 
 /// The operations of one partition. It has a cache line of its own, because every read changes it.
 #[derive(Default)]
@@ -10,14 +26,26 @@ use flin_data::operation::Read;
 pub(crate) struct Traffic {
     reads: Meter,
     writes: Meter,
+    requests: AtomicU32,
+    /// Unlike the operations, joint work also counts on nodes that do not lead the partition.
+    joint: Meter,
     /// When the counts began, by the monotonic clock.
     since_ms: AtomicU64,
+    required_until_ms: AtomicU64,
+    candidate: Mutex<Candidate>,
 }
 
 #[derive(Default)]
 struct Meter {
     count: AtomicU64,
     per_second: AtomicU32,
+}
+
+/// The state of Boyer and Moore's majority vote.
+#[derive(Default)]
+struct Candidate {
+    name: Bytes,
+    lead: u8,
 }
 
 impl Traffic {
@@ -35,10 +63,53 @@ impl Traffic {
         self.writes.count.fetch_add(count, Relaxed);
     }
 
+    pub(crate) fn add_joint(&self, count: u64) {
+        self.joint.count.fetch_add(count, Relaxed);
+    }
+
+    /// Records that a script cannot finish unless this partition is in one group with its others.
+    pub(crate) fn require_tie(&self, now_ms: u64) {
+        self.required_until_ms.store(now_ms + REQUIRED_MS, Relaxed);
+    }
+
+    pub(crate) fn requires_tie(&self, now_ms: u64) -> bool {
+        now_ms < self.required_until_ms.load(Relaxed)
+    }
+
+    /// Samples the first key of a request, which is in this partition.
+    pub(crate) fn sample(&self, job: &dyn Job, position: usize) {
+        if !self.requests.fetch_add(1, Relaxed).is_multiple_of(REQUESTS_PER_VOTE) {
+            return;
+        }
+
+        let mut first = None;
+        job.each_key(position, &mut |_, key| _ = first.get_or_insert_with(|| key.clone()));
+        if let Some(key) = first {
+            let shared = job.partitioner().shared_part(&key);
+            self.vote(shared.unwrap_or_else(|| Database::name_of(&key)));
+        }
+    }
+
+    fn vote(&self, name: &[u8]) {
+        let name = &name[..name.len().min(NAME_BYTES_MAX)];
+        let mut candidate = lock(&self.candidate);
+        match candidate.lead {
+            lead if candidate.name == name => candidate.lead = (lead + 1).min(2 * DOMINANT_LEAD),
+            0 => *candidate = Candidate { name: Bytes::copy_from_slice(name), lead: 1 },
+            lead => candidate.lead = lead - 1,
+        }
+    }
+
+    /// The key, hash tag or family prefix that most recent requests have used, if there is one.
+    pub(crate) fn dominant_name(&self) -> Option<Bytes> {
+        let candidate = lock(&self.candidate);
+        (candidate.lead >= DOMINANT_LEAD).then(|| candidate.name.clone())
+    }
+
     /// Turns what was counted since the last call into rates.
     pub(crate) fn measure(&self, now_ms: u64) {
         let elapsed_ms = now_ms.saturating_sub(self.since_ms.swap(now_ms, Relaxed)).max(1);
-        for meter in [&self.reads, &self.writes] {
+        for meter in [&self.reads, &self.writes, &self.joint] {
             let per_second = (meter.count.swap(0, Relaxed) * 1_000 + elapsed_ms / 2) / elapsed_ms;
             meter.per_second.store(u32::try_from(per_second).unwrap_or(u32::MAX), Relaxed);
         }
@@ -47,6 +118,11 @@ impl Traffic {
     /// The reads and the writes per second, as measured last.
     pub(crate) fn rates(&self) -> (u32, u32) {
         (self.reads.per_second.load(Relaxed), self.writes.per_second.load(Relaxed))
+    }
+
+    /// The joint requests per second, as measured last.
+    pub(crate) fn joint_rate(&self) -> u32 {
+        self.joint.per_second.load(Relaxed)
     }
 }
 
@@ -64,5 +140,18 @@ mod tests {
         assert_eq!(traffic.rates(), (2, 10));
         traffic.measure(2_500);
         assert_eq!(traffic.rates(), (0, 0));
+    }
+
+    #[test]
+    fn name_is_dominant_only_while_it_has_most_requests() {
+        let traffic = Traffic::default();
+        let dominant_after = |hot_of_four: usize| {
+            for number in 0..200 {
+                let name = if number % 4 < hot_of_four { "hot".into() } else { number.to_string() };
+                traffic.vote(name.as_bytes());
+            }
+            traffic.dominant_name()
+        };
+        assert_eq!([1, 3, 1].map(dominant_after), [None, Some(Bytes::from("hot")), None]);
     }
 }

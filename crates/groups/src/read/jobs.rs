@@ -223,6 +223,7 @@ impl Partitions {
         // Polls without a key would make an idle partition look busy.
         if keys > 0 && matches!(access, ReadAccess::Lease | ReadAccess::Confirmed(_)) {
             open.iter().for_each(|it| self.of(it.partition).traffic.add_reads(1));
+            self.of(first).traffic.sample(job, position);
         }
         Ok(bytes)
     }
@@ -311,7 +312,8 @@ impl Reading<'_, '_> {
                 reply => reply,
             })
         };
-        let result = run_on_snapshot(view, self.job.partitions(), now, &mut read, |transaction| {
+        let partitioner = self.job.partitioner();
+        let result = run_on_snapshot(view, &partitioner, now, &mut read, |transaction| {
             self.job.run(position, transaction).map(|reply_bytes| bytes = reply_bytes)
         })?;
 

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use flin_data::operation::{RUN_REPLY_BYTES, Read, Refusal};
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
 use flin_storage::ids::PartitionId;
 
@@ -46,8 +47,8 @@ impl Job for ReadOperations<'_> {
     }
 
     /// No key is hashed, since each read is told its partition.
-    fn partitions(&self) -> u16 {
-        1
+    fn partitioner(&self) -> Partitioner {
+        Partitioner::new(1)
     }
 
     fn partition(&self, _: usize) -> PartitionId {

@@ -7,12 +7,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 
 use flin_data::handover::Outcome;
-use flin_meta::{ClusterState, MemberState, Position};
+use flin_data::partitioner::Partitioner;
+use flin_meta::{ClusterState, History, MemberState, Position};
 use flin_proto::peer::{
-    Defects, GroupMember, HandoverOutcome, LeaderReport, NodeLoad, PartitionLoad,
+    Defects, GroupMember, HandoverOutcome, LeaderReport, NodeLoad, PartitionLoad, WorkReport,
 };
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, HandoverId, LogIndex, NodeId, PartitionId, ReplicaId, Term};
@@ -28,6 +29,8 @@ use crate::routing::requests::Topology;
 pub struct ClusterView {
     /// What is wrong with this node.
     pub defects: OwnDefects,
+    /// The load of the cluster during the last minute.
+    pub(crate) history: Mutex<History>,
     node: NodeId,
     observed: RwLock<Observed>,
     topology: RwLock<Arc<Topology>>,
@@ -44,6 +47,7 @@ impl ClusterView {
         let topology = Topology {
             node,
             cluster: None,
+            partitioner: Partitioner::new(1),
             groups: Vec::new(),
             leaders: Vec::new(),
             serving: Err(FORMING.into()),
@@ -51,6 +55,7 @@ impl ClusterView {
         let observed = Observed { not_ready: Some("starting".into()), ..Observed::default() };
         Arc::new(ClusterView {
             defects: OwnDefects::default(),
+            history: Mutex::default(),
             node,
             observed: RwLock::new(observed),
             topology: RwLock::new(Arc::new(topology)),
@@ -157,6 +162,7 @@ impl ClusterView {
                 total: report.disk_total_bytes,
                 free: report.disk_free_bytes,
                 is_short: report.disk_is_short,
+                reserve: report.disk_reserve_bytes,
             };
             changed |= observed.set_disk(node, disk);
         }
@@ -168,6 +174,10 @@ impl ClusterView {
         };
         observed.builds.insert(node, Build { version: version.to_owned(), feature_level });
         observed.loads.extend(report.load.map(|load| (node, load)));
+        observed.work.insert(node, Arc::new(report.work.clone().unwrap_or_default()));
+        if node != self.node {
+            observed.stored_revisions.insert(node, report.stored_revision);
+        }
         observed.confirmations.insert(node, report.confirmations.clone());
         if report.lease_us > 0 {
             observed.lease_us.insert(node, report.lease_us);
@@ -354,6 +364,21 @@ impl ClusterView {
         self.observed.write().expect(POISON).loads.insert(self.node, load);
     }
 
+    /// The joint work and the dominant names of a node, by its last report.
+    pub(crate) fn work(&self, node: NodeId) -> Option<Arc<WorkReport>> {
+        self.observed.read().expect(POISON).work.get(&node).cloned()
+    }
+
+    /// The revision of the cluster state that `node` would still have after a crash; 0 if unknown.
+    pub fn stored_revision(&self, node: NodeId) -> u64 {
+        self.observed.read().expect(POISON).stored_revisions.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Records that this node has stored the cluster state of `revision` durably.
+    pub fn set_stored_revision(&self, revision: u64) {
+        self.observed.write().expect(POISON).stored_revisions.insert(self.node, revision);
+    }
+
     /// The space of a node's data volume, by its last report.
     pub fn disk(&self, node: NodeId) -> DiskSpace {
         self.observed.read().expect(POISON).disks.get(&node).copied().unwrap_or_default()
@@ -418,7 +443,8 @@ impl ClusterView {
         let space_is_short = observed.disks.iter().any(|(node, it)| it.is_short && !is_gone(*node));
         self.space_is_short.store(space_is_short, Relaxed);
         let node = self.node;
-        *topology = Arc::new(Topology { node, cluster, groups, leaders, serving });
+        let partitioner = cluster.as_ref().map_or(Partitioner::new(1), |state| state.partitioner());
+        *topology = Arc::new(Topology { node, cluster, partitioner, groups, leaders, serving });
         drop((observed, topology));
         self.topology_changed.notify_waiters();
     }

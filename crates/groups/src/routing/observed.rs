@@ -7,7 +7,7 @@ use flin_data::handover::Outcome;
 use flin_meta::{ClusterState, Position};
 use flin_proto::peer::{
     Defects, FreezeConfirmation, GroupMember, JobReport, LedGroup, NodeLoad, PartitionLoad,
-    TransferReport,
+    TransferReport, WorkReport,
 };
 use flin_storage::ids::{GroupId, NodeId, PartitionId, Term};
 
@@ -64,6 +64,8 @@ pub struct DiskSpace {
     pub free: u64,
     /// Whether that is so little that writes which add data are refused.
     pub is_short: bool,
+    /// The free space below which that happens.
+    pub reserve: u64,
 }
 
 /// The replicas that the leader of a group brings up to date, by its last report.
@@ -102,6 +104,9 @@ pub(super) struct Observed {
     pub(super) defects: BTreeMap<NodeId, Defects>,
     pub(super) builds: BTreeMap<NodeId, Build>,
     pub(super) loads: BTreeMap<NodeId, NodeLoad>,
+    pub(super) work: BTreeMap<NodeId, Arc<WorkReport>>,
+    /// The revision of the cluster state that each node would still have after a crash.
+    pub(super) stored_revisions: BTreeMap<NodeId, u64>,
     /// The longest lease that each node allows.
     pub(super) lease_us: BTreeMap<NodeId, u64>,
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use flin_data::operation::{Read, Reply, Write};
+use flin_data::partitioner::Partitioner;
 use flin_meta::ClusterState;
 use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, NodeId, PartitionId};
@@ -39,6 +40,8 @@ pub struct Topology {
     pub node: NodeId,
     /// The meta state; `None` until this node has heard of it.
     pub cluster: Option<Arc<ClusterState>>,
+    /// How keys are assigned to partitions; there is one partition until the cluster is known.
+    pub partitioner: Partitioner,
     /// The group that owns each partition. At the end of a hand-over this is ahead of the meta state.
     pub groups: Vec<GroupId>,
     /// The leading node of each partition, as far as known.
@@ -55,7 +58,7 @@ impl Topology {
 
     /// The number of partitions; 1 until the cluster is known.
     pub fn partitions(&self) -> u16 {
-        self.cluster.as_ref().map_or(1, |cluster| cluster.partitions)
+        self.partitioner.partitions()
     }
 
     /// Whether this node leads `partition`.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_data::operation::KEY_BYTES_MAX;
-use flin_data::slot::partition_of_key;
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{
     Abort, Commit, Fetch, Prepare, Status, Transaction, TransactionId, TransactionWrite, Workspace,
 };
@@ -56,7 +56,7 @@ pub struct Committed {
 /// One attempt to commit.
 struct Attempt {
     id: TransactionId,
-    partitions: u16,
+    partitioner: Partitioner,
     /// Where it may hold locks.
     locked: BTreeSet<PartitionId>,
     /// When it stops waiting for locks, by the monotonic clock.
@@ -114,14 +114,20 @@ impl<R: Requests> Coordinator<R> {
         mut keys: BTreeSet<Bytes>,
         mut body: impl FnMut(&mut Transaction<'_>) -> Result<T, Abort>,
     ) -> Result<(T, Committed), RequestError> {
-        let (clock, partitions) = (&self.participants.clock, self.participants.count()?);
+        let clock = &self.participants.clock;
+        let partitioner = self.participants.partitioner()?;
         let (started, mut deadline_ms) = (clock.now(), clock.monotonic_ms() + CONFLICTS_TIME_MS);
         keys.retain(|key| key.len() <= KEY_BYTES_MAX);
         let (mut conflicts, mut has_paged_copy, mut is_extended) = (0, false, false);
         loop {
             let (id, locked) = (self.next_id(started), BTreeSet::new());
-            let mut attempt =
-                Attempt { id, partitions, locked, deadline_ms, has_paged_copy: false };
+            let mut attempt = Attempt {
+                id,
+                partitioner: partitioner.clone(),
+                locked,
+                deadline_ms,
+                has_paged_copy: false,
+            };
             let locks_first = conflicts > 0 || has_paged_copy;
             let outcome = self.try_once(&mut attempt, &mut keys, &mut body, locks_first);
             let failure = match outcome.await {
@@ -194,7 +200,7 @@ impl<R: Requests> Coordinator<R> {
     async fn lock(&self, attempt: &mut Attempt, keys: &BTreeSet<Bytes>) -> Result<()> {
         let mut missing: BTreeMap<PartitionId, Vec<Bytes>> = BTreeMap::new();
         for key in keys {
-            missing.entry(partition_of_key(key, attempt.partitions)).or_default().push(key.clone());
+            missing.entry(attempt.partitioner.partition_of(key)).or_default().push(key.clone());
         }
         let (clock, mut waits) = (&self.participants.clock, 0);
         loop {
@@ -234,9 +240,10 @@ impl<R: Requests> Coordinator<R> {
     ) -> Result<(T, Commit)> {
         let replicas = self.replicas(attempt);
         let failure = |abort| Failure::of_read(abort, &replicas);
-        let mut workspace = Workspace::new(attempt.partitions, self.participants.clock.now())
-            .with_pages_of(self.page_elements)
-            .at_level(self.participants.requests.topology().level_of_entries());
+        let mut workspace =
+            Workspace::new(attempt.partitioner.clone(), self.participants.clock.now())
+                .with_pages_of(self.page_elements)
+                .at_level(self.participants.requests.topology().level_of_entries());
         for keys in Vec::from_iter(keys.iter()).chunks(CONCURRENT_FETCHES) {
             let fetches: Vec<_> =
                 keys.iter().map(|key| replicas.rows(key, Fetch::Record)).collect();
@@ -255,7 +262,7 @@ impl<R: Requests> Coordinator<R> {
     fn replicas(&self, attempt: &Attempt) -> Replicas<'_, R> {
         Replicas {
             participants: &self.participants,
-            partitions: attempt.partitions,
+            partitioner: attempt.partitioner.clone(),
             may_block: self.may_block,
             error: OnceLock::new(),
         }

@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_data::operation::Write;
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Status, TransactionId, TransactionWrite, Vote};
+use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{LogIndex, PartitionId};
 use flin_storage::mutex::lock;
 
@@ -43,10 +45,15 @@ impl<R: Requests> Participants<R> {
         Participants { requests, clock, known: Mutex::default() }
     }
 
-    /// The number of partitions.
-    pub fn count(&self) -> Result<u16, RequestError> {
-        let count = self.requests.topology().cluster.as_ref().map(|cluster| cluster.partitions);
-        count.ok_or_else(|| RequestError::TryLater("the node is starting".into()))
+    /// How the cluster assigns keys to partitions.
+    pub fn partitioner(&self) -> Result<Partitioner, RequestError> {
+        match &self.requests.topology().cluster {
+            None => Err(RequestError::TryLater("the node is starting".into())),
+            Some(state) if is_active(Bug::CoordinateWithoutFamilies) => {
+                Ok(Partitioner::new(state.partitions))
+            }
+            Some(state) => Ok(state.partitioner()),
+        }
     }
 
     /// What a follower must have applied to be probably up to date; `None` if there is no telling.

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Refusal, Reply};
-use flin_data::slot::partition_of_key;
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Fetch, Rows, Source, TransactionRead};
 use flin_storage::ids::PartitionId;
 use futures::FutureExt as _;
@@ -15,7 +15,7 @@ use crate::routing::requests::{Operations, RequestError, Requests, Route};
 /// The replicas that one attempt reads.
 pub(super) struct Replicas<'a, R> {
     pub participants: &'a Participants<R>,
-    pub partitions: u16,
+    pub partitioner: Partitioner,
     /// Whether the body of a transaction may block its thread.
     pub may_block: bool,
     /// Why a read ended in [`Abort::Unavailable`].
@@ -24,7 +24,7 @@ pub(super) struct Replicas<'a, R> {
 
 impl<R: Requests> Replicas<'_, R> {
     pub async fn rows(&self, key: &Bytes, fetch: Fetch) -> Result<Rows, Abort> {
-        let partition = partition_of_key(key, self.partitions);
+        let partition = self.partitioner.partition_of(key);
         let read = Read::Transaction(TransactionRead::Rows { key: key.clone(), fetch });
         if let Some(index) = self.participants.recent_index(partition) {
             let reads = Operations::Reads(vec![read.clone()]);

@@ -144,7 +144,7 @@ fn request_that_needs_another_group_is_undone_and_declined() {
 fn request_that_a_full_disk_refuses_is_undone_and_does_not_stop_the_next() {
     let cluster = &mut small_cluster();
     write(cluster, PARTITION, Write::set(KEY, "1"));
-    leader(cluster).set_disk(DiskSpace { total: 100, free: 5, is_short: true });
+    leader(cluster).set_disk(DiskSpace { total: 100, free: 5, is_short: true, reserve: 0 });
     let delete = || Write::Delete { keys: vec![KEY.into()] };
     let grow = || Write::set(OTHER_KEY, "2");
 

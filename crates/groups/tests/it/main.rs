@@ -130,14 +130,14 @@ fn writes_that_add_data_are_refused_while_the_disk_is_nearly_full() {
     let delete = || Write::Delete { keys: vec!["a".into()] };
     assert_eq!(ask(&mut node, Write::set("a", "1")), Ok(Reply::Ok));
 
-    node.set_disk(DiskSpace { total: 100, free: 5, is_short: true });
+    node.set_disk(DiskSpace { total: 100, free: 5, is_short: true, reserve: 0 });
     let refused = ask(&mut node, Write::set("b", "2"));
     let Err(RequestError::NoSpace(words)) = &refused else { panic!("{refused:?}") };
     assert!(words.contains("m1"), "{words}");
     assert!(ask(&mut node, Write::Atomic(vec![delete(), Write::set("a", "2")])).is_err());
     assert_eq!(ask(&mut node, delete()), Ok(Reply::Int(1)));
 
-    node.set_disk(DiskSpace { total: 100, free: 50, is_short: false });
+    node.set_disk(DiskSpace { total: 100, free: 50, is_short: false, reserve: 0 });
     assert_eq!(ask(&mut node, Write::set("b", "2")), Ok(Reply::Ok));
 }
 

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};
-use flin_data::slot::partition_of_key;
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Slice, Transaction};
 use flin_groups::routing::requests::{BatchResult, RequestError, Requests};
 use flin_groups::routing::router::{Attempt, Router};
@@ -63,18 +63,20 @@ impl Job for TestJob {
         self.requests.len()
     }
 
-    fn partitions(&self) -> u16 {
-        self.partitions
+    fn partitioner(&self) -> Partitioner {
+        Partitioner::new(self.partitions)
     }
 
     fn partition(&self, position: usize) -> PartitionId {
-        partition_of_key(&self.requests[position].operations[0].keys()[0], self.partitions)
+        Partitioner::new(self.partitions)
+            .partition_of(&self.requests[position].operations[0].keys()[0])
     }
 
     /// Like a script that names only the keys of its first operation.
     fn each_key(&self, position: usize, visit: &mut dyn FnMut(PartitionId, &Bytes)) {
         let operation = &self.requests[position].operations[0];
-        operation.each_key(&mut |key| visit(partition_of_key(key, self.partitions), key));
+        operation
+            .each_key(&mut |key| visit(Partitioner::new(self.partitions).partition_of(key), key));
     }
 
     fn run(&mut self, position: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort> {

@@ -6,8 +6,8 @@ use flin_mutant::{Bug, is_active};
 
 use crate::apply::{Effect, Result, set};
 use crate::genesis::is_address;
-use crate::{ClusterState, MEMBERS_MAX, Member, MemberState, Rejected};
-use flin_storage::ids::NodeId;
+use crate::{ClusterState, MEMBERS_MAX, Member, MemberState, Rejected, ScaleUp};
+use flin_storage::ids::{FeatureLevel, NodeId};
 
 /// The longest name or zone in bytes: that of a DNS name, which is what both are in Kubernetes.
 const NAME_BYTES_MAX: usize = 253;
@@ -81,7 +81,12 @@ pub(super) fn join(
         return Err(Rejected::TooManyMembers);
     }
     let predecessor = cluster.members.iter().find(|(_, member)| member.name == name);
-    let predecessor = predecessor.map(|(node, _)| *node).filter(|_| is_active(Bug::ReuseNodeIds));
+    let predecessor = predecessor.map(|(node, _)| *node);
+    if predecessor.is_none() && cluster.feature_level >= FeatureLevel::FIFTH {
+        record_scale_up(cluster);
+    }
+
+    let predecessor = predecessor.filter(|_| is_active(Bug::ReuseNodeIds));
     for earlier in cluster.members.values_mut().filter(|member| member.name == name) {
         earlier.state = MemberState::Replaced;
     }
@@ -89,6 +94,21 @@ pub(super) fn join(
     cluster.next_node_id = cluster.next_node_id.max(NodeId(node.0 + 1));
     cluster.members.insert(node, described.member(name, nonce, MemberState::Serving));
     Ok(Effect::Changed)
+}
+
+/// Records the cluster as it is before a node joins, unless that node continues an earlier scale-up.
+fn record_scale_up(cluster: &mut ClusterState) {
+    let is_spreading = !cluster.jobs.is_empty()
+        || !cluster.handovers.is_empty()
+        || cluster.serving().any(|node| cluster.holds(node) == 0);
+
+    if cluster.scale_up.is_none() || !is_spreading {
+        cluster.scale_up = Some(ScaleUp {
+            nodes: cluster.serving().count(),
+            first_new_node: cluster.next_node_id,
+            peak: cluster.peak(),
+        });
+    }
 }
 
 /// An address that belongs to another serving member is a configuration error: the new node would get replicas
@@ -160,6 +180,10 @@ pub(super) fn remove(cluster: &mut ClusterState, node: NodeId) -> Result {
     if member.state == MemberState::Serving {
         return Err(Rejected::StillServing(node));
     }
+
+    if member.state == MemberState::Draining {
+        cluster.scale_up = None;
+    }
     cluster.members.remove(&node);
     Ok(Effect::Changed)
 }
@@ -184,8 +208,6 @@ fn is_uuid(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use flin_storage::ids::FeatureLevel;
-
     use super::*;
     use crate::apply::tests::{begun, refused, run};
     use crate::{Change, Move, Position};

@@ -7,6 +7,7 @@ mod members;
 mod moves;
 mod settings;
 mod users;
+mod workload;
 
 use flin_mutant::{Bug, is_active};
 
@@ -135,6 +136,16 @@ fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
         Change::FinishHandover { id, taken } => Ok(handovers::finish(cluster, *id, *taken)),
         Change::SetRaftGroups { count } => settings::set_raft_groups(cluster, *count),
         Change::SetBackupId { id } => Ok(set(&mut cluster.backup_id, Some(*id))),
+        Change::SetKeyFamilies { families, is_standby } => {
+            settings::set_key_families(cluster, families, *is_standby)
+        }
+        Change::ConfirmKeyFamilies { families } => {
+            Ok(settings::confirm_key_families(cluster, families))
+        }
+        Change::SetWorkload { based_on, workload } => {
+            workload::replace(cluster, *based_on, workload)
+        }
+        Change::AddTie { tie } => workload::add_tie(cluster, tie),
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::apply::{Effect, Result, groups, set};
 use crate::genesis::REPLICATION_FACTORS;
 use crate::{ClusterState, MOVES_MAX, MemberState, RebalanceSettings, Rejected};
+use flin_data::partitioner::KeyFamilies;
 use flin_storage::ids::{FeatureLevel, NodeId};
 
 pub(super) fn set_replication_factor(cluster: &mut ClusterState, replication_factor: u8) -> Result {
@@ -61,11 +62,60 @@ pub(super) fn set_raft_groups(cluster: &mut ClusterState, count: Option<u16>) ->
     Ok(set(&mut cluster.raft_groups, count))
 }
 
+pub(super) fn set_key_families(
+    cluster: &mut ClusterState,
+    families: &KeyFamilies,
+    is_standby: bool,
+) -> Result {
+    if cluster.key_families == *families {
+        return Ok(Effect::Nothing);
+    }
+    if cluster.formed && !is_standby {
+        return Err(Rejected::FixedKeyFamilies(cluster.key_families.clone()));
+    }
+
+    // No node serves before it knows that the cluster is formed, and so knows these families too.
+    cluster.has_unconfirmed_families = cluster.formed;
+    Ok(set(&mut cluster.key_families, families.clone()))
+}
+
+pub(super) fn confirm_key_families(cluster: &mut ClusterState, families: &KeyFamilies) -> Effect {
+    if cluster.key_families != *families {
+        return Effect::Nothing;
+    }
+    set(&mut cluster.has_unconfirmed_families, false)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::Change;
     use crate::apply::tests::{begun, refused, run};
+
+    #[test]
+    fn key_families_change_only_while_forming_or_in_a_standby() {
+        let mut cluster =
+            ClusterState { formed: false, feature_level: FeatureLevel::FIFTH, ..begun(8, 1, 1) };
+        let set = |text: &str, is_standby| Change::SetKeyFamilies {
+            families: text.parse().unwrap(),
+            is_standby,
+        };
+        let confirm = |text: &str| Change::ConfirmKeyFamilies { families: text.parse().unwrap() };
+
+        assert_eq!(run(&mut cluster, set("bull:*:", false)), Ok(true));
+        assert!(!cluster.has_unconfirmed_families);
+
+        cluster.formed = true;
+        assert_eq!(run(&mut cluster, set("bull:*:", false)), Ok(false));
+        let fixed = Rejected::FixedKeyFamilies(KeyFamilies::of_new_cluster());
+        assert_eq!(run(&mut cluster, set("none", false)), Err(fixed));
+
+        assert_eq!(run(&mut cluster, set("none", true)), Ok(true));
+        assert_eq!(run(&mut cluster, confirm("bull:*:")), Ok(false));
+        assert!(cluster.has_unconfirmed_families);
+        assert_eq!(run(&mut cluster, confirm("none")), Ok(true));
+        assert!(!cluster.has_unconfirmed_families);
+    }
 
     #[test]
     fn the_replication_factor_is_1_3_or_5_and_at_most_the_nodes_that_serve() {

@@ -1,5 +1,6 @@
 //! The number of groups follows the nodes: a group is all partitions with one set of nodes. If these are more than one node should
 //! lead, they form several groups, unless all nodes have all partitions anyway.
+//! The [home set](super::home) and each hot partition have a group of their own.
 //!
 //! While replicas have to move, a group is split if its partitions should end on different nodes. Groups are merged only
 //! once the layout is good enough, so a merge never takes back a split that a move still needs.
@@ -7,7 +8,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use flin_shares::Shares;
+
 use super::goals::Candidates;
+use super::home::Home;
 use super::outline::{Expected, Outline, Part};
 use super::spread::{Piece, spread};
 use crate::{ClusterState, PlannedHandover};
@@ -19,12 +23,33 @@ pub(super) fn outline(state: &ClusterState) -> Outline {
         let goals = groups.iter().map(|one| (one.group, BTreeSet::new())).collect();
         return Outline::whole(&groups, goals);
     }
+
+    let Some(home) = Home::of(state, &candidates) else {
+        let shares = candidates.shares(state.partitions.into());
+        return spread_groups(state, &groups, &candidates, &shares);
+    };
+
+    let free = Expected::without(&groups, home.partitions);
+    let mut outline = match free.iter().map(Expected::size).sum() {
+        0 => Outline::default(),
+        count => spread_groups(state, &free, &candidates, &home.shares(&candidates, count)),
+    };
+    home.add_to(&mut outline, state, &groups);
+    outline
+}
+
+/// Gives each node its share of the partitions of `groups`.
+fn spread_groups(
+    state: &ClusterState,
+    groups: &[Expected],
+    candidates: &Candidates,
+    shares: &Shares,
+) -> Outline {
     let sized: Vec<_> =
         groups.iter().map(|one| (candidates.replicas_of(state, one.group), one.size())).collect();
-    let shares = candidates.shares(state.partitions.into());
-    match spread(&candidates.zones, &sized, candidates.replicas, &shares) {
-        Some(pieces) => splitting(&groups, &pieces, &candidates),
-        None => regrouping(state, &groups, &candidates),
+    match spread(&candidates.zones, &sized, candidates.replicas, shares) {
+        Some(pieces) => splitting(groups, &pieces, candidates),
+        None => regrouping(state, groups, candidates),
     }
 }
 
@@ -66,11 +91,18 @@ fn regrouping(state: &ClusterState, groups: &[Expected], candidates: &Candidates
     let goals = groups.iter().map(|one| (one.group, serving(one))).collect();
 
     let mut outline = Outline { groups: 0, ..Outline::whole(groups, goals) };
-    let mut sorted = Vec::from_iter(groups);
+    let hot = match state.groups_follow_workload() {
+        true => state.workload.hot_partitions(candidates.nodes.len()),
+        false => BTreeSet::new(),
+    };
+
+    let cool = Expected::without(groups, &hot);
+    let partitions = groups.iter().map(Expected::size).sum();
+    let mut sorted = Vec::from_iter(&cool);
     sorted.sort_by_key(|one| (&one.nodes, one.size()));
     for alike in sorted.chunk_by(|one, next| one.nodes == next.nodes) {
         let size = alike.iter().map(|one| one.size()).sum();
-        let wanted = groups_wanted(size, state.partitions.into(), candidates);
+        let wanted = groups_wanted(size, partitions, candidates);
         outline.groups += wanted;
         outline.handovers_waiting += wanted.abs_diff(alike.len());
 
@@ -81,6 +113,15 @@ fn regrouping(state: &ClusterState, groups: &[Expected], candidates: &Candidates
         outline.handovers.extend(merges.take(alike.len().saturating_sub(wanted)));
         let largest = idle.last().filter(|one| alike.len() < wanted && one.size() > size / wanted);
         outline.handovers.extend(largest.map(|one| one.hand_over(size / wanted, None)));
+    }
+
+    // A hot partition gets a group of its own, so that any of its nodes can lead it alone.
+    outline.groups += hot.len();
+    for one in groups.iter().filter(|one| one.size() > 1) {
+        if let Some(partition) = one.partitions.intersection(&hot).next() {
+            let partitions = [*partition].into();
+            outline.split_first(PlannedHandover { source: one.group, target: None, partitions });
+        }
     }
     outline
 }

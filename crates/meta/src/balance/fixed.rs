@@ -140,23 +140,3 @@ fn gather(groups: &[Expected], sizes: Sizes) -> Steps {
     }
     (goals, handovers)
 }
-
-/// Says so if the groups are too few to give each node its share, within a tenth and one partition.
-pub(super) fn uneven(state: &ClusterState, outline: &Outline) -> Option<String> {
-    let count = state.raft_groups.filter(|_| outline.handovers_waiting == 0)?;
-    let loads = outline.loads(state);
-    let (least, most) = (*loads.values().min()?, *loads.values().max()?);
-    let shares = Candidates::serving(state).shares(state.partitions.into());
-    let is_off = |(load, share): (&usize, &usize)| {
-        let slack = share / 10 + 1;
-        load + slack < *share || *load > share + 1 + slack
-    };
-    loads.values().zip(&shares.each).any(is_off).then(|| {
-        let nodes = loads.len();
-        let enough = usize::from(count + 1).next_multiple_of(nodes).min(usize::from(state.partitions));
-        format!(
-            "with raftGroups {count}, the {nodes} nodes hold from {least} to {most} partitions: set it to \
-             {enough}, or unset it so that it follows the nodes"
-        )
-    })
-}

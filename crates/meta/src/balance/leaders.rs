@@ -1,11 +1,11 @@
-//! Changes of preferred leaders, so that every node leads its share of partitions.
+//! Changes of preferred leaders, so that every node leads its share of the load.
 
 use std::collections::BTreeMap;
 
 use crate::{ClusterState, Placement, leadership};
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 
-/// The fewest changes of preferred leaders after which every serving node leads equally many partitions, within one, as far as
+/// The fewest changes of preferred leaders after which every serving node leads an equal weight of partitions, as far as
 /// its replicas and the sizes of groups allow that. Groups that are busy or have no majority keep their leaders. The meta group changes only if its
 /// preferred leader does not serve.
 pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
@@ -18,13 +18,13 @@ pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
         let serving = state.replicas_of(group).iter().filter_map(|p| number(p.node));
         if stays(state, group) {
             let leader = state.preferred_leader(group).and_then(number);
-            leader.into_iter().for_each(|leader| elsewhere[leader] += state.weight(group));
+            leader.into_iter().for_each(|leader| elsewhere[leader] += state.leader_weight(group));
         } else if serving.clone().next().is_some() {
             groups.push(group);
             sets.push(serving.collect());
         }
     }
-    let weights: Vec<_> = groups.iter().map(|group| state.weight(*group)).collect();
+    let weights: Vec<_> = groups.iter().map(|group| state.leader_weight(*group)).collect();
     leadership::elect(&elsewhere, &mut sets, &weights, |set| {
         state.preferred_leader(groups[set]).and_then(number).is_some()
     });

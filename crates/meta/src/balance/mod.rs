@@ -5,7 +5,7 @@
 //!
 //! A plan has two steps. First an `outline` says where partitions should end and which hand-overs lead there: `automatic`
 //! if the number of groups follows the nodes, and `fixed` otherwise. Below feature level 3 the number is that of the
-//! partitions. Then `work` and `handovers` choose what begins now.
+//! partitions. `home` sets tied partitions aside before `automatic` spreads the others. Then `work` and `handovers` choose what begins now.
 
 mod automatic;
 mod bundle;
@@ -14,6 +14,7 @@ mod first;
 mod fixed;
 mod goals;
 mod handovers;
+mod home;
 mod layout;
 mod leaders;
 mod outline;
@@ -26,14 +27,19 @@ mod scenarios;
 #[cfg(test)]
 mod simulation;
 mod spread;
+#[cfg(test)]
+mod ties;
+mod uneven;
 mod work;
 mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use self::first::first_layout;
+pub(crate) use self::home::most_of;
 pub use self::outline::HANDOVERS_MAX;
 use self::outline::{Outline, Part};
+pub use self::uneven::{Uneven, UnevenReason};
 use self::work::{GroupWork, next_moves};
 pub use self::zones::{exposed_to_zone, uneven_zones};
 use crate::{ClusterState, Move, PlannedHandover};
@@ -76,8 +82,8 @@ pub struct Plan {
     pub handovers_left: u32,
     /// How many groups hold data once all work is done. While replicas move, it is an estimate.
     pub groups_wanted: u32,
-    /// Why the fixed number of groups does not let the nodes hold data evenly, with the remedy.
-    pub uneven: Option<String>,
+    /// Why the nodes do not hold the data evenly, or why tied partitions are in several groups.
+    pub uneven: Option<Uneven>,
 }
 
 /// Plans the next moves and hand-overs.
@@ -113,7 +119,7 @@ pub fn plan_moves(state: &ClusterState, sight: &BalancerInput) -> Plan {
         blocked: (!reasons.is_empty()).then(|| reasons.join("; ")),
         handovers_left: count(handovers_left),
         groups_wanted: count(outline.groups),
-        uneven: fixed::uneven(state, &outline),
+        uneven: uneven::explain(state, &outline),
         moves,
         handovers,
         leaders,

@@ -64,6 +64,16 @@ impl Expected {
         self.partitions.len()
     }
 
+    /// The same `groups` without the `excluded` partitions, as far as they have others.
+    pub(super) fn without(groups: &[Expected], excluded: &BTreeSet<PartitionId>) -> Vec<Expected> {
+        let reduce = |one: &Expected| Expected {
+            group: one.group,
+            partitions: &one.partitions - excluded,
+            nodes: one.nodes.clone(),
+        };
+        groups.iter().map(reduce).filter(|one| one.size() > 0).collect()
+    }
+
     /// The hand-over of its last `count` partitions.
     pub(super) fn hand_over(&self, count: usize, target: Option<GroupId>) -> PlannedHandover {
         let partitions = self.partitions.iter().rev().take(count).copied().collect();
@@ -80,6 +90,13 @@ impl Outline {
         };
         let parts = groups.iter().map(part).collect();
         Outline { parts, groups: groups.len(), ..Outline::default() }
+    }
+
+    /// Makes `split` the next hand-over of its group, in place of any other.
+    pub(super) fn split_first(&mut self, split: PlannedHandover) {
+        self.handovers.retain(|other| other.groups().all(|group| group != split.source));
+        self.handovers.insert(0, split);
+        self.handovers_waiting += 1;
     }
 
     /// How many partitions each serving node holds in the end.

@@ -213,7 +213,7 @@ fn a_fixed_number_is_changed_at_will_and_data_stay_even_where_it_allows_that() {
     }
     let reason = "with raftGroups 1, the 5 nodes hold from 0 to 64 partitions: set it to 5, or unset it so \
                   that it follows the nodes";
-    assert_eq!(simulation.plan().uneven.as_deref(), Some(reason));
+    assert_eq!(simulation.plan().uneven.unwrap().message, reason);
     simulation.fix_groups(None).unwrap();
     simulation.settle();
     assert_eq!(simulation.sizes().len(), 5);

@@ -70,6 +70,13 @@ impl Simulation {
             .expect("prepared");
     }
 
+    /// Reaches the feature level from which the layout follows the workload.
+    pub(super) fn finalize_newest(&mut self) {
+        let prepared = self.state.members.keys().copied().collect();
+        self.change(Change::SetFeatureLevel { level: FeatureLevel::NEWEST, prepared })
+            .expect("prepared");
+    }
+
     /// Joins or drains nodes until `nodes` serve; the last ones leave.
     pub(super) fn scale(&mut self, nodes: usize) {
         (self.state.members.len()..nodes).for_each(|_| self.join(""));
@@ -344,7 +351,9 @@ impl Simulation {
             assert!(nodes.iter().all(|node| self.state.serves(*node)), "group {group}: {nodes:?}");
         }
         let (plan, groups_wanted) = (self.plan(), self.sizes().len() as u32);
-        let uneven = plan.uneven.clone().filter(|_| self.state.raft_groups.is_some());
+        let may_be_uneven =
+            self.state.raft_groups.is_some() || !self.state.workload.home.is_empty();
+        let uneven = plan.uneven.clone().filter(|_| may_be_uneven);
         assert_eq!(plan, Plan { balanced: true, groups_wanted, uneven, ..Plan::default() });
     }
 }

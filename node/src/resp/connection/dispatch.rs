@@ -97,7 +97,7 @@ impl Connection<'_> {
             return flow;
         }
 
-        let stale_reads = self.note_request(command, arguments);
+        let stale_reads = self.note_request(command, arguments, pipeline.topology());
         let call = Call::new(command, self.session.database, mem::take(arguments));
         pipeline.push_call(position, protocol, call, stale_reads);
         Flow::Go
@@ -159,7 +159,7 @@ impl Connection<'_> {
         for arguments in requests {
             let Some(command) = Command::find(&arguments[0]) else { continue };
             // A transaction is executed by the leader, but it may write.
-            self.note_request(command, &arguments);
+            self.note_request(command, &arguments, pipeline.topology());
             self.feed_monitors(command, &arguments);
             let (session, topology) = (&mut self.session, pipeline.topology());
             let step = match local::reply(self.port, session, topology, command, &arguments) {

@@ -1,8 +1,9 @@
 //! A connection whose client caches values.
 
 use bytes::Bytes;
-use flin_commands::Command;
+use flin_commands::{Command, Mode};
 use flin_dispatch::pipeline::Pipeline;
+use flin_groups::routing::requests::Topology;
 use flin_resp::Protocol;
 
 use super::Connection;
@@ -10,8 +11,20 @@ use super::Connection;
 impl Connection<'_> {
     /// Notes a request before it is executed, and returns whether a follower may do that. Not for a client that caches: it
     /// would keep a value whose invalidation has passed already.
-    pub(super) fn note_request(&mut self, command: &Command, arguments: &[Bytes]) -> bool {
-        let may_be_stale = self.session.stale_reads.admits(command, self.port.options.mode);
+    pub(super) fn note_request(
+        &mut self,
+        command: &Command,
+        arguments: &[Bytes],
+        topology: &Topology,
+    ) -> bool {
+        // Port 6384 also forwards the keys of families.
+        let has_family = |key: &Bytes| topology.partitioner.has_family(key);
+        let mode = match self.port.options.mode {
+            Mode::Redirect if command.keys(arguments).any(has_family) => Mode::Proxy,
+            mode => mode,
+        };
+
+        let may_be_stale = self.session.stale_reads.admits(command, mode);
         let Some(tracking) = &self.session.tracking else { return may_be_stale };
         tracking.track(command, arguments);
         false

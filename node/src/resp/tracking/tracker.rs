@@ -8,7 +8,6 @@ use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::event::{Changes, ChangesRequest};
 use flin_data::operation::Read;
-use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::Requests;
 use flin_storage::ids::{LogIndex, PartitionId};
 use flin_storage::mutex::lock;
@@ -77,8 +76,11 @@ impl Tracker {
 
     /// Tells clients of all writes of `keys` that have been acknowledged.
     pub(super) async fn catch_up(&self, requests: &impl Requests, keys: &[Bytes]) {
-        let count = lock(&self.cursors).len() as u16;
-        let partitions: BTreeSet<_> = keys.iter().map(|key| partition_of_key(key, count)).collect();
+        let topology = requests.topology();
+        let followed = lock(&self.cursors).len();
+        let partitions = keys.iter().map(|key| topology.partitioner.partition_of(key));
+        let partitions: BTreeSet<_> =
+            partitions.filter(|partition| usize::from(partition.0) < followed).collect();
         join_all(partitions.into_iter().map(|partition| self.poll(requests, partition, 0))).await;
     }
 

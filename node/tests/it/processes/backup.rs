@@ -57,7 +57,7 @@ pub async fn connect(cluster: Cluster, nodes: usize) -> (Cluster, Remote, Multip
     (cluster, Remote::new(InterceptedService::new(channel, Ok), Handle::current()), redis)
 }
 
-fn restore(repository: &Repository, until: Until, target: &Remote) {
+pub fn restore(repository: &Repository, until: Until, target: &Remote) {
     block_in_place(|| {
         repository.restore(&Selection::default(), until, target, &std::env::temp_dir())
     })

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};
 use flin_commands::{Command, Group, Scope};
-use flin_data::slot::partition_of_key;
+use flin_data::partitioner::Partitioner;
 use flin_proto::admin::Member;
 use flin_storage::ids::PartitionId;
 
@@ -159,8 +159,10 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, new_r
 /// A hash tag in `partition` for the keys that are used through `node`.
 fn tag_of(partition: u16, node: usize) -> String {
     let mut tags = (0..).map(|number| format!("{{{node}{number:03}}}"));
-    tags.find(|tag| partition_of_key(tag.as_bytes(), PARTITIONS) == PartitionId(partition))
-        .expect("every partition has keys")
+    tags.find(|tag| {
+        Partitioner::new(PARTITIONS).partition_of(tag.as_bytes()) == PartitionId(partition)
+    })
+    .expect("every partition has keys")
 }
 
 /// All requests with their replies from a partition through a node.

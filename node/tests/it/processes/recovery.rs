@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
 
-use flin_data::slot::partition_of_key;
+use flin_data::partitioner::Partitioner;
 use flin_proto::admin::recover_response::Meta;
 use flin_proto::admin::{ListPartitionsRequest, Partition, RecoverRequest, RecoverResponse};
 use redis::AsyncCommands;
@@ -140,7 +140,8 @@ async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_ke
     recover_wholly(&cluster, at, &lost).await;
 
     let redis = cluster.redis(at).await;
-    let is_gone = |key: &str| gone.contains(&u32::from(partition_of_key(key.as_bytes(), 16).0));
+    let is_gone =
+        |key: &str| gone.contains(&u32::from(Partitioner::new(16).partition_of(key.as_bytes()).0));
     for i in 0..1_000 {
         let key = format!("k{i}");
         let found: Option<String> = retried(|| {

@@ -13,7 +13,7 @@ use super::{UNUSABLE_DATA, assert_keys, count_keys, retried, write_keys, write_u
 /// The exit code of a node that the cluster let go.
 pub(crate) const RETIRED: i32 = 79;
 /// The exit code of a node that was told something impossible.
-const USAGE: i32 = 64;
+pub(crate) const USAGE: i32 = 64;
 
 /// Whether nothing is left to be moved and every partition has all its replicas.
 pub(crate) fn settled(answer: &Answer, members: usize) -> bool {

@@ -17,7 +17,7 @@ use super::version::Version;
 use crate::processes::stored_data::backup::{READS, WRITES, command, encrypted};
 use crate::processes::stored_data::format_4;
 
-const PARTITIONS: u16 = 8;
+pub const PARTITIONS: u16 = 8;
 /// One of each way on which a request reaches its keys.
 const REQUESTS: [&str; 12] = [
     "WATCH a",
@@ -35,14 +35,21 @@ const REQUESTS: [&str; 12] = [
 ];
 
 async fn start_standby(nodes: usize) -> (Cluster, Remote, MultiplexedConnection) {
+    start_standby_with(nodes, &[]).await
+}
+
+pub async fn start_standby_with(
+    nodes: usize,
+    settings: &[(&'static str, &'static str)],
+) -> (Cluster, Remote, MultiplexedConnection) {
     let places = (0..nodes).map(|_| Place::default()).collect();
-    let mut cluster = Cluster::new(Version::Current, places, PARTITIONS, &[]);
+    let mut cluster = Cluster::new(Version::Current, places, PARTITIONS, settings);
     cluster.id = "5f1c0000-0000-4000-8000-000000000002";
     cluster.form().await;
     connect(cluster, nodes).await
 }
 
-async fn demote(cluster: &Cluster) {
+pub async fn demote(cluster: &Cluster) {
     answer(cluster, "cluster demote").await;
 }
 
@@ -57,7 +64,7 @@ async fn assert_refuses(redis: &MultiplexedConnection, reason: &str) {
 }
 
 /// Archives and follows until the standby `is_done`. Its nodes may be electing leaders.
-fn follow_until(
+pub fn follow_until(
     (repository, source): (&Repository, &Remote),
     follower: &mut Follower<'_>,
     is_done: impl Fn(&Follower<'_>) -> bool,

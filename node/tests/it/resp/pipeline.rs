@@ -12,7 +12,8 @@ use crate::test_cluster::{Layout, TestCluster, key_in, partition, wait_until};
 const A: &str = "a";
 const B: &str = "b";
 
-const FULL_DISK: DiskSpace = DiskSpace { total: 1 << 30, free: 1 << 10, is_short: true };
+const FULL_DISK: DiskSpace =
+    DiskSpace { total: 1 << 30, free: 1 << 10, is_short: true, reserve: 0 };
 const NO_SPACE: &str = "-OOM command not allowed: the disk of node node-1 is nearly full; delete \
                         keys, or give the nodes larger disks";
 

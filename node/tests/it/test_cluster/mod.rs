@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use flin_data::operation::{Read, Reply};
-use flin_data::slot::partition_of_key;
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::TransactionRead;
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::requests::Requests as _;
@@ -157,7 +157,7 @@ pub fn all_partitions() -> impl Iterator<Item = PartitionId> {
 }
 
 pub fn partition(key: &str) -> PartitionId {
-    partition_of_key(key.as_bytes(), PARTITIONS)
+    Partitioner::new(PARTITIONS).partition_of(key.as_bytes())
 }
 
 /// A key of the partition with this `number`.

@@ -22,7 +22,7 @@ impl Run<'_> {
             endpoints: self.simulator.endpoints.clone(),
             spawner: self.simulator.spawner(),
             prng: self.simulator.prng.fork(),
-            partitions: self.plan.partitions,
+            partitioner: self.plan.partitioner(),
             activity: self.activity.clone(),
         }
     }
@@ -88,7 +88,7 @@ impl Run<'_> {
             endpoints: self.simulator.endpoints.clone(),
             spawner: self.simulator.spawner(),
             prng: self.simulator.prng.fork(),
-            keyspace: self.keyspace,
+            keyspace: self.keyspace.clone(),
             history: self.key_history.clone(),
             activity: self.activity.clone(),
             pause_us,

@@ -126,12 +126,13 @@ impl<'a> Run<'a> {
         simulator.control_plane.set_desired_members(initial_members);
         let keyspace = Keyspace {
             keys: plan.keys,
-            partitions: plan.partitions,
+            partitioner: plan.partitioner(),
             clock_error_us: plan.clock_error_us(),
         };
         let operator = Operator {
             cluster_id,
             has_old_groups: plan.has_old_groups,
+            key_families: plan.key_families(),
             time: simulator.time.clone(),
             endpoints: simulator.endpoints.clone(),
             control_plane: simulator.control_plane.clone(),

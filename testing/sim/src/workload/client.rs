@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use flin_data::operation::{EntryId, Reply, Write};
-use flin_data::slot::partition_of_key;
+use flin_data::partitioner::Partitioner;
 use flin_groups::routing::requests::RequestError;
 
 use super::connection::{Connection, Request};
@@ -27,8 +27,8 @@ pub struct Client {
     pub spawner: Spawner,
     /// Makes the random choices of the workload.
     pub prng: Prng,
-    /// The number of partitions of the cluster.
-    pub partitions: u16,
+    /// How the cluster assigns keys to partitions.
+    pub partitioner: Partitioner,
     /// Stops the workload.
     pub activity: Activity,
 }
@@ -94,7 +94,7 @@ impl Client {
             self.time.sleep(RETRY_US).await;
             return Outcome::Failed;
         };
-        let partition = partition_of_key(key, self.partitions);
+        let partition = self.partitioner.partition_of(key);
         let (time, spawner) = (&self.time, &self.spawner);
         let connection = Connection { time, spawner, machine_id, endpoint };
         match connection.request(&mut self.prng, partition, request).await {

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use flin_check::linear::{Action, Operation, Response};
 use flin_data::operation::{Condition, Expiry, Read, Reply, Write};
-use flin_data::slot::partition_of_key;
+use flin_data::partitioner::Partitioner;
 use flin_groups::STALENESS_MAX;
 use flin_groups::routing::requests::RequestError;
 use flin_groups::routing::requests::Route;
@@ -69,12 +69,12 @@ impl KeyHistory {
 }
 
 /// The keys of the workload: objects of [`KEYS_PER_OBJECT`] keys each.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Keyspace {
     /// The number of keys.
     pub keys: u8,
-    /// The number of partitions of the cluster.
-    pub partitions: u16,
+    /// How the cluster assigns keys to partitions.
+    pub partitioner: Partitioner,
     /// The largest error of a clock; `None` means any error, so that no key may have a TTL.
     pub clock_error_us: Option<u64>,
 }
@@ -90,7 +90,7 @@ impl Keyspace {
     }
 
     fn partition(&self, object: u32) -> PartitionId {
-        partition_of_key(&Keyspace::key(object, 0), self.partitions)
+        self.partitioner.partition_of(&Keyspace::key(object, 0))
     }
 
     /// The largest error of a clock, its resolution included.

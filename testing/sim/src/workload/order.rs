@@ -14,19 +14,24 @@
 //!
 //! A pipeline counts only if its node knows the keys to be in one group, and all nodes to be of
 //! this version. A first write that is not acknowledged promises nothing.
+//!
+//! In half of the races, a script reads and writes `A` without declaring it. A script keeps its
+//! order with all requests, so the two partitions can then be in any groups.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::{RequestError, Topology};
 use flin_resp::Value;
+use flin_script::Digest;
 use flin_storage::ids::{FeatureLevel, PartitionId};
 
 use super::client::Client;
 use super::redis::{self, RedisRequest};
+use crate::endpoints::Endpoint;
+use crate::ids::MachineId;
 use crate::runtime::Owner;
 
 /// The longest pause between two races.
@@ -37,15 +42,25 @@ const READER_PAUSE_US: u64 = 4_000;
 /// How long the race in a healthy cluster gets to end.
 const LAST_RACE_US: u64 = 200_000;
 
+/// Runs the command in its arguments.
+const SCRIPT: &str = "return redis.call(unpack(ARGV))";
+
 /// What the workload has done. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct OrderHistory(Rc<RefCell<Vec<Race>>>);
+pub(crate) struct OrderHistory {
+    races: Rc<RefCell<Vec<Race>>>,
+    is_script_loaded: Rc<Cell<bool>>,
+}
 
 #[derive(Debug)]
 struct Race {
     /// `A`, `B` and `C`.
     keys: [Bytes; 3],
     spans_partitions: bool,
+    /// Whether `A` is used through [`SCRIPT`].
+    has_script: bool,
+    /// The key that the script declares, which is in the partition of `A`.
+    declared_key: Bytes,
     /// The replies of the pipelines whose order is promised.
     pipelines: Vec<(Role, Vec<Result<Value, RequestError>>)>,
 }
@@ -60,14 +75,14 @@ enum Role {
 impl OrderHistory {
     /// The number of pipelines over two partitions whose order was checked.
     pub fn checked_pipelines(&self) -> u64 {
-        let races = self.0.borrow();
+        let races = self.races.borrow();
         let checked = races.iter().filter(|race| race.spans_partitions && race.has_written());
         checked.map(|race| race.pipelines.len() as u64).sum()
     }
 
     /// A race in which a request has overtaken an earlier one.
     pub fn anomaly(&self) -> Option<String> {
-        let races = self.0.borrow();
+        let races = self.races.borrow();
         let race = races.iter().find(|race| race.is_out_of_order())?;
         Some(format!("a pipeline has lost its order: {race:?}"))
     }
@@ -93,14 +108,25 @@ impl Race {
 }
 
 impl Role {
-    fn requests(self, [a, b, c]: &[Bytes; 3]) -> Vec<RedisRequest> {
-        let set = |key: &Bytes| RedisRequest::Command(vec!["set".into(), key.clone(), "1".into()]);
-        let get = |key: &Bytes| RedisRequest::Command(vec!["get".into(), key.clone()]);
-        match self {
+    fn requests(self, race: &Race) -> Vec<RedisRequest> {
+        let [a, b, c] = &race.keys;
+        let set = |key: &Bytes| vec!["set".into(), key.clone(), "1".into()];
+        let get = |key: &Bytes| vec!["get".into(), key.clone()];
+        let commands = match self {
             Role::Writer => vec![set(a), get(c), set(b)],
             Role::Rival => vec![set(c), get(a)],
             Role::Reader => vec![get(b), get(a)],
-        }
+        };
+
+        let request = |mut command: Vec<Bytes>| {
+            if race.has_script && command[1] == a {
+                let digest = Digest::of(SCRIPT.as_bytes()).to_string();
+                let declared = race.declared_key.clone();
+                command.splice(..0, ["evalsha".into(), digest.into(), "1".into(), declared]);
+            }
+            RedisRequest::Command(command)
+        };
+        commands.into_iter().map(request).collect()
     }
 }
 
@@ -126,18 +152,22 @@ impl OrderClient {
     }
 
     async fn race(&mut self) {
-        let Some((_, endpoint)) = self.client.random_node() else { return };
+        let Some((machine_id, endpoint)) = self.client.random_node() else { return };
         let topology = endpoint.cluster_view.topology();
-        let partitions = self.choose_partitions(&topology);
-        if !promises_order(&topology, partitions) {
+        let has_script = self.history.is_script_loaded.get() && self.client.prng.percent(50);
+        let partitions = self.choose_partitions(&topology, has_script);
+        if !promises_order(&topology, partitions, has_script) {
             return;
         }
+        self.load_script(machine_id, endpoint);
 
-        let (position, [one, other]) = (self.history.0.borrow().len(), partitions);
-        let keys = [("a", one), ("b", other), ("c", other)]
+        let position = self.history.races.borrow().len();
+        let [one, other] = partitions;
+        let [declared_key, keys @ ..] = [("d", one), ("a", one), ("b", other), ("c", other)]
             .map(|(name, partition)| self.key_in(partition, &format!("order{position}{name}")));
-        let race = Race { keys, spans_partitions: one != other, pipelines: Vec::new() };
-        self.history.0.borrow_mut().push(race);
+        let spans_partitions = one != other;
+        let race = Race { keys, spans_partitions, has_script, declared_key, pipelines: Vec::new() };
+        self.history.races.borrow_mut().push(race);
 
         self.send(position, Role::Writer, partitions);
         self.send(position, Role::Rival, partitions);
@@ -147,10 +177,30 @@ impl OrderClient {
         }
     }
 
-    /// Two partitions of one group, or else the same one twice.
-    fn choose_partitions(&mut self, topology: &Topology) -> [PartitionId; 2] {
-        let mut partitions = Vec::from_iter((0..self.client.partitions).map(PartitionId));
+    /// Loads [`SCRIPT`] for later races, unless that has succeeded before.
+    fn load_script(&self, machine_id: MachineId, endpoint: Endpoint) {
+        let is_loaded = self.history.is_script_loaded.clone();
+        if is_loaded.get() {
+            return;
+        }
+
+        self.client.spawner.spawn(Owner::Process(machine_id), async move {
+            let load = RedisRequest::Command(["script", "load", SCRIPT].map(Bytes::from).into());
+            if redis::run(&endpoint, vec![load]).await[0].is_ok() {
+                is_loaded.set(true);
+            }
+        });
+    }
+
+    /// Two partitions, which are of one group unless the race has a script. If there are no such
+    /// partitions, it returns the same one twice.
+    fn choose_partitions(&mut self, topology: &Topology, has_script: bool) -> [PartitionId; 2] {
+        let mut partitions: Vec<_> =
+            (0..self.client.partitioner.partitions()).map(PartitionId).collect();
         self.client.prng.shuffle(&mut partitions);
+        if has_script {
+            return [partitions[0], partitions[partitions.len() - 1]];
+        }
 
         let mut by_group = BTreeMap::new();
         let pair = partitions.iter().find_map(|partition| {
@@ -161,19 +211,21 @@ impl OrderClient {
 
     fn key_in(&self, partition: PartitionId, prefix: &str) -> Bytes {
         let mut keys = (0..u32::MAX).map(|number| Bytes::from(format!("{prefix}{number}")));
-        keys.find(|key| partition_of_key(key, self.client.partitions) == partition)
+        keys.find(|key| self.client.partitioner.partition_of(key) == partition)
             .expect("every partition has slots")
     }
 
     /// Sends the pipeline of `role` in the race at `position`, whose keys are in `partitions`.
     fn send(&mut self, position: usize, role: Role, partitions: [PartitionId; 2]) {
         let Some((machine_id, endpoint)) = self.client.random_node() else { return };
-        let history = self.history.0.clone();
-        let requests = role.requests(&history.borrow()[position].keys);
+        let history = self.history.races.clone();
+        let requests = role.requests(&history.borrow()[position]);
+        let has_script = history.borrow()[position].has_script;
 
         self.client.spawner.spawn(Owner::Process(machine_id), async move {
             // The pipeline is divided by this very topology, since no other task runs in between.
-            let is_promised = || promises_order(&endpoint.cluster_view.topology(), partitions);
+            let is_promised =
+                || promises_order(&endpoint.cluster_view.topology(), partitions, has_script);
             let was_promised = is_promised();
             let replies = redis::run(&endpoint, requests).await;
 
@@ -185,7 +237,8 @@ impl OrderClient {
 }
 
 /// Whether a node that sees `topology` keeps the order of requests to these partitions.
-fn promises_order(topology: &Topology, [one, other]: [PartitionId; 2]) -> bool {
-    topology.allows(FeatureLevel::FOURTH)
-        && topology.group_of(one).is_some_and(|group| topology.group_of(other) == Some(group))
+fn promises_order(topology: &Topology, [one, other]: [PartitionId; 2], has_script: bool) -> bool {
+    let is_one_group =
+        topology.group_of(one).is_some_and(|group| topology.group_of(other) == Some(group));
+    topology.allows(FeatureLevel::FOURTH) && (has_script || is_one_group)
 }

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply};
+use flin_data::partitioner::Partitioner;
 use flin_data::transaction::{Abort, Transaction};
 use flin_groups::routing::requests::{RequestError, Requests};
 use flin_groups::routing::router::{Attempt, Router};
@@ -14,7 +15,7 @@ use crate::outgoing::ONE_THREAD;
 
 /// A job of one read.
 struct ReadJob {
-    partitions: u16,
+    partitioner: Partitioner,
     partition: PartitionId,
     read: Read,
     /// The reply of the last run, which counts only once the job is done.
@@ -32,8 +33,8 @@ pub(super) async fn read_in_executor(
         return None;
     }
 
-    let job =
-        ReadJob { partitions: topology.partitions(), partition, read: read.clone(), reply: None };
+    let partitioner = topology.partitioner.clone();
+    let job = ReadJob { partitioner, partition, read: read.clone(), reply: None };
     let job = Arc::new(Mutex::new(job));
     let shared: SharedJob = job.clone();
     let attempt = router.execute_job(&shared).await;
@@ -48,8 +49,8 @@ impl Job for ReadJob {
         1
     }
 
-    fn partitions(&self) -> u16 {
-        self.partitions
+    fn partitioner(&self) -> Partitioner {
+        self.partitioner.clone()
     }
 
     fn partition(&self, _: usize) -> PartitionId {

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use flin_check::Outcome;
 use flin_check::list_append::{Operation, Transaction};
 use flin_data::operation::{Read, Reply, Write};
-use flin_data::slot::partition_of_key;
 use flin_groups::routing::requests::{Batch, BatchResult, Operations, Requests, Route};
 use flin_resp::Value;
 use flin_script::Digest;
@@ -142,7 +141,7 @@ impl TransactionClient {
         let topology = self.client.random_node()?.1.cluster_view.topology();
         let group_of = |key| {
             let name = key_of(&Operation::Read(key, Vec::new()));
-            topology.group_of(partition_of_key(&name, topology.partitions()))
+            topology.group_of(topology.partitioner.partition_of(&name))
         };
         let mut unwritten = UNWRITTEN_KEYS;
         unwritten.find(|other| group_of(*other) != group_of(key))
@@ -184,7 +183,7 @@ impl TransactionClient {
 
     fn send_plain(&mut self, operation: Operation) {
         let Some((machine_id, endpoint)) = self.client.random_node() else { return };
-        let partition = partition_of_key(&key_of(&operation), self.client.partitions);
+        let partition = self.client.partitioner.partition_of(&key_of(&operation));
         let operations = match write_of(&operation) {
             Write::Ask(read) => Operations::Reads(vec![read]),
             write => Operations::Writes(vec![write]),
@@ -227,8 +226,8 @@ impl TransactionClient {
     /// Sends a pipeline of scripts and `MULTI`, most of which stay in one partition. Half of them go to a node that takes itself
     /// for its leader, rightly or not.
     fn send_pipeline(&mut self, first_key: u32) {
-        let partitions = self.client.partitions;
-        let partition_of = |operation: &Operation| partition_of_key(&key_of(operation), partitions);
+        let partitioner = self.client.partitioner.clone();
+        let partition_of = |operation: &Operation| partitioner.partition_of(&key_of(operation));
         let partition = partition_of(&self.random_operation(first_key, 0));
         let mut nodes = self.client.endpoints.all();
         if self.client.prng.percent(50) {

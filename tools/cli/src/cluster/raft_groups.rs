@@ -37,6 +37,8 @@ pub(crate) struct RaftGroupsStatus {
     merges: u64,
     spanning_per_second: u32,
     transactions_per_second: u32,
+    tied_partitions: Vec<u32>,
+    last_scale_up: Option<String>,
     pub(crate) hints: Vec<String>,
 }
 
@@ -100,6 +102,8 @@ impl RaftGroupsStatus {
             merges: cluster.merges,
             spanning_per_second: cluster.spanning_per_second,
             transactions_per_second: cluster.transactions_per_second,
+            tied_partitions: cluster.tied_partitions.clone(),
+            last_scale_up: Some(cluster.last_scale_up.clone()).filter(|text| !text.is_empty()),
             hints: cluster.hints(),
         }
     }
@@ -119,6 +123,10 @@ impl RaftGroupsStatus {
     /// The summary and the hints, each with its name.
     pub(super) fn lines(&self) -> Vec<(&'static str, String)> {
         let mut lines = vec![("Raft groups", self.summary())];
+        if !self.tied_partitions.is_empty() {
+            lines.push(("Tied", format!("partitions {}", ranges(&self.tied_partitions))));
+        }
+        lines.extend(self.last_scale_up.iter().map(|text| ("Scaling", text.clone())));
         lines.extend(self.hints.iter().map(|hint| ("Hint", hint.clone())));
         lines
     }
@@ -223,10 +231,16 @@ mod tests {
     }
 
     #[test]
-    fn many_spanning_requests_give_a_hint() {
-        let cluster =
-            Cluster { spanning_per_second: 500, transactions_per_second: 600, ..splitting() };
-        let json = serde_json::to_value(Listing::of(&cluster)).unwrap();
-        assert!(json["hints"][0].as_str().unwrap().contains("hash tag"), "{json}");
+    fn ties_and_the_last_scale_up_come_before_the_hints() {
+        let cluster = Cluster {
+            tied_partitions: vec![0, 1, 5],
+            last_scale_up: "it helped".into(),
+            advice: vec!["reconnect".into()],
+            ..splitting()
+        };
+        let table = Listing::of(&cluster).table();
+        let lines =
+            "Tied         partitions 0-1,5\nScaling      it helped\nHint         reconnect\n";
+        assert!(table.contains(lines), "{table}");
     }
 }

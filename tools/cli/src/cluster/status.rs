@@ -32,6 +32,7 @@ struct Status {
     feature_level: Option<u32>,
     oldest_version: Option<String>,
     partitions: u32,
+    key_families: Vec<String>,
     replication_factor: u32,
     leaderless: u32,
     under_replicated: u32,
@@ -76,6 +77,7 @@ impl Status {
             feature_level: (cluster.feature_level > 0).then_some(cluster.feature_level),
             oldest_version: known(cluster.oldest_version.clone()),
             partitions: cluster.partitions,
+            key_families: cluster.key_families.clone(),
             replication_factor: cluster.replication_factor,
             leaderless: cluster.leaderless,
             under_replicated: cluster.under_replicated,
@@ -120,6 +122,9 @@ impl Printable for Status {
             2..2,
             self.role.iter().map(|role| ("Role", format!("{role}, refuses clients"))),
         );
+        if !self.key_families.is_empty() {
+            lines.push(("Families", self.key_families.join(", ")));
+        }
         lines.extend(self.raft_groups.lines());
         lines.extend(self.zones.iter().map(|words| ("Zones", words.clone())));
         facts(&lines)

@@ -92,6 +92,7 @@ impl Backup for EmptyNode {
             feature_level: 2,
             time_ms: jiff::Timestamp::now().as_millisecond().unsigned_abs(),
             positions: vec![LogPosition::default()],
+            ..GetPositionsResponse::default()
         }))
     }
 
@@ -116,6 +117,17 @@ impl Backup for EmptyNode {
 
     async fn set_demoted(&self, _: Request<SetDemotedRequest>) -> RpcResult<SetDemotedResponse> {
         Err(Status::unimplemented("set_demoted"))
+    }
+
+    async fn adopt_key_families(
+        &self,
+        _: Request<AdoptKeyFamiliesRequest>,
+    ) -> RpcResult<AdoptKeyFamiliesResponse> {
+        Err(Status::unimplemented("adopt_key_families"))
+    }
+
+    async fn adopt_ties(&self, _: Request<AdoptTiesRequest>) -> RpcResult<AdoptTiesResponse> {
+        Err(Status::unimplemented("adopt_ties"))
     }
 }
 

@@ -17,7 +17,8 @@ const REBALANCE: &str = r#"{
 const RAFT_GROUPS: &str = r#"
     "count": 1, "fixed": null, "wanted": 2,
     "handovers": [{"id": 9, "source": 1, "target": 2, "partitions": [1], "isMerge": false}],
-    "splits": 0, "merges": 0, "spanningPerSecond": 0, "transactionsPerSecond": 0, "hints": []"#;
+    "splits": 0, "merges": 0, "spanningPerSecond": 0, "transactionsPerSecond": 0,
+    "tiedPartitions": [], "lastScaleUp": null, "hints": []"#;
 
 const QUEUE_SETTINGS: &str = r#"
     "maxDeliveries": 0, "visibilityMs": 0, "retentionMs": 0, "maxLength": 5, "dropOldest": false,
@@ -89,7 +90,8 @@ fn status_keeps_its_json() {
         r#"{{
             "clusterId": "demo", "healthy": true, "problems": [], "formed": true, "role": null, "revision": 8,
             "members": 1, "membersAlive": 1, "versions": {{}}, "featureLevel": 3,
-            "oldestVersion": null, "partitions": 2, "replicationFactor": 1, "leaderless": 0,
+            "oldestVersion": null, "partitions": 2, "keyFamilies": [], "replicationFactor": 1,
+            "leaderless": 0,
             "underReplicated": 0, "metaLeader": null, "metaLed": true,
             "rebalance": {REBALANCE}, "raftGroups": {{{RAFT_GROUPS}}}, "zones": []
         }}"#

@@ -98,7 +98,7 @@ impl Partitions for InTransaction<'_, '_, '_> {
     type Error = Stop;
 
     fn total(&self) -> u16 {
-        self.tx.borrow().partitions
+        self.tx.borrow().partitioner().partitions()
     }
 
     fn sees_key(&self, name: &[u8]) -> bool {

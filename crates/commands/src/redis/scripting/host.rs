@@ -96,6 +96,7 @@ pub(super) fn run(
         (None, Stopped::ByHost, None) => Stop::Interrupted(Interrupt::Slow),
         (None, Stopped::ByHost, Some(run)) if run.is_killed() => Stop::Rollback(KILLED),
         (None, Stopped::ByHost, Some(_)) => {
+            host.tx.outcome.has_timed_out = true;
             exceeded(&format!("time limit of {} seconds", time_max(environment).as_secs()))
         }
     })

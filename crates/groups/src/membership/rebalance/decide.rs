@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use flin_data::handover::Outcome;
-use flin_meta::{Change, ClusterState, Handover, Job, MemberState, Placement, Plan, Position};
+use flin_meta::{
+    Change, ClusterState, Handover, Job, MemberState, Placement, Plan, Position, Workload,
+};
 use flin_proto::peer::JobReport;
 use flin_storage::ids::{GroupId, HandoverId, NodeId};
 
@@ -19,6 +21,8 @@ pub(super) struct Observation {
     pub(super) groups: BTreeMap<GroupId, ObservedGroup>,
     /// How long ago each node reported last; without those that have not since this node started.
     pub(super) unresponsive_ms: BTreeMap<NodeId, u64>,
+    /// What the measurements suggest, if the state records something else.
+    pub(super) workload: Option<Workload>,
 }
 
 /// What the leader of a group last reported.
@@ -83,6 +87,9 @@ pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan
     let undo = undo.filter(|(group, job)| observation.finished_job(*group, *job).is_none());
     changes.extend(undo.map(|(group, job)| Change::UndoMove { group, job }));
     let based_on = state.revision;
+    if let Some(workload) = observation.workload.clone() {
+        changes.push(Change::SetWorkload { based_on, workload });
+    }
     if !plan.moves.is_empty() {
         changes.push(Change::StartMoves { based_on, moves: plan.moves });
     }

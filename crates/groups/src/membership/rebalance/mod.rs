@@ -5,7 +5,7 @@
 //! nothing between two passes that would matter for a decision, so the next leader of the meta group decides
 //! alike. The groups themselves carry the moves out ([`moves`](crate::membership::moves)).
 //!
-//! On all other nodes it only updates their own metrics ([`RebalanceMetrics`]), and watches the [`Progress`] of the moves.
+//! On all other nodes it only records the load, updates their metrics ([`RebalanceMetrics`]), and watches the [`Progress`] of the moves.
 
 mod decide;
 mod metrics;
@@ -13,12 +13,16 @@ mod moment;
 mod move_rate;
 mod progress;
 mod stall;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_meta::{BalancerInput, Change, ClusterState, Handover, Move, Placement, Plan, plan_moves};
+use flin_meta::{
+    BalancerInput, Change, ClusterState, Handover, Move, Placement, Plan, Usage, Workload, adapt,
+    plan_moves,
+};
 use flin_proto::peer::GroupMember;
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 use tokio_util::sync::CancellationToken;
@@ -32,6 +36,7 @@ use decide::{Observation, ObservedGroup, decide};
 pub use metrics::RebalanceMetrics;
 pub use progress::Progress;
 pub use stall::{Stall, describe_stalls};
+pub use usage::usage;
 
 /// The time between two passes if the meta state does not change.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -141,6 +146,7 @@ impl Balancer {
         let now_ms = self.clock.monotonic_ms();
         let node = self.cluster_view.node();
         self.metrics.sample(&self.cluster_view, state, now_ms);
+        usage::record(&self.cluster_view, state, now_ms);
         if !state.formed || self.cluster_view.leadership(GroupId::META).leader != Some(node) {
             self.watch = MemberWatch::default();
             self.metrics.set_plan(None);
@@ -153,7 +159,11 @@ impl Balancer {
         let progress = self.metrics.progress(&self.cluster_view, state, &plan, now_ms);
         self.metrics.set_plan(Some((state, &plan, &progress)));
         self.log_stalls(&progress.stalls);
-        let observation = self.observe(state, now_ms);
+
+        let now_s = self.clock.now().0 / 1_000;
+        let usage = Usage { now_s, ..usage(&self.cluster_view, state, now_ms) };
+        let workload = adapt(state, &usage, plan.balanced);
+        let observation = Observation { workload, ..self.observe(state, now_ms) };
         self.propose(state, &observation, plan).await;
     }
 
@@ -173,6 +183,7 @@ impl Balancer {
             watched_ms,
             groups: state.groups().map(group).collect(),
             unresponsive_ms: state.members.keys().filter_map(unresponsive).collect(),
+            workload: None,
         }
     }
 
@@ -186,6 +197,7 @@ impl Balancer {
                 Change::StartMoves { .. }
                     | Change::StartHandovers { .. }
                     | Change::PreferLeaders { .. }
+                    | Change::SetWorkload { .. }
             );
             if is_planned && is_changed {
                 return;
@@ -282,11 +294,25 @@ impl Balancer {
                 let name = state.members.get(node).map_or("", |member| &member.name);
                 info!(%node, name, "removed a member that was replaced");
             }
+            Change::SetWorkload { workload, .. } => log_workload(&state.workload, workload),
             Change::PreferLeaders { leaders, .. } => {
                 info!(groups = leaders.len(), "changed preferred leaders");
             }
             _ => {}
         }
+    }
+}
+
+/// Logs the decisions in a new workload. The mere renewal of a tie is not one.
+fn log_workload(old: &Workload, new: &Workload) {
+    let tied = new.tied().len();
+    if (old.tied().len(), &old.home, old.separation) != (tied, &new.home, new.separation) {
+        let separation = new.separation.map(tracing::field::debug);
+        let together = new.home.len();
+        info!(tied, together, separation, "changed the partitions that stay in one Raft group");
+    }
+    if old.weights != new.weights {
+        info!("balancing the leaders by the measured load");
     }
 }
 

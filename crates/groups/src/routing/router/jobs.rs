@@ -74,6 +74,21 @@ impl Router {
         self.forward(leader, Encoded { to, run, is_idempotent: only_reads }).await
     }
 
+    /// Counts so many `requests` that have used all these `partitions` together (ADR 70).
+    pub fn count_joint_work(&self, partitions: &[PartitionId], requests: u64) {
+        for partition in partitions {
+            self.groups.partitions.of(*partition).traffic.add_joint(requests);
+        }
+    }
+
+    /// Asks the balancer to tie the `partitions` of a script that cannot finish across groups.
+    pub fn require_tie(&self, partitions: &[PartitionId]) {
+        let now_ms = self.clock.monotonic_ms();
+        for partition in partitions {
+            self.groups.partitions.of(*partition).traffic.require_tie(now_ms);
+        }
+    }
+
     /// What lets a task of this node block its thread.
     pub fn blocking(&self) -> Blocking {
         self.groups.partitions.reader().map_or(Blocking::DIRECT, |reader| reader.disk.blocking)

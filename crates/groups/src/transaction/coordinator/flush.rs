@@ -18,7 +18,8 @@ impl<R: Requests> Coordinator<R> {
     /// As for [`Coordinator::run`].
     pub async fn flush(&self, database: Option<Database>) -> Result<Reply, RequestError> {
         let clock = &self.participants.clock;
-        let all: Vec<_> = (0..self.participants.count()?).map(PartitionId).collect();
+        let partitions = self.participants.partitioner()?.partitions();
+        let all: Vec<_> = (0..partitions).map(PartitionId).collect();
         let (started, deadline_ms) = (clock.now(), clock.monotonic_ms() + CONFLICTS_TIME_MS);
         let mut conflicts = 0;
         loop {

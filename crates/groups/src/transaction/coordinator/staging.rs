@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use flin_data::slot::partition_of_key;
 use flin_data::transaction::{Abort, Commit, Page, PagedCopy, Status, TransactionWrite};
 use flin_storage::ids::PartitionId;
 
@@ -59,7 +58,7 @@ impl<R: Requests> Coordinator<R> {
         let locked = Vec::from_iter(attempt.locked.iter().copied());
         let mut steps = for_all(&locked, &TransactionWrite::Stage(Page::default()));
         let step = |(key, page): (&Bytes, _)| {
-            (partition_of_key(key, attempt.partitions), TransactionWrite::Stage(page))
+            (attempt.partitioner.partition_of(key), TransactionWrite::Stage(page))
         };
         steps.extend(page.map(step));
 

@@ -226,6 +226,10 @@ impl StandbyTarget for CutOffAfterDecision<'_> {
         Ok(reply)
     }
 
+    fn adopt_key_families(&self, families: &flin_settings::KeyFamilies) -> Result<()> {
+        self.standby.adopt_key_families(families)
+    }
+
     fn delete_user(&self, name: &str) -> Result<()> {
         self.standby.delete_user(name)
     }

@@ -1,0 +1,123 @@
+//! Assigns keys to partitions: by their [slots](crate::slot), unless they belong to a key family.
+
+pub use flin_families::KeyFamilies;
+use flin_storage::ids::PartitionId;
+
+use crate::database::Database;
+use crate::slot::{hash_tag, partition_of, slot_of_part};
+
+/// The rule by which a cluster assigns keys to partitions. It is fixed before the first key is
+/// stored, because a key never changes its partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Partitioner {
+    partitions: u16,
+    families: KeyFamilies,
+}
+
+/// Where a key belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyLocation {
+    /// The slot that Redis Cluster clients compute.
+    pub slot: u16,
+    /// The partition that stores the key.
+    pub partition: PartitionId,
+    /// Whether the partition follows from a family instead of the slot.
+    pub has_family: bool,
+}
+
+impl Partitioner {
+    /// The rule of a cluster without key families.
+    pub fn new(partitions: u16) -> Self {
+        Partitioner { partitions, families: KeyFamilies::default() }
+    }
+
+    /// The same number of partitions with these `families`.
+    #[must_use]
+    pub fn with_families(self, families: KeyFamilies) -> Self {
+        Partitioner { families, ..self }
+    }
+
+    /// The number of partitions.
+    pub fn partitions(&self) -> u16 {
+        self.partitions
+    }
+
+    /// The partition of a stored key.
+    pub fn partition_of(&self, key: &[u8]) -> PartitionId {
+        let hashed = self.shared_part(key).unwrap_or(key);
+        partition_of(slot_of_part(hashed), self.partitions)
+    }
+
+    /// The slot and the partition of a stored key.
+    pub fn locate(&self, key: &[u8]) -> KeyLocation {
+        let tag = hash_tag(key);
+        let slot = slot_of_part(tag.unwrap_or(key));
+        let family = self.family_prefix(key, tag);
+        let partition = partition_of(family.map_or(slot, slot_of_part), self.partitions);
+        KeyLocation { slot, partition, has_family: family.is_some() }
+    }
+
+    /// Whether a stored key belongs to a family.
+    pub fn has_family(&self, key: &[u8]) -> bool {
+        self.family_prefix(key, hash_tag(key)).is_some()
+    }
+
+    /// The family prefix or the hash tag of a stored key. Keys with equal parts share a partition
+    /// in every layout.
+    pub fn shared_part<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        let tag = hash_tag(key);
+        self.family_prefix(key, tag).or(tag)
+    }
+
+    /// A hash tag takes the place of the name, so keys with equal tags always stay together.
+    fn family_prefix<'k>(&self, key: &'k [u8], tag: Option<&'k [u8]>) -> Option<&'k [u8]> {
+        self.families.matched_prefix(tag.unwrap_or_else(|| Database::name_of(key)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::slot::slot_of;
+
+    fn with_bull() -> Partitioner {
+        Partitioner::new(64).with_families(KeyFamilies::of_new_cluster())
+    }
+
+    #[test]
+    fn keys_of_a_family_share_the_partition_of_their_prefix() {
+        let expected = partition_of(slot_of(b"bull:mails:"), 64);
+        let in_database = Database::new(3).unwrap().key(&Bytes::from("bull:mails:17"));
+
+        for key in
+            [&b"bull:mails:wait"[..], b"bull:mails:17:lock", b"x{bull:mails:1}", &in_database]
+        {
+            let location =
+                KeyLocation { slot: slot_of(key), partition: expected, has_family: true };
+            assert_eq!(with_bull().locate(key), location);
+        }
+    }
+
+    #[test]
+    fn hash_tag_takes_priority_over_the_name() {
+        let location = with_bull().locate(b"bull:mails:{user1}");
+        assert_eq!(location, with_bull().locate(b"user1"));
+        assert!(!location.has_family);
+    }
+
+    proptest! {
+        #[test]
+        fn other_keys_follow_their_slots(key in "(bull:)?[ab:{}]{0,8}") {
+            let key = key.as_bytes();
+            let by_slot = partition_of(slot_of(key), 64);
+            let location = with_bull().locate(key);
+
+            prop_assert_eq!(Partitioner::new(64).partition_of(key), by_slot);
+            prop_assert_eq!(with_bull().partition_of(key), location.partition);
+            prop_assert!(location.has_family || location.partition == by_slot);
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Divides a pipeline into rounds, so that the order that programs rely on holds across Raft groups.
+//!
+//! The parts of one round run concurrently, and a round begins when the previous one has ended.
+//! Each request goes into the earliest round that these rules allow:
+//!
+//! - The requests of one group keep their order.
+//! - A script may use any key, so it runs after all earlier requests and before all later ones.
+//!   A script whose declared keys share a hash tag or a family is treated like a plain write.
+//! - A push runs after the earlier writes, so that a worker finds the job whose id it receives.
+//!   It does not wait for other pushes, or a pipeline that feeds several queues would need a round
+//!   for each request. For the same reason it does not wait for an `LTRIM` or `EXPIRE` of a key
+//!   that the pipeline has pushed to.
+//! - An `EVALSHA` runs after an earlier `EVAL`, which may store its script.
+//!
+//! With jobs in group A and their queue in group B, `HSET, LPUSH, HSET, LPUSH` takes two rounds,
+//! however long it goes on.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use flin_commands::Group;
+use flin_data::partitioner::Partitioner;
+use flin_mutant::{Bug, is_active};
+use flin_storage::ids::GroupId;
+
+use super::request::{Content, PartRequest};
+
+/// Assigns the requests of a pipeline to rounds, one after the other.
+#[derive(Default)]
+pub(super) struct Rounds {
+    requests: LastRounds,
+    barriers: LastRounds,
+    /// The writes that a push waits for.
+    writes: LastRounds,
+    evals: LastRounds,
+    pushed_keys: BTreeSet<Bytes>,
+}
+
+/// The round of the last request of some kind in each group.
+#[derive(Default)]
+struct LastRounds(BTreeMap<Option<GroupId>, usize>);
+
+impl LastRounds {
+    /// The first round in which a request for `group` runs after all of these.
+    fn first_after(&self, group: Option<GroupId>) -> usize {
+        let after =
+            |(other, round): (&Option<GroupId>, &usize)| round + usize::from(*other != group);
+        self.0.iter().map(after).max().unwrap_or(0)
+    }
+}
+
+impl Rounds {
+    /// Returns the round of the next request, counted from 0.
+    pub(super) fn assign(&mut self, request: &PartRequest, partitioner: &Partitioner) -> usize {
+        let content = &request.content;
+        let group = request.location.group;
+        let calls = |names: &[&str]| content.calls().any(|call| names.contains(&call.command.name));
+        let has_script = content.has_script();
+        let is_barrier = has_script
+            && !has_one_shared_part(content, partitioner)
+            && !is_active(Bug::SkipScriptBarrier);
+        let is_push = is_push(content);
+
+        let mut round = self.requests.0.get(&group).copied().unwrap_or(0);
+        for (applies, earlier) in [
+            (true, &self.barriers),
+            (is_barrier, &self.requests),
+            (is_push, &self.writes),
+            (has_script && calls(&["evalsha", "evalsha_ro"]), &self.evals),
+        ] {
+            if applies {
+                round = round.max(earlier.first_after(group));
+            }
+        }
+
+        let mut is_awaited = false;
+        if is_push {
+            content.each_key(&mut |key| _ = self.pushed_keys.insert(key.clone()));
+        } else if !request.only_reads {
+            content.each_key(&mut |key| is_awaited |= !self.pushed_keys.contains(key));
+        }
+
+        for (applies, last) in [
+            (true, &mut self.requests),
+            (is_barrier, &mut self.barriers),
+            (is_awaited, &mut self.writes),
+            (has_script && calls(&["eval", "eval_ro"]), &mut self.evals),
+        ] {
+            if applies {
+                last.0.insert(group, round);
+            }
+        }
+        round
+    }
+}
+
+/// Whether all declared keys have the same hash tag or family.
+fn has_one_shared_part(content: &Content, partitioner: &Partitioner) -> bool {
+    let mut keys = Vec::new();
+    content.each_key(&mut |key| keys.push(key.clone()));
+
+    let mut parts = keys.iter().map(|key| partitioner.shared_part(key));
+    parts.next().flatten().is_some_and(|first| parts.all(|part| part == Some(first)))
+}
+
+/// Whether it adds something to a list, a queue or a stream, where a worker may take it.
+fn is_push(content: &Content) -> bool {
+    content.calls().any(|call| match call.command.group {
+        Group::List => matches!(
+            call.command.name,
+            "lpush" | "rpush" | "lpushx" | "rpushx" | "linsert" | "lmove" | "rpoplpush"
+        ),
+        _ => matches!(call.command.name, "q.push" | "xadd" | "t.publish" | "t.batch"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use flin_commands::{Call, Command};
+    use flin_data::database::Database;
+    use flin_data::partitioner::KeyFamilies;
+    use flin_groups::routing::requests::Topology;
+    use flin_resp::Protocol;
+    use flin_storage::ids::NodeId;
+
+    use super::*;
+
+    /// The rounds of the requests in `pipeline`, each of which begins with the letter of its group.
+    fn rounds(pipeline: &str) -> Vec<usize> {
+        let partitioner = Partitioner::new(1).with_families(KeyFamilies::of_new_cluster());
+        let mut rounds = Rounds::default();
+
+        let assign = |line: &str| {
+            let (group, words) = line.split_once(' ').unwrap();
+            let topology = Topology {
+                node: NodeId(1),
+                cluster: None,
+                partitioner: partitioner.clone(),
+                groups: vec![GroupId(group.as_bytes()[0].into())],
+                leaders: Vec::new(),
+                serving: Ok(()),
+            };
+            let arguments: Vec<_> =
+                words.split(' ').map(|word| Bytes::from(word.to_owned())).collect();
+            let command = Command::find(&arguments[0]).unwrap();
+            let content = Content::Call(Call::new(command, Database::DEFAULT, arguments));
+            let request = PartRequest::new(0, content, Protocol::Resp2, false, &topology);
+            rounds.assign(&request, &partitioner)
+        };
+        pipeline.split("; ").map(assign).collect()
+    }
+
+    #[test]
+    fn plain_requests_of_all_groups_share_one_round() {
+        assert_eq!(rounds("A set a 1; B get b; C del c; A get a"), [0; 4]);
+    }
+
+    #[test]
+    fn script_is_a_barrier_for_other_groups_only() {
+        assert_eq!(rounds("B get b; A evalsha s 1 a; A set a 1; B set b 1"), [0, 1, 1, 2]);
+        assert_eq!(rounds("A set a 1; A fcall f 1 a; A eval s 1 a; B get b"), [0, 0, 0, 1]);
+    }
+
+    #[test]
+    fn script_within_one_tag_or_family_is_no_barrier() {
+        let pipeline = "A evalsha s 2 {a}1 {a}2; B evalsha s 2 bull:b:1 bull:b:2; C set c 1";
+        assert_eq!(rounds(pipeline), [0; 3]);
+        assert_eq!(rounds("A evalsha s 2 {a}1 {b}2; C set c 1"), [0, 1]);
+    }
+
+    #[test]
+    fn evalsha_waits_for_an_eval_of_another_group() {
+        let pipeline = "A eval s 1 {a}; B eval s 1 {b}; C evalsha s 1 {c}; D evalsha s 1 {d}";
+        assert_eq!(rounds(pipeline), [0, 0, 1, 1]);
+    }
+
+    #[test]
+    fn jobs_for_one_queue_take_two_rounds() {
+        for push in ["lpush q 1", "q.push q 1", "xadd q * a 1", "t.publish q k a 1"] {
+            let pipeline =
+                format!("A hset j1 a 1; Q {push}; Q hset j2 a 1; Q {push}; B set j3 1; Q {push}");
+            assert_eq!(rounds(&pipeline), [0, 1, 1, 1, 0, 1], "{push}");
+        }
+    }
+
+    #[test]
+    fn push_waits_neither_for_reads_nor_for_the_upkeep_of_other_lists() {
+        let pipeline =
+            "C get c; A lpush a 1; A ltrim a 0 9; B lpush b 1; B expire b 9; A rpush a 2";
+        assert_eq!(rounds(pipeline), [0; 6]);
+    }
+}

@@ -1,0 +1,261 @@
+//! The last minute of the reports of all nodes, and the joint work that counts as steady in it.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem;
+
+use flin_storage::ids::{NodeId, PartitionId};
+
+use super::usage::{NodeUsage, PartitionUsage, Usage};
+
+/// Nodes report about once a second, so more frequent samples add nothing.
+const SAMPLE_INTERVAL_MIN_MS: u64 = 900;
+/// After a longer gap between two samples, the earlier ones say nothing about the present.
+const SAMPLE_INTERVAL_MAX_MS: u64 = 30_000;
+
+const PERIOD_S: u64 = 5;
+const PERIODS_MAX: usize = 12;
+/// The time that a complete history covers.
+pub(super) const WINDOW_S: u64 = PERIOD_S * PERIODS_MAX as u64;
+
+/// Joint work is steady if it reaches its threshold in so many periods.
+const STEADY_PERIODS: usize = 4;
+/// The time for which steady work has lasted, at least.
+pub(super) const STEADY_S: u64 = PERIOD_S * STEADY_PERIODS as u64;
+
+/// The threshold of one partition, in joint requests per second.
+const STEADY_RATE: f64 = 2.0;
+/// The threshold of all other partitions together. Each request counts in at least two of them.
+const SCATTERED_STEADY_RATE: f64 = 4.0;
+
+const SATURATED_PERCENT: f64 = 85.0;
+const SATURATED_S: u64 = 180;
+
+/// The latest reports at one moment. Rates are per second.
+#[derive(Clone, Debug, Default)]
+pub struct Sample {
+    /// The reads and writes of each partition.
+    pub operations: Vec<u32>,
+    /// The joint requests of each partition, on all nodes together.
+    pub joint: Vec<u32>,
+    /// See [`Usage::required`].
+    pub required: BTreeSet<PartitionId>,
+    /// The nodes that are up.
+    pub nodes: BTreeMap<NodeId, NodeSample>,
+}
+
+/// What one node has reported. See [`NodeUsage`] for the fields.
+#[derive(Clone, Copy, Debug, Default)]
+#[expect(missing_docs, reason = "the fields are those of `NodeUsage`")]
+pub struct NodeSample {
+    pub busy_percent: u32,
+    pub connections: u64,
+    pub commands: u64,
+    pub routed_commands: u64,
+}
+
+/// The samples of the last minute.
+#[derive(Debug, Default)]
+pub struct History {
+    /// The complete periods, the oldest first.
+    periods: VecDeque<Period>,
+    /// The samples of the current period.
+    open: Vec<Sample>,
+    opened_ms: u64,
+    sampled_ms: Option<u64>,
+    required: BTreeSet<PartitionId>,
+    /// For how long each node has been saturated without a break.
+    saturated_s: BTreeMap<NodeId, u64>,
+}
+
+/// The averages of some samples.
+#[derive(Debug, Default)]
+struct Period {
+    operations: Vec<f64>,
+    joint: Vec<f64>,
+    nodes: BTreeMap<NodeId, NodeUsage>,
+}
+
+impl History {
+    /// Adds the result of `sample`, unless the last one is too recent. `now_ms` is monotonic.
+    pub fn record(&mut self, now_ms: u64, sample: impl FnOnce() -> Sample) {
+        match self.sampled_ms.map(|sampled_ms| now_ms.saturating_sub(sampled_ms)) {
+            Some(..SAMPLE_INTERVAL_MIN_MS) => return,
+            Some(..=SAMPLE_INTERVAL_MAX_MS) => {}
+            _ => *self = History { opened_ms: now_ms, ..History::default() },
+        }
+
+        let mut sample = sample();
+        self.required = mem::take(&mut sample.required);
+        self.sampled_ms = Some(now_ms);
+        self.open.push(sample);
+
+        if now_ms - self.opened_ms >= PERIOD_S * 1_000 {
+            self.opened_ms = now_ms;
+            self.close_period();
+        }
+    }
+
+    fn close_period(&mut self) {
+        let samples = mem::take(&mut self.open);
+        let weight = 1.0 / samples.len() as f64;
+        let mut period = Period::default();
+        for sample in &samples {
+            add_rates(&mut period.operations, &sample.operations, weight);
+            add_rates(&mut period.joint, &sample.joint, weight);
+            for (node, reported) in &sample.nodes {
+                add_node(period.nodes.entry(*node).or_default(), &reported.into(), weight);
+            }
+        }
+
+        let saturated = period.nodes.iter().filter(|(_, n)| n.busy_percent >= SATURATED_PERCENT);
+        let extend = |node: &NodeId| (*node, self.saturated_s.get(node).unwrap_or(&0) + PERIOD_S);
+        self.saturated_s = saturated.map(|(node, _)| extend(node)).collect();
+
+        if self.periods.len() == PERIODS_MAX {
+            self.periods.pop_front();
+        }
+        self.periods.push_back(period);
+    }
+
+    /// The rates of a cluster with so many `partitions`. The caller adds sizes, disks and the time.
+    pub fn usage(&self, partitions: u16) -> Usage {
+        let weight = 1.0 / self.periods.len().max(1) as f64;
+        let mut operations = vec![0.0; partitions.into()];
+        let mut joint = vec![0.0; partitions.into()];
+        let mut nodes = BTreeMap::<_, NodeUsage>::new();
+        for period in &self.periods {
+            add_rates(&mut operations, &period.operations, weight);
+            add_rates(&mut joint, &period.joint, weight);
+            for (node, average) in &period.nodes {
+                add_node(nodes.entry(*node).or_default(), average, weight);
+            }
+        }
+        for (node, usage) in &mut nodes {
+            usage.is_saturated = self.saturated_s.get(node).is_some_and(|s| *s >= SATURATED_S);
+        }
+
+        let partition =
+            |(operations, joint)| PartitionUsage { operations, joint, ..PartitionUsage::default() };
+        Usage {
+            now_s: 0,
+            observed_s: self.periods.len() as u64 * PERIOD_S,
+            steady: self.steady(&joint),
+            required: self.required.clone(),
+            partitions: operations.into_iter().zip(joint).map(partition).collect(),
+            nodes,
+        }
+    }
+
+    /// The partitions whose joint work is steady, given its `average` rates.
+    fn steady(&self, average: &[f64]) -> BTreeSet<PartitionId> {
+        let all = || (0..).map(PartitionId).take(average.len());
+        let used = all().filter(|partition| average[usize::from(partition.0)] > 0.0);
+        let (busy, scattered): (Vec<_>, Vec<_>) =
+            used.partition(|partition| self.reaches(&[*partition], STEADY_RATE).0);
+
+        let mut steady: BTreeSet<_> =
+            busy.into_iter().filter(|one| self.reaches(&[*one], STEADY_RATE).1).collect();
+        if self.reaches(&scattered, SCATTERED_STEADY_RATE) == (true, true) {
+            steady.extend(scattered);
+        }
+
+        // Keys that reach most partitions will soon reach the others too.
+        if steady.len() * 4 > average.len() * 3 { all().collect() } else { steady }
+    }
+
+    /// Whether the joint work of `partitions` together has reached `rate` often enough to be
+    /// steady, and whether it has in the last period.
+    fn reaches(&self, partitions: &[PartitionId], rate: f64) -> (bool, bool) {
+        let is_reached = |period: &Period| {
+            let rates = partitions.iter().filter_map(|id| period.joint.get(usize::from(id.0)));
+            rates.sum::<f64>() >= rate
+        };
+        let count = self.periods.iter().filter(|period| is_reached(period)).count();
+        (count >= STEADY_PERIODS, self.periods.back().is_some_and(is_reached))
+    }
+}
+
+impl From<&NodeSample> for NodeUsage {
+    fn from(sample: &NodeSample) -> Self {
+        NodeUsage {
+            busy_percent: sample.busy_percent.into(),
+            connections: sample.connections as f64,
+            commands: sample.commands as f64,
+            routed_commands: sample.routed_commands as f64,
+            ..NodeUsage::default()
+        }
+    }
+}
+
+fn add_rates(sums: &mut Vec<f64>, rates: &[impl Into<f64> + Copy], weight: f64) {
+    sums.resize(sums.len().max(rates.len()), 0.0);
+    for (sum, rate) in sums.iter_mut().zip(rates) {
+        *sum += (*rate).into() * weight;
+    }
+}
+
+fn add_node(sum: &mut NodeUsage, node: &NodeUsage, weight: f64) {
+    sum.busy_percent += node.busy_percent * weight;
+    sum.connections += node.connections * weight;
+    sum.commands += node.commands * weight;
+    sum.routed_commands += node.routed_commands * weight;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The steady partitions after `seconds`, in each of which `joint` names the used partitions.
+    fn steady_after(seconds: u64, joint: impl Fn(u64) -> Vec<u64>) -> Vec<u16> {
+        let mut history = History::default();
+        for second in 0..=seconds {
+            let mut rates = vec![0; 64];
+            joint(second).into_iter().for_each(|partition| rates[partition as usize] += 1);
+            history.record(second * 1_000, || Sample { joint: rates, ..Sample::default() });
+        }
+        history.usage(64).steady.iter().map(|partition| partition.0).collect()
+    }
+
+    #[test]
+    fn busy_pair_is_steady_after_twenty_seconds_and_an_occasional_request_is_not() {
+        let joint = |second| {
+            let stray = if second % 10 == 0 { vec![20, 21] } else { Vec::new() };
+            [[3, 9].repeat(50), stray].concat()
+        };
+        assert_eq!(steady_after(15, joint), [0; 0]);
+        assert_eq!(steady_after(20, joint), [3, 9]);
+        assert_eq!(steady_after(600, joint), [3, 9]);
+    }
+
+    #[test]
+    fn three_requests_a_second_on_scattered_keys_tie_everything_within_a_minute() {
+        let joint = |second: u64| (0..6).map(|key| (second * 6 + key) * 7 % 61).collect();
+        assert_eq!(steady_after(60, joint).len(), 64);
+    }
+
+    #[test]
+    fn burst_is_not_steady_and_work_that_has_ended_is_not_either() {
+        let until =
+            |end| move |second| if second < end { [3, 9].repeat(5_000) } else { Vec::new() };
+        assert_eq!(steady_after(30, until(8)), [0; 0]);
+        assert_eq!(steady_after(55, until(45)), [0; 0]);
+    }
+
+    #[test]
+    fn node_is_saturated_only_after_three_minutes_without_a_break() {
+        let is_saturated = |seconds: u64, pause: u64| {
+            let mut history = History::default();
+            for second in 0..=seconds {
+                let busy_percent = if second / 10 == pause / 10 { 20 } else { 99 };
+                let nodes = [(NodeId(1), NodeSample { busy_percent, ..NodeSample::default() })];
+                history
+                    .record(second * 1_000, || Sample { nodes: nodes.into(), ..Sample::default() });
+            }
+            history.usage(1).nodes[&NodeId(1)].is_saturated
+        };
+        assert_eq!(
+            [(170, 999), (185, 999), (185, 100)].map(|(s, p)| is_saturated(s, p)),
+            [false, true, false]
+        );
+    }
+}

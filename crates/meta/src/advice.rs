@@ -1,0 +1,155 @@
+//! Tells users what scaling has achieved, and what would achieve more.
+//!
+//! The operator writes the status whenever one of these texts changes, so they contain no measured
+//! numbers.
+
+use std::collections::BTreeSet;
+
+use flin_storage::ids::{FeatureLevel, PartitionId};
+
+use crate::adapt::capacity_bytes;
+use crate::{ClusterState, PartitionUsage, Plan, Separation, Usage};
+
+/// Below this rate of operations, no leader is a bottleneck.
+const BUSY_OPERATIONS: f64 = 500.0;
+
+/// The share of all commands from which cluster-aware clients count as the usual ones.
+const MOSTLY_ROUTED_SHARE: f64 = 0.75;
+
+/// Says what the last scale-up has achieved, or why it could not help.
+pub fn describe_scale_up(state: &ClusterState, plan: &Plan) -> Option<String> {
+    let nodes = state.serving().count();
+    let before = state.scale_up.filter(|before| before.nodes < nodes)?;
+    let subject = format!("the scale-up from {} to {nodes} nodes", before.nodes);
+    if !plan.balanced {
+        return Some(format!("{subject} is still being balanced"));
+    }
+
+    let (from, to) = (before.peak, state.peak());
+    let gain = |what: &str, from: usize, to: usize| {
+        (to < from).then(|| format!("the {what} from {from}% to {to}%"))
+    };
+    let gains = [
+        gain("busiest node's share of the work", from.led_percent, to.led_percent),
+        gain("fullest node's share of the data", from.held_percent, to.held_percent),
+    ];
+    let gains: Vec<_> = gains.into_iter().flatten().collect();
+
+    Some(match &plan.uneven {
+        _ if !gains.is_empty() => format!("{subject} cut {}", gains.join(", and ")),
+        Some(uneven) => format!("{subject} spread no work or data, because {}", uneven.message),
+        None => format!(
+            "{subject} did not relieve the busiest node: add equally many nodes to each zone, and \
+             spread the load over more keys"
+        ),
+    })
+}
+
+/// What users could change to make the cluster faster or more even, each in lower case.
+pub fn advice(state: &ClusterState, usage: &Usage) -> Vec<String> {
+    let all = [
+        separated_ties(state, usage),
+        hot_name(state, usage),
+        outgrown_name(state, usage),
+        more_groups(state, usage),
+        unused_nodes(state, usage),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+fn separated_ties(state: &ClusterState, usage: &Usage) -> Option<String> {
+    if !state.allows(FeatureLevel::FIFTH) {
+        return (!usage.steady.is_empty()).then(|| {
+            "transactions and scripts use keys of several partitions, and become slower if they \
+             span Raft groups: finalize the upgrade before you add nodes, so that Flin keeps \
+             these keys together"
+                .to_owned()
+        });
+    }
+
+    let groups: BTreeSet<_> = state.workload.tied().iter().map(|id| state.group_of(*id)).collect();
+    let remedy = match state.workload.separation {
+        _ if groups.len() < 2 => return None,
+        _ if state.raft_groups.is_some() => {
+            "unset spec.raftGroups so that Flin keeps them together"
+        }
+        Some(Separation::TooRecent) => "wait: Flin gathers them if the load lasts",
+        _ => return None,
+    };
+    Some(format!(
+        "many transactions and scripts span Raft groups, which is slower: give keys that are used \
+         together one hash tag, as in {{jobs}}:wait, or {remedy}"
+    ))
+}
+
+fn hot_name(state: &ClusterState, usage: &Usage) -> Option<String> {
+    let total = usage.operations();
+    let hot = usage.partitions.iter().find(|partition| partition.operations > total / 2.0)?;
+    let name = describe_name(state, hot)?;
+
+    let has_other_leaders = state.serving().count() > usize::from(state.replication_factor);
+    (has_other_leaders && total >= BUSY_OPERATIONS).then(|| {
+        format!(
+            "{name} gets most requests, and only one leader can serve it: more nodes do not help \
+             until you spread these requests over more names"
+        )
+    })
+}
+
+fn outgrown_name(state: &ClusterState, usage: &Usage) -> Option<String> {
+    let partitions = (0..).map(PartitionId).zip(&usage.partitions);
+    let (partition, largest) = partitions.max_by_key(|(_, partition)| partition.bytes)?;
+    let nodes = state.nodes_of(state.group_of(partition)).into_iter();
+    let capacity = nodes.filter_map(|node| capacity_bytes(state, usage, node)).min()?;
+
+    // With few partitions, each takes much of a disk without any name being to blame.
+    let total: u64 = usage.partitions.iter().map(|partition| partition.bytes).sum();
+    let is_outlier = largest.bytes > 4 * (total / u64::from(state.partitions));
+    let name = describe_name(state, largest).unwrap_or_else(|| format!("partition {partition}"));
+    (is_outlier && largest.bytes > capacity / 2).then(|| {
+        format!(
+            "{name} takes more than half of a node's disk, and cannot be spread over more nodes: \
+             delete its old data, or grow the volumes"
+        )
+    })
+}
+
+fn describe_name(state: &ClusterState, partition: &PartitionUsage) -> Option<String> {
+    let name = partition.dominant_name.as_deref()?;
+    let is_family = state.key_families.matched_prefix(name).is_some();
+    let kind = if is_family { "key family" } else { "key or hash tag" };
+    Some(format!("the {kind} {:?}", String::from_utf8_lossy(name)))
+}
+
+fn more_groups(state: &ClusterState, usage: &Usage) -> Option<String> {
+    let nodes = state.serving().count();
+    let commands: f64 = usage.nodes.values().map(|node| node.commands).sum();
+    let routed: f64 = usage.nodes.values().map(|node| node.routed_commands).sum();
+
+    let has_one_leader =
+        nodes > 1 && state.raft_groups.is_none() && !state.groups_follow_workload();
+    let is_independent = state.workload.ties.is_empty() && usize::from(state.partitions) >= nodes;
+    let is_routed = routed >= BUSY_OPERATIONS && routed >= commands * MOSTLY_ROUTED_SHARE;
+    (has_one_leader && is_independent && is_routed).then(|| {
+        format!(
+            "most requests come from cluster-aware clients, and one node leads them all: set \
+             spec.raftGroups to {nodes} so that every node leads a share"
+        )
+    })
+}
+
+fn unused_nodes(state: &ClusterState, usage: &Usage) -> Option<String> {
+    let first_new = state.scale_up?.first_new_node;
+    let (new, old): (Vec<_>, Vec<_>) = state.serving().partition(|node| *node >= first_new);
+    let average = |nodes: &[_]| {
+        let total: f64 = nodes.iter().map(|node| usage.node(*node).connections).sum();
+        total / nodes.len() as f64
+    };
+
+    let is_unused = !new.is_empty() && average(&old) >= 8.0 && average(&new) < average(&old) / 4.0;
+    is_unused.then(|| {
+        "the new nodes have few connections, because clients stay where they have connected: \
+         restart the clients, or limit the lifetime of their connections"
+            .to_owned()
+    })
+}

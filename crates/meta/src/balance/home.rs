@@ -1,0 +1,103 @@
+//! Keeps the home set of partitions in a group of its own (ADR 70).
+//!
+//! The other partitions are *free*. They are planned as if the home set did not exist, except that
+//! its nodes get smaller shares. Each group then takes the next of these steps:
+//!
+//! 1. A group with both kinds of partitions is split.
+//! 2. A group of the home set moves to the nodes of the group that has most of that set.
+//! 3. Groups of the home set on those nodes are merged.
+//!
+//! No step takes a partition of the home set away from that group, so its nodes stay the same
+//! unless a repair, a drain or the zones move it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use flin_shares::Shares;
+use flin_storage::ids::{GroupId, NodeId, PartitionId};
+
+use super::goals::Candidates;
+use super::outline::{Expected, Outline, Part, pairs};
+use crate::{ClusterState, PlannedHandover};
+
+/// The home set, and where it belongs.
+pub(super) struct Home<'a> {
+    pub(super) partitions: &'a BTreeSet<PartitionId>,
+    /// The group that has most of these partitions.
+    group: GroupId,
+    /// The nodes on which that group should end.
+    nodes: BTreeSet<NodeId>,
+}
+
+/// The group that will have most of `partitions` once the running hand-overs have ended.
+pub(crate) fn most_of(state: &ClusterState, partitions: &BTreeSet<PartitionId>) -> Option<GroupId> {
+    // Ties are broken by partition, because a split changes the id of a group.
+    let rank = |expected: &Expected| {
+        let owned = &expected.partitions & partitions;
+        Some((owned.len(), Reverse(*owned.first()?), expected.group))
+    };
+    Expected::all(state).iter().filter_map(rank).max().map(|(_, _, group)| group)
+}
+
+impl<'a> Home<'a> {
+    /// Returns `None` if the planner has no home set to respect.
+    pub(super) fn of(state: &'a ClusterState, candidates: &Candidates) -> Option<Self> {
+        let partitions = &state.workload.home;
+        if partitions.is_empty() || !state.groups_follow_workload() {
+            return None;
+        }
+
+        let group = most_of(state, partitions)?;
+        let nodes = candidates.choose(state, &[group]).remove(&group)?;
+        Some(Home { partitions, group, nodes })
+    }
+
+    /// Each node's share of the `free` partitions.
+    pub(super) fn shares(&self, candidates: &Candidates, free: usize) -> Shares {
+        let held = |node| if self.nodes.contains(node) { self.partitions.len() } else { 0 };
+        let others: Vec<_> = candidates.nodes.iter().map(held).collect();
+        Shares::on_top_of(&others, &candidates.zones, free, candidates.replicas)
+    }
+
+    /// Adds the home set to an `outline` of the free partitions of `groups`.
+    pub(super) fn add_to(&self, outline: &mut Outline, state: &ClusterState, groups: &[Expected]) {
+        let mut arrived = Vec::new();
+        let mut members = 0;
+
+        for expected in groups {
+            let partitions = &expected.partitions & self.partitions;
+            if partitions.is_empty() {
+                continue;
+            }
+            members += 1;
+
+            if partitions.len() < expected.size() {
+                outline.split_first(separate(expected, &partitions));
+            } else if expected.nodes == self.nodes && state.is_idle(expected.group) {
+                arrived.push(expected);
+            }
+
+            // A repair that cannot wait for the split moves the whole group with its first part.
+            let parts = outline.parts.entry(expected.group).or_default();
+            let is_larger = |part: &Part| part.partitions.len() > partitions.len();
+            let position =
+                if expected.group == self.group { 0 } else { parts.partition_point(is_larger) };
+            parts.insert(position, Part { partitions, nodes: self.nodes.clone() });
+        }
+
+        let merge = |(large, small): (&Expected, &Expected)| {
+            small.hand_over(small.size(), Some(large.group))
+        };
+        outline.handovers.extend(pairs(arrived.into_iter()).into_iter().map(merge));
+        outline.handovers_waiting += members - 1;
+        outline.groups += 1;
+    }
+}
+
+/// The split of a group into `tied` and free partitions. A hand-over pauses its partitions, so the
+/// smaller side gets the new group.
+fn separate(group: &Expected, tied: &BTreeSet<PartitionId>) -> PlannedHandover {
+    let free = &group.partitions - tied;
+    let partitions = if free.len() <= tied.len() { free } else { tied.clone() };
+    PlannedHandover { source: group.group, target: None, partitions }
+}

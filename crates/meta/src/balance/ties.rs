@@ -1,0 +1,366 @@
+//! Clusters whose layout follows a simulated workload.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use flin_storage::ids::{NodeId, PartitionId};
+use proptest::prelude::*;
+
+use super::simulation::Simulation;
+use crate::{
+    Change, NodeUsage, PartitionUsage, Separation, UnevenReason, Usage, adapt, advice,
+    describe_scale_up,
+};
+
+const GIB: u64 = 1 << 30;
+const HOUR_S: u64 = 3_600;
+const ZONES: [&str; 3] = ["a", "b", "c"];
+
+/// A cluster under a load that tests change.
+struct Loaded {
+    simulation: Simulation,
+    partitions: Vec<PartitionUsage>,
+    disk_bytes: u64,
+    /// The operations per second that saturate a leader.
+    leader_capacity: f64,
+    now_s: u64,
+}
+
+impl Loaded {
+    fn new(partitions: u16, nodes: usize, seed: u64) -> Self {
+        let zones: Vec<_> = ZONES.into_iter().cycle().take(nodes).collect();
+        let mut simulation = Simulation::fresh(partitions, 3, &zones, seed);
+        simulation.finalize_newest();
+        simulation.settle();
+
+        let partition = PartitionUsage { bytes: 1 << 20, operations: 10.0, ..Default::default() };
+        Loaded {
+            simulation,
+            partitions: vec![partition; partitions.into()],
+            disk_bytes: 100 * GIB,
+            leader_capacity: 100_000.0,
+            now_s: 1_000_000,
+        }
+    }
+
+    fn change(&mut self, partitions: Range<usize>, change: impl FnMut(&mut PartitionUsage)) {
+        self.partitions.iter_mut().take(partitions.end).skip(partitions.start).for_each(change);
+    }
+
+    fn scale(&mut self, nodes: usize) {
+        for node in self.simulation.state.members.len()..nodes {
+            self.simulation.join(ZONES[node % 3]);
+        }
+        self.simulation.scale(nodes);
+    }
+
+    fn usage(&self) -> Usage {
+        let state = &self.simulation.state;
+        let mut usage = Usage {
+            now_s: self.now_s,
+            observed_s: 60,
+            partitions: self.partitions.clone(),
+            ..Usage::default()
+        };
+        let all = || (0..state.partitions).map(PartitionId);
+        usage.steady = all().filter(|id| usage.sum([id]).joint > 0.0).collect();
+
+        for node in state.members.keys().copied() {
+            let held: Vec<_> =
+                all().filter(|id| state.nodes_of(state.group_of(*id)).contains(&node)).collect();
+            let led =
+                held.iter().filter(|id| state.preferred_leader(state.group_of(**id)) == Some(node));
+            let busy_percent =
+                (usage.sum(led).operations / self.leader_capacity * 100.0).min(100.0);
+            let reported = NodeUsage {
+                free_bytes: Some(self.disk_bytes.saturating_sub(usage.sum(&held).bytes)),
+                busy_percent,
+                is_saturated: busy_percent >= 85.0,
+                ..NodeUsage::default()
+            };
+            usage.nodes.insert(node, reported);
+        }
+        usage
+    }
+
+    /// Runs the balancer for `seconds` in `steps`. Returns how many moves and hand-overs have begun.
+    fn run(&mut self, seconds: u64, steps: u64) -> u64 {
+        let begun = |simulation: &Simulation| {
+            simulation.state.next_job_id + simulation.state.next_handover_id.0
+        };
+        let before = begun(&self.simulation);
+
+        for _ in 0..steps {
+            let is_balanced = self.simulation.plan().balanced;
+            if let Some(workload) = adapt(&self.simulation.state, &self.usage(), is_balanced) {
+                let based_on = self.simulation.state.revision;
+                self.simulation.change(Change::SetWorkload { based_on, workload }).unwrap();
+            }
+            self.simulation.settle();
+            self.now_s += seconds / steps;
+        }
+        begun(&self.simulation) - before
+    }
+
+    fn groups_of(&self, partitions: Range<u16>) -> usize {
+        let state = &self.simulation.state;
+        partitions.map(|id| state.group_of(PartitionId(id))).collect::<BTreeSet<_>>().len()
+    }
+
+    fn reason(&self) -> Option<UnevenReason> {
+        self.simulation.plan().uneven.map(|uneven| uneven.reason)
+    }
+
+    fn summary(&self) -> String {
+        describe_scale_up(&self.simulation.state, &self.simulation.plan()).unwrap()
+    }
+}
+
+fn joint(partition: &mut PartitionUsage) {
+    partition.joint = 5.0;
+}
+
+#[test]
+fn scale_up_under_scattered_transactions_moves_nothing_and_says_why() {
+    let mut cluster = Loaded::new(64, 3, 1);
+    cluster.change(0..64, joint);
+    cluster.run(10, 1);
+
+    cluster.scale(6);
+    assert_eq!(cluster.run(HOUR_S, 10), 0);
+    assert_eq!(cluster.simulation.held(), [64, 64, 64, 0, 0, 0]);
+    assert_eq!(cluster.reason(), Some(UnevenReason::KeysUsedTogether));
+
+    let summary = cluster.summary();
+    assert!(summary.starts_with("the scale-up from 3 to 6 nodes spread no work or data, because"));
+    assert!(summary.contains("64 of 64 partitions") && summary.contains("hash tag"), "{summary}");
+}
+
+#[test]
+fn free_partitions_spread_around_a_small_home_group() {
+    let mut cluster = Loaded::new(64, 3, 1);
+    cluster.change(30..34, joint);
+    cluster.run(10, 1);
+
+    cluster.scale(6);
+    cluster.run(60, 3);
+    assert_eq!(cluster.groups_of(30..34), 1);
+    assert!(cluster.simulation.held().iter().all(|held| held.abs_diff(32) <= 1));
+    assert_eq!(cluster.reason(), None);
+    assert!(
+        cluster.summary().contains("share of the data from 100% to 5"),
+        "{}",
+        cluster.summary()
+    );
+}
+
+#[test]
+fn ties_are_gathered_only_after_ten_times_the_moves_and_spread_again_after_they_end() {
+    let mut cluster = Loaded::new(64, 6, 1);
+    cluster.change(0..64, |partition| partition.bytes = 32 << 20);
+    cluster.change(0..64, joint);
+
+    cluster.run(1_200, 12);
+    assert!(cluster.groups_of(0..64) > 1);
+    let hints = advice(&cluster.simulation.state, &cluster.usage());
+    assert!(hints[0].contains("Flin gathers them"), "{hints:?}");
+
+    cluster.run(1_200, 12);
+    assert_eq!(cluster.groups_of(0..64), 1);
+
+    cluster.change(0..64, |partition| partition.joint = 0.0);
+    assert_eq!(cluster.run(5 * HOUR_S, 5), 0);
+    cluster.run(3 * HOUR_S, 3);
+    assert!(cluster.simulation.held().iter().all(|held| held.abs_diff(32) <= 1));
+}
+
+#[test]
+fn least_tied_partitions_leave_at_seventy_percent_and_stay_away() {
+    let mut cluster = Loaded::new(64, 3, 1);
+    cluster.disk_bytes = 64 * GIB;
+    cluster.change(0..64, |partition| partition.joint = 1.0);
+    cluster.change(56..64, joint);
+    cluster.run(10, 1);
+    cluster.scale(6);
+
+    cluster.change(0..64, |partition| partition.bytes = GIB * 69 / 100);
+    assert_eq!(cluster.run(HOUR_S, 10), 0);
+
+    cluster.change(0..64, |partition| partition.bytes = GIB * 71 / 100);
+    cluster.run(60, 3);
+    assert_eq!(cluster.reason(), Some(UnevenReason::SplitForSpace));
+    assert_eq!(cluster.simulation.held().into_iter().max(), Some(45));
+    assert!((56..64).all(|id| cluster.simulation.state.workload.home.contains(&PartitionId(id))));
+    assert_eq!(cluster.run(72 * HOUR_S, 72), 0);
+}
+
+#[test]
+fn saturated_leader_keeps_its_partitions_only_if_a_tenth_of_its_work_is_joint() {
+    for (joint, groups) in [(200.0, 1..2), (20.0, 2..8)] {
+        let mut cluster = Loaded::new(64, 3, 1);
+        cluster
+            .change(0..64, |partition| (partition.operations, partition.joint) = (1_500.0, joint));
+        cluster.run(10, 1);
+        cluster.scale(6);
+
+        cluster.run(HOUR_S, 10);
+        assert!(groups.contains(&cluster.groups_of(0..64)), "{joint}");
+    }
+}
+
+#[test]
+fn daily_load_changes_the_layout_only_on_its_first_day() {
+    let mut cluster = Loaded::new(64, 6, 1);
+    let mut day = || {
+        cluster.change(0..64, |partition| (partition.operations, partition.joint) = (50.0, 20.0));
+        let at_night = cluster.run(12 * HOUR_S, 24);
+        cluster.change(0..64, |partition| partition.operations = 1_500.0);
+        at_night + cluster.run(12 * HOUR_S, 24)
+    };
+
+    assert!(day() > 0);
+    assert_eq!([day(), day(), day()], [0; 3]);
+    assert_eq!(cluster.simulation.state.workload.separation, Some(Separation::Load));
+}
+
+#[test]
+fn eight_busy_queues_get_leaders_on_all_nodes_that_hold_them() {
+    let mut cluster = Loaded::new(64, 6, 1);
+    let queues = [0, 1, 2, 3, 32, 33, 34, 35];
+    queues.iter().for_each(|id| cluster.partitions[*id].operations = 1_000.0);
+    let moved = cluster.simulation.added;
+
+    cluster.run(60, 3);
+    let state = &cluster.simulation.state;
+    let led = |node: &NodeId| {
+        let leader = |id: &&usize| state.preferred_leader(state.group_of(PartitionId(**id as u16)));
+        queues.iter().filter(|id| leader(id) == Some(*node)).count()
+    };
+    assert_eq!(state.members.keys().map(led).max(), Some(2));
+    assert_eq!(cluster.simulation.added, moved, "no data is copied");
+    assert_eq!(cluster.run(24 * HOUR_S, 24), 0);
+}
+
+#[test]
+fn fixed_number_of_groups_takes_priority_and_ties_are_reported() {
+    let mut cluster = Loaded::new(64, 6, 1);
+    cluster.simulation.fix_groups(Some(6)).unwrap();
+    cluster.change(0..64, joint);
+
+    cluster.run(HOUR_S, 10);
+    assert_eq!(cluster.groups_of(0..64), 6);
+    let hints = advice(&cluster.simulation.state, &cluster.usage());
+    assert!(hints[0].contains("unset spec.raftGroups"), "{hints:?}");
+}
+
+#[test]
+fn advice_names_a_hot_key_and_a_family_that_outgrows_its_node() {
+    let mut cluster = Loaded::new(64, 6, 1);
+    cluster.simulation.state.key_families = "bull:*:".parse().unwrap();
+    cluster.partitions[3].operations = 5_000.0;
+    cluster.partitions[3].dominant_name = Some(b"counter\n".to_vec());
+    cluster.partitions[9].bytes = 60 * GIB;
+    cluster.partitions[9].dominant_name = Some(b"bull:mails:".to_vec());
+
+    let hints = advice(&cluster.simulation.state, &cluster.usage());
+    assert!(hints[0].starts_with(r#"the key or hash tag "counter\n" gets most"#), "{hints:?}");
+    assert!(hints[1].starts_with(r#"the key family "bull:mails:" takes more"#), "{hints:?}");
+}
+
+#[derive(Clone, Debug)]
+enum Event {
+    Scale(usize),
+    Lose(u64),
+    /// These partitions get a rate of operations, a rate of joint work, and mebibytes of data.
+    Load(Range<usize>, u32, u32, u64),
+    /// The balancer takes so many steps, which may leave its work unfinished.
+    Work(usize),
+    Hours(u64),
+}
+
+fn any_event() -> impl Strategy<Value = Event> {
+    let rate = || prop_oneof![Just(0_u32), 1_u32..50, 1_000_u32..9_000];
+    let load = (0_usize..40, 1_usize..40, rate(), rate(), 0_u64..4_000);
+    prop_oneof![
+        2 => (3_usize..10).prop_map(Event::Scale),
+        1 => (1_u64..8).prop_map(Event::Lose),
+        4 => load.prop_map(|(at, count, all, joint, mib)| Event::Load(at..at + count, all, joint, mib)),
+        3 => (1_usize..12).prop_map(Event::Work),
+        1 => (1_u64..30).prop_map(Event::Hours),
+    ]
+}
+
+impl Loaded {
+    fn happen(&mut self, event: Event) {
+        match event {
+            Event::Scale(nodes) => {
+                self.find_all();
+                self.scale(nodes);
+            }
+            Event::Lose(node) => {
+                let _unknown =
+                    self.simulation.change(Change::SetLost { node: NodeId(node), lost: true });
+            }
+            Event::Load(partitions, all, joint, mib) => self.change(partitions, |partition| {
+                partition.operations = (all + joint).into();
+                partition.joint = joint.into();
+                partition.bytes = mib << 20;
+            }),
+            Event::Work(steps) => (0..steps).for_each(|_| self.step()),
+            Event::Hours(hours) => self.now_s += hours * HOUR_S,
+        }
+    }
+
+    fn find_all(&mut self) {
+        for node in self.simulation.state.members.clone().into_keys() {
+            self.simulation.change(Change::SetLost { node, lost: false }).unwrap();
+        }
+    }
+
+    /// One pass of the balancer, which must never divide home partitions that share a group.
+    fn step(&mut self) {
+        let is_balanced = self.simulation.plan().balanced;
+        if let Some(workload) = adapt(&self.simulation.state, &self.usage(), is_balanced) {
+            let based_on = self.simulation.state.revision;
+            self.simulation.change(Change::SetWorkload { based_on, workload }).unwrap();
+        }
+
+        let state = self.simulation.state.clone();
+        for handover in self.simulation.follow().handovers {
+            let together = state.partitions_of(handover.source) & &state.workload.home;
+            let is_whole = together.is_subset(&handover.partitions)
+                || together.is_disjoint(&handover.partitions);
+            assert!(is_whole || !state.groups_follow_workload(), "{handover:?} of {together:?}");
+        }
+        self.simulation.end_one();
+        self.now_s += 10;
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(96))]
+
+    #[test]
+    fn whatever_the_load_was_the_layout_settles_and_stays_under_a_steady_one(
+        partitions in 1_u16..50,
+        nodes in 3_usize..9,
+        disk_gib in 20_u64..200,
+        events in prop::collection::vec(any_event(), 0..16),
+        seed: u64,
+    ) {
+        let mut cluster = Loaded::new(partitions, nodes, seed);
+        cluster.disk_bytes = disk_gib * GIB;
+        cluster.simulation.called_off_percent = 20;
+        events.into_iter().for_each(|event| cluster.happen(event));
+
+        cluster.find_all();
+        cluster.run(96 * HOUR_S, 24);
+        cluster.simulation.assert_at_rest();
+        prop_assert_eq!(cluster.run(60 * HOUR_S, 10), 0);
+
+        let state = &cluster.simulation.state;
+        let groups: BTreeSet<_> = state.workload.home.iter().map(|id| state.group_of(*id)).collect();
+        prop_assert!(groups.len() <= 1);
+        prop_assert!(state.workload.separation.is_some() || state.workload.home == state.workload.tied());
+    }
+}

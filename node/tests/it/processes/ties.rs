@@ -1,0 +1,104 @@
+//! Partitions that scripts use together stay in one Raft group, or return to one.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use flin_backup::{Folder, Repository, Until};
+use flin_data::partitioner::Partitioner;
+use flin_proto::admin::Cluster as Answer;
+use redis::aio::MultiplexedConnection;
+use tokio::task::{JoinSet, block_in_place};
+
+use super::backup::{connect, restore, say, start};
+use super::cluster::Cluster;
+use super::scale::settled;
+use super::{assert_keys, write_keys};
+
+const PARTITIONS: u16 = 16;
+
+/// Repeats each of `requests` about 20 times a second, until the result is dropped.
+fn repeat(redis: &MultiplexedConnection, requests: Vec<String>) -> JoinSet<()> {
+    let repeat = |request: String| {
+        let redis = redis.clone();
+        async move {
+            loop {
+                say::<redis::Value>(&redis, &request).await;
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+    };
+    requests.into_iter().map(repeat).collect()
+}
+
+/// A script that declares only the first of `keys`.
+fn script(keys: &[impl AsRef<str>]) -> String {
+    let keys: Vec<_> = keys.iter().map(AsRef::as_ref).collect();
+    format!(
+        "EVAL for~_,key~in~ipairs(ARGV)~do~redis.call('INCR',key)~end 1 {} {}",
+        keys[0],
+        keys.join(" ")
+    )
+}
+
+fn partition_of(key: &str) -> u32 {
+    Partitioner::new(PARTITIONS).partition_of(key.as_bytes()).0.into()
+}
+
+/// The number of groups that have tied partitions.
+fn tied_groups(answer: &Answer) -> usize {
+    let is_tied = |partition: &u32| answer.tied_partitions.contains(partition);
+    answer.raft_groups.iter().filter(|group| group.partitions.iter().any(is_tied)).count()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn scale_up_keeps_undeclared_keys_together_and_spreads_the_others() {
+    let mut cluster = Cluster::start(3, PARTITIONS, &[]).await;
+    let keys = ["a", "b", "c", "d"];
+    let partitions: BTreeSet<_> = keys.map(partition_of).into();
+    write_keys(&mut cluster.redis(0).await, "k", 500).await;
+
+    // Reads of several keys are not joint work.
+    let requests = vec![script(&keys), "MGET k1 k2 k3 k4 k5 k6 k7 k8".into()];
+    let _load = repeat(&cluster.redis(1).await, requests);
+    cluster.ask(0, |answer| !answer.tied_partitions.is_empty()).await;
+    (0..3).for_each(|_| _ = cluster.add());
+
+    let answer = cluster.ask(0, |answer| settled(answer, 6)).await;
+    assert_eq!(answer.tied_partitions, Vec::from_iter(partitions));
+    assert_eq!(tied_groups(&answer), 1);
+    assert!(answer.members.iter().all(|member| (7..=9).contains(&member.replicas)), "{answer:?}");
+    assert!(
+        answer.last_scale_up.contains("of the data from 100% to 5"),
+        "{}",
+        answer.last_scale_up
+    );
+
+    assert_eq!(cluster.metric(1, "flin_spanning_transactions_total").await, 0.0);
+    assert_keys(&mut cluster.redis(5).await, "k", 500).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
+async fn five_nodes_gather_scattered_keys_and_their_backup_keeps_the_ties() {
+    let (cluster, remote, mut redis) = start(5, PARTITIONS).await;
+    write_keys(&mut redis, "k", 500).await;
+
+    let keys: Vec<_> = (0..60).map(|number| format!("job:{number}")).collect();
+    let load = repeat(&redis, keys.chunks(20).map(script).collect());
+    cluster.ask(0, |answer| !answer.tied_partitions.is_empty()).await;
+    let answer = cluster.ask(0, |answer| tied_groups(answer) == 1 && settled(answer, 5)).await;
+    drop(load);
+
+    assert_eq!((answer.raft_groups.len(), answer.uneven_reason.as_str()), (1, "KeysUsedTogether"));
+    assert_keys(&mut cluster.redis(4).await, "k", 500).await;
+
+    let directory = tempfile::tempdir().unwrap();
+    let repository = Repository::new(Folder::new(directory.path()));
+    block_in_place(|| repository.create(&remote, None)).unwrap();
+    drop(cluster);
+
+    let (target, remote, _) = connect(Cluster::start(1, 4, &[]).await, 1).await;
+    restore(&repository, Until::Backup, &remote);
+    target.ask(0, |answer| answer.tied_partitions == [0, 1, 2, 3]).await;
+}
