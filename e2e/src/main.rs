@@ -74,6 +74,8 @@ enum Command {
     BenchLargerThanMemory(bench::local::larger_than_memory::Options),
     /// Measures the replacement of a node, and 3 -> 5 -> 3 nodes, with gigabytes on loopback.
     BenchScaling(bench::local::scaling::Options),
+    /// Measures what more nodes buy, beside three nodes of the last release.
+    BenchScaleOut(bench::local::scale_out::Options),
     /// Measures the embedded library beside RocksDB.
     BenchEmbedded(bench::local::Options),
     /// A server that only replicates and syncs its requests: the upper bound in `bench-redis`.
@@ -121,6 +123,7 @@ async fn run(place: Place, command: Command) -> Result<()> {
         Command::BenchCache(options) => bench::local::cache::run(&options),
         Command::BenchLargerThanMemory(options) => bench::local::larger_than_memory::run(&options),
         Command::BenchScaling(options) => bench::local::scaling::run(options).await,
+        Command::BenchScaleOut(options) => bench::local::scale_out::run(options).await,
         Command::BenchEmbedded(options) => bench::local::embedded::run(&options),
         Command::Floor(options) => bench::local::floor::run(&options),
         Command::Traffic(command) => traffic::run(command).await,

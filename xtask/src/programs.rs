@@ -103,9 +103,14 @@ impl<'a> Programs<'a> {
 
     /// Python, with the installed packages and their commands.
     pub(crate) fn python(&self) -> Run {
+        self.with_python_packages(run("python3"))
+    }
+
+    /// Lets any Python that `command` starts find the installed packages.
+    pub(crate) fn with_python_packages(&self, command: Run) -> Run {
         let packages = self.installed.join("packages");
         let path = std::env::var("PATH").unwrap_or_default();
-        run("python3")
+        command
             .env("PATH", format!("{}/bin:{path}", packages.display()))
             .env("PYTHONPATH", format!("{}:{}", packages.display(), self.source.display()))
             .env("PYTHONDONTWRITEBYTECODE", "1")

@@ -19,6 +19,20 @@ use crate::workspace::Workspace;
 /// How long a server may take until it answers.
 const START_TIME: Duration = Duration::from_secs(90);
 
+/// How long the nodes may take to spread their data.
+const BALANCE_TIME: Duration = Duration::from_secs(180);
+
+/// The addresses of a node of Flin, by their distance from its first port.
+const NODE_ADDRESSES: [(&str, u16); 7] = [
+    ("resp", 0),
+    ("grpc", 1),
+    ("http", 2),
+    ("peer", 3),
+    ("cluster-resp", 4),
+    ("advertised-peer", 3),
+    ("advertised-client", 4),
+];
+
 /// Below the ports of outgoing connections, and away from well-known servers.
 const FIRST_PORT: u16 = 21_000;
 const LAST_PORT: u16 = 32_000;
@@ -57,7 +71,7 @@ impl ServerOptions {
             return Ok(());
         }
         rocksdb::ensure(workspace, step)?;
-        cargo::build(workspace, step, &["flin-node"])
+        cargo::build(workspace, step, &["flin-node", "flin"])
     }
 
     /// A port from which on those at these offsets are free.
@@ -120,6 +134,49 @@ impl Server {
         ensure!(ask(leader, &["ping"]).is_err(), "the killed node still replies");
         // Counting keys takes the leader of every partition.
         wait_for(self.port, &["--no-raw", "dbsize"], "(integer)", &self.log)
+    }
+
+    /// Adds three nodes of `program` to Flin, and waits until no replica is left to move.
+    pub(crate) fn scale_up(&mut self, program: &Path) -> Result<()> {
+        let data = self.log.with_file_name("nodes");
+        let first = self.cluster - 4;
+
+        for node in 3..6 {
+            let name = format!("node-{node}");
+            let address = |offset: u16| format!("127.0.0.1:{}", first + 10 * node + offset);
+            let addresses = NODE_ADDRESSES
+                .map(|(flag, offset)| format!("--{flag}-address={}", address(offset)));
+            let process = run(program)
+                .args(["server", "--allow-no-auth=true", "--node-name", &name, "--data-dir"])
+                .arg(data.join(&name))
+                .arg("--bootstrap-file")
+                .arg(data.join("cluster.json"))
+                .args(addresses)
+                .background(&data.join(format!("{name}.log")))?;
+            self.processes.push(process);
+        }
+
+        for node in 3..6 {
+            wait_for(first + 10 * node, &["--no-raw", "del", "ready"], "(integer)", &self.log)?;
+        }
+        self.wait_until_balanced(&program.with_file_name("flin"))
+    }
+
+    fn wait_until_balanced(&self, cli: &Path) -> Result<()> {
+        let address = format!("127.0.0.1:{}", self.cluster - 3);
+        let status = run(cli).args(["--address", &address, "cluster", "status", "-o", "json"]);
+        let deadline = Instant::now() + BALANCE_TIME;
+
+        loop {
+            let printed = status.clone().output().unwrap_or_else(|error| error.to_string());
+            let state: serde_json::Value = serde_json::from_str(&printed).unwrap_or_default();
+            if state["membersAlive"] == 6 && state["rebalance"]["balanced"] == true {
+                return Ok(());
+            }
+
+            ensure!(Instant::now() < deadline, "six nodes are not balanced in time: {printed}");
+            std::thread::sleep(Duration::from_millis(500));
+        }
     }
 
     /// Removes every key.
@@ -191,8 +248,9 @@ fn redis(lowest_port: u16, data: &Path) -> Result<Server> {
 }
 
 fn flin(program: &Path, lowest_port: u16, data: &Path) -> Result<Server> {
-    // Three nodes with five ports each, the next one's ten higher.
-    let first = free_ports(lowest_port, &[0, 1, 2, 3, 4, 10, 11, 12, 13, 14, 20, 21, 22, 23, 24])?;
+    // Up to six nodes with five ports each, the next one's ten higher.
+    let offsets: Vec<_> = (0..6).flat_map(|node| 10 * node..10 * node + 5).collect();
+    let first = free_ports(lowest_port, &offsets)?;
     let log = data.join("log");
     let process = run(program)
         .args(["dev", "--nodes", "3", "--base-port", &first.to_string(), "--data"])

@@ -1,10 +1,13 @@
 //! Connections to a node from outside of Kubernetes, as with `kubectl port-forward`.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::namespace::TestNamespace;
@@ -26,6 +29,20 @@ impl TestNamespace {
             Connection::log_in(stream, credentials).await.map_err(anyhow::Error::msg)
         };
         timeout(TIMEOUT, connect).await?
+    }
+
+    /// Passes the connections of `listener` on to the Redis port of a pod.
+    ///
+    /// # Errors
+    /// When the port cannot be forwarded.
+    pub(crate) async fn relay(&self, listener: &TcpListener, pod: &str) -> Result<Infallible> {
+        let mut connections = JoinSet::new();
+        loop {
+            let (mut client, _) = listener.accept().await?;
+            let mut forwarder = self.api::<Pod>().portforward(pod, &[PORT_RESP]).await?;
+            let mut node = forwarder.take_stream(PORT_RESP).context("the port is forwarded")?;
+            connections.spawn(async move { copy_bidirectional(&mut client, &mut node).await });
+        }
     }
 
     /// The page `/metrics` of a pod.

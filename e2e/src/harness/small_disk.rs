@@ -20,6 +20,8 @@ const REMOVAL: Duration = Duration::from_secs(60);
 pub(crate) struct SmallDisks {
     kubernetes: Kubernetes,
     class: &'static str,
+    /// The name of the file systems, and the prefix of the volumes.
+    name: &'static str,
     machines: Vec<Machine>,
 }
 
@@ -33,8 +35,21 @@ impl SmallDisks {
         class: &'static str,
         mebibytes: u32,
     ) -> Result<Self> {
+        Self::make_named(kubernetes, class, class, mebibytes).await
+    }
+
+    /// As [`SmallDisks::make`], for a class with several disks on each worker.
+    ///
+    /// # Errors
+    /// As [`SmallDisks::make`].
+    pub(crate) async fn make_named(
+        kubernetes: &Kubernetes,
+        class: &'static str,
+        name: &'static str,
+        mebibytes: u32,
+    ) -> Result<Self> {
         let machines = Machine::workers(kubernetes).await?;
-        let disks = Self { kubernetes: kubernetes.clone(), class, machines };
+        let disks = Self { kubernetes: kubernetes.clone(), class, name, machines };
         disks.remove().await.context("remove what an earlier run left")?;
         if let Err(error) = disks.mount(mebibytes).await {
             disks.remove().await.ok();
@@ -44,9 +59,10 @@ impl SmallDisks {
     }
 
     async fn mount(&self, mebibytes: u32) -> Result<()> {
-        let (class, path) = (self.class, self.path());
+        let name = self.name;
+        let path = self.path();
         let script = format!(
-            "mkdir -p {path}; mount -t tmpfs -o size={mebibytes}m {class} {path}; mkdir {path}/volume"
+            "mkdir -p {path}; mount -t tmpfs -o size={mebibytes}m {name} {path}; mkdir {path}/volume"
         );
         for machine in &self.machines {
             machine.run(&script).await?;
@@ -144,10 +160,10 @@ impl SmallDisks {
     }
 
     fn volume_name(&self, machine: &str) -> String {
-        format!("{}-{machine}", self.class)
+        format!("{}-{machine}", self.name)
     }
 
     fn path(&self) -> String {
-        format!("/mnt/{}", self.class)
+        format!("/mnt/{}", self.name)
     }
 }

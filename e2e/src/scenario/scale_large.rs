@@ -26,9 +26,9 @@ pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
 
 const DATA_BYTES: u64 = 2 << 30;
 /// All nodes share one disk. Their data takes about 10 GiB of it, and they keep another 10 free.
-const FREE_DISK_GIB: u64 = 25;
-const VALUE_BYTES: u64 = 4_000;
-const PARTITIONS: u32 = 64;
+pub(super) const FREE_DISK_GIB: u64 = 25;
+pub(super) const VALUE_BYTES: u64 = 4_000;
+pub(super) const PARTITIONS: u32 = 64;
 /// The keys that the clients write and read meanwhile.
 const CLIENT_KEYS: u32 = 5_000;
 /// The rate of each sender until the faults are over. A group has at least a sixth of the data, so its transfer takes 40 s or more.
@@ -84,7 +84,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 }
 
 /// Runs `load fill` or `load verify` in a Job.
-async fn bulk(cluster: &FlinCluster, verb: &str) -> Result<()> {
+pub(super) async fn bulk(cluster: &FlinCluster, verb: &str) -> Result<()> {
     let (address, keys) = (cluster.address(), DATA_BYTES / VALUE_BYTES);
     let args = format!(
         "load {verb} --target {address} --mode cluster --request-timeout-ms 30000 --keys {keys} --value-bytes {VALUE_BYTES}"
@@ -192,7 +192,7 @@ fn running_container(pod: &Pod) -> Option<String> {
     container.container_id.clone()
 }
 
-async fn print_progress(loaded: &LoadedCluster) -> Infallible {
+pub(super) async fn print_progress(loaded: &LoadedCluster) -> Infallible {
     loop {
         sleep(PRINT_INTERVAL).await;
         println!("    {}", loaded.observer.now().probe.summary());

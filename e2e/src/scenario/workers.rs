@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use futures::future::try_join_all;
 use serde_json::json;
 
-use crate::harness::{FlinCluster, Job, Kubernetes, Output, small_spec_with, with_namespace};
+use crate::harness::{
+    FlinCluster, Job, Kubernetes, Observation, Output, small_spec_with, with_namespace,
+};
 use crate::traffic::Note;
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
@@ -36,11 +38,12 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let (results, settled) = with_load(&cluster, &options, async |loaded| {
             loaded.settled(NODES[0], TIMEOUT).await?;
             with_workers(loaded, async || {
+                // Left alone, the cluster would keep the keys of the transactions in one group.
+                regroup(loaded, Some(PARTITIONS)).await?;
                 for nodes in &NODES[1..] {
                     loaded.scale_to(*nodes, TIMEOUT).await?;
                 }
-                let groups = loaded.observer.now().raft_groups();
-                ensure!(groups == 1, "three nodes have {groups} Raft groups");
+                regroup(loaded, None).await?;
                 loaded.restart_all(NODES[4], TIMEOUT).await.context("restart every node")
             })
             .await
@@ -49,6 +52,18 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         Ok(format!("{}; beside it {}", results.join("; "), summarize(&settled)))
     })
     .await
+}
+
+/// Sets `spec.raftGroups` of three nodes, and waits until they have that number, or else one group.
+async fn regroup(loaded: &LoadedCluster, count: Option<u32>) -> Result<()> {
+    loaded.cluster.change(json!({"raftGroups": count})).await?;
+    let expected = u64::from(count.unwrap_or(1));
+    let is_done = |seen: &Observation| seen.raft_groups() == expected && seen.is_settled(3);
+    loaded
+        .observer
+        .until(&format!("there are {expected} Raft groups"), TIMEOUT, is_done)
+        .await
+        .map(drop)
 }
 
 /// Runs `change` while queues, a topic and transactions are used. Returns the result of each, once it is complete and checked.

@@ -29,7 +29,7 @@ const ETCD: &str = "go.etcd.io/etcd/server/v3";
 const SECONDS: u32 = 5;
 
 /// The benchmarks that do not take the options of `--scaling`.
-const OTHER_THAN_SCALING: [&str; 9] = [
+const OTHER_THAN_SCALING: [&str; 10] = [
     "kind",
     "local",
     "redis",
@@ -37,6 +37,7 @@ const OTHER_THAN_SCALING: [&str; 9] = [
     "whole_keys",
     "cache",
     "larger_than_memory",
+    "scale_out",
     "standby",
     "embedded",
 ];
@@ -75,6 +76,9 @@ pub(crate) struct Options {
     /// With --scaling: measure the nodes of the last release
     #[arg(long, conflicts_with_all = OTHER_THAN_SCALING)]
     released: bool,
+    /// Measure what more nodes buy, beside three nodes of the last release; needs root
+    #[arg(long, conflicts_with = "peers")]
+    scale_out: bool,
     /// Measure the lag of a standby under load, and its promotion
     #[arg(long, conflicts_with_all = ["peers", "only", "rounds"])]
     standby: bool,
@@ -84,14 +88,14 @@ pub(crate) struct Options {
     /// Also measure clusters of these in the same run: etcd, nats, and with --local also rabbitmq (Q1) and kafka (T1, T2)
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
-    /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1, T1 or T2 with --local, a row such as set-pipe with --redis, a data type with --elements or --whole-keys, values, keys or collections with --scaling
+    /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1, T1 or T2 with --local, a row such as set-pipe with --redis or --scale-out, a data type with --elements or --whole-keys, values, keys or collections with --scaling
     #[arg(long)]
     only: Option<String>,
-    /// Length of each measurement; 20 with --kind, 10 with --local, 600 with --standby, else 5. With --scaling, the most that a step may take: 600
+    /// Length of each measurement; 20 with --kind, 10 with --local, 600 with --standby, 3 with --scale-out, else 5. With --scaling, the most that a step may take: 600
     #[arg(long)]
     seconds: Option<u32>,
-    /// How often everything is measured, in alternation
-    #[arg(long, default_value_t = 3)]
+    /// How often everything is measured, in alternation; 7 with --scale-out
+    #[arg(long, default_value_t = 3, default_value_if("scale_out", "true", "7"))]
     rounds: u32,
     /// Where the figures go, as JSON; by default to a file in docs/reference/benchmarks
     #[arg(long)]
@@ -137,6 +141,7 @@ fn refuse_unknown(peers: &[String], local: bool) -> Result<()> {
 fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<Run> {
     let purpose = match options {
         _ if options.has_messaging_peer() => Purpose::CompareMessaging,
+        _ if options.scale_out => Purpose::Frameworks,
         _ if options.embedded || options.scaling || options.standby => Purpose::Build,
         _ => Purpose::Compare,
     };
@@ -156,6 +161,9 @@ fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) ->
     };
     if options.embedded {
         return Ok(program("embedded", SECONDS));
+    }
+    if options.scale_out {
+        return scale_out(workspace, progress, program("scale-out", 3));
     }
     if options.standby {
         return Ok(program("standby", 600));
@@ -215,6 +223,17 @@ fn scaling(workspace: &Workspace, progress: &Progress, options: &Options) -> Res
         bench = bench.arg("--released").arg(last);
     }
     Ok(bench)
+}
+
+/// Builds the last release, installs the frameworks, and tells `bench` where they are.
+fn scale_out(workspace: &Workspace, progress: &Progress, bench: Run) -> Result<Run> {
+    let last =
+        progress.step("last release", |step| released::ensure_last_optimized(workspace, step))?;
+    let python = Programs::new(workspace, "frameworks", Language::Python)?;
+    progress.step("Celery and RQ", |step| python.install(step))?;
+
+    let bench = python.with_python_packages(bench).arg("--released").arg(last);
+    with_bullmq(workspace, progress, bench)
 }
 
 /// Installs the peers of `--local`, and tells `bench` where they are.
@@ -302,6 +321,7 @@ impl Options {
             cache: false,
             larger_than_memory: false,
             scaling: false,
+            scale_out: false,
             percent: 100,
             released: false,
             standby: false,

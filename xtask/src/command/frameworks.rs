@@ -67,7 +67,10 @@ pub(super) fn suites_stage(
     units: Units,
 ) -> Result<Tests> {
     let setup = options.server.unwrap_or(Setup::Flin);
-    ensure!(setup != Setup::Failover, "the suites run against `redis` or `flin`");
+    ensure!(
+        matches!(setup, Setup::Redis | Setup::Flin),
+        "the suites run against `redis` or `flin`"
+    );
     let suites = Suite::select(workspace, &options.only)?;
     options.servers.build(workspace, step, setup.kind())?;
     Runner { workspace, step, server: setup.kind(), options: &options.servers }.run(&suites, units)

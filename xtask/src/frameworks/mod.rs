@@ -1,5 +1,5 @@
 //! Runs programs that use frameworks such as Celery and Sidekiq. The same checks must pass on Redis, on Flin, and on Flin
-//! when it loses a node.
+//! when it loses a node, has six nodes, or grows to six.
 
 mod catalog;
 mod process;
@@ -28,17 +28,27 @@ pub(crate) enum Setup {
     Flin,
     /// Three nodes of Flin, of which the leader is killed during the work
     Failover,
+    /// Six nodes of Flin
+    Six,
+    /// Three nodes of Flin, which become six during the work
+    ScaleUp,
 }
 
 impl Setup {
-    pub(crate) const ALL: [Self; 3] = [Self::Redis, Self::Flin, Self::Failover];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Redis, Self::Flin, Self::Failover, Self::Six, Self::ScaleUp];
 
     pub(crate) fn kind(self) -> Kind {
         if self == Self::Redis { Kind::Redis } else { Kind::Flin }
     }
 
     fn name(self) -> &'static str {
-        if self == Self::Failover { "failover" } else { self.kind().name() }
+        match self {
+            Self::Redis | Self::Flin => self.kind().name(),
+            Self::Failover => "failover",
+            Self::Six => "six",
+            Self::ScaleUp => "scale-up",
+        }
     }
 }
 
@@ -61,9 +71,13 @@ pub(crate) fn run(
     let data = workspace.cache.join("frameworks/data").join(setup.name());
     std::fs::remove_dir_all(&data).ok();
     let mut server = Server::start(workspace, setup.kind(), options, &data)?;
-    if setup == Setup::Failover {
-        server.use_followers();
+    let node = options.node(workspace);
+    match setup {
+        Setup::Failover => server.use_followers(),
+        Setup::Six => server.scale_up(&node)?,
+        _ => {}
     }
+
     let stop_file = data.join("stop");
     let start = |framework: &&Framework| {
         // The programs must not starve the nodes, or those elect new leaders without a reason.
@@ -79,8 +93,10 @@ pub(crate) fn run(
         Process::start(command, data.join(format!("{}.log", framework.name)))
     };
     let processes = wait_until_working(frameworks.iter().map(start).collect::<Result<_>>()?);
-    if setup == Setup::Failover {
-        server.kill_leader()?;
+    match setup {
+        Setup::Failover => server.kill_leader()?,
+        Setup::ScaleUp => server.scale_up(&node)?,
+        _ => {}
     }
     std::fs::write(&stop_file, "").with_context(|| format!("write {}", stop_file.display()))?;
 

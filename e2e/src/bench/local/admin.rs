@@ -5,7 +5,10 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use flin_proto::admin::admin_client::AdminClient;
 use flin_proto::admin::member::State;
-use flin_proto::admin::{Cluster, GetClusterRequest, Member, SetDrainingRequest, StepDownRequest};
+use flin_proto::admin::{
+    Cluster, FinalizeUpgradeRequest, GetClusterRequest, Member, SetDrainingRequest,
+    SetRaftGroupsRequest, StepDownRequest,
+};
 use flin_tls::{Connector, grpc_endpoint};
 use tokio::runtime::Handle;
 use tonic::transport::Channel;
@@ -39,6 +42,22 @@ impl Admin {
         Ok(())
     }
 
+    pub(super) fn set_raft_groups(&mut self, cluster: &Cluster, count: u32) -> Result<()> {
+        let request = SetRaftGroupsRequest { cluster_id: cluster.cluster_id.clone(), count };
+        Handle::current()
+            .block_on(self.0.set_raft_groups(request))
+            .context("set the Raft groups")?;
+        Ok(())
+    }
+
+    pub(super) fn finalize_upgrade(&mut self, cluster: &Cluster) -> Result<()> {
+        let request = FinalizeUpgradeRequest { cluster_id: cluster.cluster_id.clone() };
+        Handle::current()
+            .block_on(self.0.finalize_upgrade(request))
+            .context("finalize the upgrade")?;
+        Ok(())
+    }
+
     /// Has this node transfer its leaderships, and lead no more.
     pub(super) fn step_down(&mut self) -> Result<()> {
         let call = self.0.step_down(StepDownRequest { undo: false });
@@ -65,7 +84,17 @@ pub(super) fn is_settled(cluster: &Cluster, nodes: usize) -> bool {
     let holders: Vec<_> = cluster.members.iter().filter(|member| member.holds > 0).collect();
     holders.len() == nodes
         && holders.iter().all(|member| member.alive && member.state() == State::Serving)
-        && (cluster.under_replicated, cluster.leaderless) == (0, 0)
+        && is_quiet(cluster)
+}
+
+/// Whether so many nodes are alive and in balance, although some may hold nothing.
+pub(super) fn is_balanced(cluster: &Cluster, nodes: u16) -> bool {
+    cluster.members.iter().filter(|member| member.alive).count() == usize::from(nodes)
+        && is_quiet(cluster)
+}
+
+fn is_quiet(cluster: &Cluster) -> bool {
+    (cluster.under_replicated, cluster.leaderless) == (0, 0)
         && cluster.meta_led
         && cluster.handovers.is_empty()
         && cluster.rebalance.as_ref().is_some_and(|moves| moves.balanced && moves.moving == 0)

@@ -5,6 +5,7 @@
 //! Each workload is run on each store once per round, beginning with another store each time. What the servers used of
 //! processor and disk meanwhile is read from the kernel.
 
+mod admin;
 pub(crate) mod cache;
 mod disk;
 mod elections;
@@ -13,12 +14,14 @@ pub(crate) mod embedded;
 pub(crate) mod floor;
 pub(crate) mod larger_than_memory;
 mod messaging;
+mod nodes;
 mod plot;
 mod postgres;
 mod process;
 mod program;
 pub(crate) mod redis;
 mod report;
+pub(crate) mod scale_out;
 pub(crate) mod scaling;
 pub(crate) mod standby;
 mod store;

@@ -15,10 +15,11 @@ use crate::bench::local::elections;
 use crate::bench::local::process::memory_kib;
 use crate::bench::local::store::free_ports;
 use crate::bench::local::system::Ports;
+use crate::bench::output;
 
 /// The memory of a node: its default outside of a control group.
 pub(super) const MEMORY_MIB: u64 = 1_024;
-const NODES_MAX: u16 = 5;
+const NODES_MAX: u16 = 9;
 const PAUSE: Duration = Duration::from_millis(50);
 /// A compaction that waits for the disk takes little processor time, but its file grows within this time.
 const QUIET: Duration = Duration::from_secs(3);
@@ -48,6 +49,12 @@ pub(super) struct Nodes {
 /// The name of a node in the cluster.
 pub(super) fn name(node: u16) -> String {
     format!("node-{node}")
+}
+
+/// The version of a `flin-node`.
+pub(super) fn version(program: &Path) -> Result<String> {
+    let said = output(Command::new(program).arg("--version"))?;
+    Ok(said.split_whitespace().last().context("the node names no version")?.to_owned())
 }
 
 impl Nodes {
@@ -104,6 +111,16 @@ impl Nodes {
         Ok(())
     }
 
+    /// Stops a node, and starts it with `program`, which later nodes also use.
+    pub(super) fn restart(&mut self, node: u16, program: &Path) -> Result<()> {
+        let mut child = self.running.remove(&node).context("the node does not run")?;
+        kill_process(Pid::from_child(&child), Signal::TERM)?;
+        child.wait()?;
+
+        program.clone_into(&mut self.program);
+        self.start(node)
+    }
+
     /// Kills a node, and takes its data away. They are deleted by [`Nodes::delete_lost_data`], because a lost volume does not
     /// keep the disks of other nodes busy.
     pub(super) fn lose(&mut self, node: u16) -> Result<()> {
@@ -120,6 +137,18 @@ impl Nodes {
 
     pub(super) fn resp_address(&self, node: u16) -> String {
         self.address(node, 0)
+    }
+
+    pub(super) fn resp_port(&self, node: u16) -> u16 {
+        self.ports.client(node)
+    }
+
+    pub(super) fn cluster_address(&self, node: u16) -> String {
+        self.address(node, 4)
+    }
+
+    pub(super) fn processes(&self) -> Vec<u32> {
+        self.running.values().map(Child::id).collect()
     }
 
     pub(super) fn grpc_address(&self, node: u16) -> String {

@@ -89,15 +89,18 @@ impl Observation {
             && self.is("Degraded", "False")
             && self.is("Rebalancing", "False")
             && self.leading_nodes() >= self.raft_groups().min(nodes.into());
+
+        let is_tied = ["KeysUsedTogether", "SplitForSpace"]
+            .contains(&self.word("/status/raftGroups/unevenReason"));
         is_reported
             && self.cluster().is_some_and(|cluster| {
                 cluster.balanced
                     && cluster.moving == 0
                     && cluster.replicas_left == 0
                     && cluster.under_replicated == 0
-                    && [&cluster.members, &self.shown_members(cluster)]
-                        .iter()
-                        .all(|members| members.len() == nodes as usize && have_even_shares(members))
+                    && [&cluster.members, &self.shown_members(cluster)].iter().all(|members| {
+                        members.len() == nodes as usize && (is_tied || have_even_shares(members))
+                    })
             })
     }
 

@@ -23,7 +23,7 @@ const STAGE_PARTS: [(&str, &[&str]); 5] = [
 ];
 
 /// The parts of the stage `scenarios`, with the names of their scenarios.
-const SCENARIO_PARTS: [(&str, &[&str]); 7] = [
+const SCENARIO_PARTS: [(&str, &[&str]); 8] = [
     (
         "kind-basics",
         &[
@@ -46,6 +46,7 @@ const SCENARIO_PARTS: [(&str, &[&str]); 7] = [
         &["scale", "scale-faults", "bad-scale", "no-room", "workers", "replication-factor"],
     ),
     ("kind-large", &["scale-large", "many-clusters"]),
+    ("kind-jobs", &["scale-jobs", "scale-tied"]),
     (
         "kind-data",
         &[
@@ -154,7 +155,7 @@ mod tests {
     /// The units of the long tier, as the sources define them.
     fn units_in_the_sources() -> Vec<String> {
         let mut units = Vec::new();
-        for line in grep(&["^        name: "], "e2e/src/scenario/mod.rs") {
+        for line in grep(&["^        name: "], "e2e/src/scenario/catalog.rs") {
             units.push(format!("scenarios/{}", between(&line, "\"", '"').unwrap()));
         }
 

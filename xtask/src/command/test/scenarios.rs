@@ -5,6 +5,7 @@ use std::slice;
 use anyhow::Result;
 
 use crate::libtest::{self, Tests};
+use crate::programs::{Language, Programs};
 use crate::progress::Step;
 use crate::record::Units;
 use crate::shell::{self, Run};
@@ -13,6 +14,9 @@ use crate::{cluster, conda, released};
 
 /// How often the soak repeats the scenario `durability`.
 const SOAK_ROUNDS: usize = 10;
+
+/// The scenarios that run BullMQ on this machine.
+const BULLMQ_SCENARIOS: [&str; 2] = ["scale-jobs", "scale-tied"];
 
 /// The label of the namespaces that scenarios and benchmarks create.
 const LABEL: &str = "flin.io/e2e=true";
@@ -79,11 +83,22 @@ fn runner(workspace: &Workspace, long: bool) -> Run {
     conda::with_servers(workspace, runner)
 }
 
-fn run_with(runner: Run, workspace: &Workspace, step: &Step, names: &[String]) -> Result<Tests> {
+fn run_with(
+    mut runner: Run,
+    workspace: &Workspace,
+    step: &Step,
+    names: &[String],
+) -> Result<Tests> {
     if names.iter().any(|name| name.contains("upgrade")) {
         let needs_all = names.iter().any(|name| name == "chart-upgrade");
         released::load_images(workspace, step, needs_all)?;
     }
+    if names.iter().any(|name| BULLMQ_SCENARIOS.contains(&name.as_str())) {
+        let bullmq = Programs::new(workspace, "frameworks", Language::Node)?;
+        bullmq.install(step)?;
+        runner = runner.env("NODE_PATH", bullmq.node_modules());
+    }
+
     let scenarios = runner.args(names.iter().flat_map(|name| ["--scenario", name]));
     libtest::run_to_end(scenarios, step, libtest::read_scenarios)
 }

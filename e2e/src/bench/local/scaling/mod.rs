@@ -3,15 +3,12 @@
 //!
 //! The steps block a thread of their own. The thread of the runtime is left to the clients, so that nothing else adds to their waits.
 
-mod admin;
 mod data;
-mod nodes;
 mod report;
 mod steps;
 mod writers;
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -19,14 +16,14 @@ use clap::{Args, ValueEnum as _, value_parser};
 use tokio::runtime::Handle;
 
 use self::data::Data;
-use self::nodes::Nodes;
 use self::report::{Report, Run, Step};
 use self::steps::{Steps, WatchedCluster, print_elections};
 use self::writers::{Writes, target};
 use super::beside;
+use super::nodes::{Nodes, version};
 use crate::bench::document::{Part, latency};
 use crate::bench::environment::Host;
-use crate::bench::{output, write};
+use crate::bench::write;
 use crate::client::Mode;
 use crate::load::bulk::{Bulk, Failures, Series};
 
@@ -186,9 +183,4 @@ fn publish(run: Run, options: &Options) -> Result<()> {
 
 fn all_ended(steps: &[Step]) -> bool {
     steps.iter().all(|step| step.time.has_ended)
-}
-
-fn version(program: &Path) -> Result<String> {
-    let said = output(Command::new(program).arg("--version"))?;
-    Ok(said.split_whitespace().last().context("the node names no version")?.to_owned())
 }

@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 
 use super::data::Data;
-use super::nodes::MEMORY_MIB;
 use super::writers::Writes;
 use crate::bench::document::{STRINGS, latency};
 use crate::bench::environment::Host;
+use crate::bench::local::nodes::MEMORY_MIB;
 
 /// The goals.
 const WAIT_US_MAX: u64 = 1_000_000;

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use flin_proto::admin::Cluster;
 
-use super::admin::{Admin, bytes_moved, is_settled, member, only_follows, summary};
-use super::nodes::Nodes;
 use super::report::{Step, Wait};
 use super::writers::{Writers, Writes};
+use crate::bench::local::admin::{Admin, bytes_moved, is_settled, member, only_follows, summary};
+use crate::bench::local::nodes::Nodes;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PRINT_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,0 +1,132 @@
+//! What more nodes buy: each load runs on new clusters of several sizes in alternation, and on three
+//! nodes of the last release.
+//!
+//! On shared cores, more nodes cannot be faster, so those rows show that a scale-up does no harm.
+//! The rows with a CPU quota for each node show what it gains.
+
+mod clients;
+mod cluster;
+mod generator;
+mod quota;
+mod report;
+mod rows;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, value_parser};
+
+use self::clients::Clients;
+use self::cluster::MeasuredCluster;
+use self::report::{ClusterReport, PART, Report, RowReport, figures, lines};
+use self::rows::{BASELINE, ROWS, Row};
+use super::nodes::version;
+use crate::bench::bullmq::BullMq;
+use crate::bench::environment::Host;
+use crate::bench::write;
+
+/// Options of `bench-scale-out`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Only these rows, separated by commas. The page and the file then stay as they are.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<String>,
+    /// How long each round is measured.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
+    seconds: u32,
+    /// How often each cluster is measured.
+    #[arg(long, default_value_t = 7, value_parser = value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// The directory with the programs of the last release.
+    #[arg(long)]
+    released: PathBuf,
+    /// The directory for the data of the nodes. Their logs stay in it.
+    #[arg(long)]
+    data: PathBuf,
+    #[command(flatten)]
+    bullmq: BullMq,
+    /// Where the figures go, as JSON.
+    #[arg(long)]
+    out: Option<PathBuf>,
+    /// The page whose marked part shows the figures; left alone when it is not there.
+    #[arg(long, default_value = "docs/reference/benchmarks.md")]
+    page: PathBuf,
+}
+
+/// Measures, prints the table and writes the files.
+///
+/// # Errors
+/// When something could not be measured.
+pub(crate) async fn run(options: Options) -> Result<()> {
+    tokio::task::spawn_blocking(move || run_all(&options)).await?
+}
+
+fn run_all(options: &Options) -> Result<()> {
+    let names = ROWS.map(|row| row.name);
+    for name in &options.only {
+        ensure!(
+            names.contains(&name.as_str()),
+            "no row is called {name}; there are {}",
+            names.join(", ")
+        );
+    }
+
+    let released = options.released.join("flin-node");
+    let mut report = Report {
+        host: Host::read()?,
+        flin: env!("CARGO_PKG_VERSION").to_owned(),
+        released: version(&released)?,
+        seconds: options.seconds,
+        rounds: options.rounds,
+        rows: Vec::new(),
+    };
+
+    let is_wanted =
+        |row: &&Row| options.only.is_empty() || options.only.iter().any(|name| name == row.name);
+    for row in ROWS.iter().filter(is_wanted) {
+        let measured = measure(row, &released, options).context(row.name)?;
+        print!("{}", lines(&measured));
+        report.rows.push(measured);
+    }
+
+    if !options.only.is_empty() {
+        println!("\n{}", figures(&report));
+        return Ok(());
+    }
+    write(&report, options.out.as_deref(), (&options.page, PART), &figures(&report))
+}
+
+fn measure(row: &Row, released: &Path, options: &Options) -> Result<RowReport> {
+    let clients = Clients::new(row, options);
+    let mut clusters = Vec::new();
+    for (number, shape) in [BASELINE].iter().chain(row.clusters).enumerate() {
+        let directory = options.data.join(format!("scale-out/{}-{number}", row.name));
+        let cluster = MeasuredCluster::start(*shape, &directory, released, &clients);
+        let mut cluster = cluster.with_context(|| format!("prepare the nodes: {}", shape.title))?;
+        if row.has_quota {
+            cluster.limit()?;
+        }
+        clusters.push((cluster, Vec::new()));
+    }
+
+    // Each round begins with another cluster.
+    let count = clusters.len();
+    for round in 0..options.rounds as usize {
+        for turn in 0..count {
+            let (cluster, samples) = &mut clusters[(round + turn) % count];
+            samples.push(cluster.measure(&clients, options.seconds)?);
+        }
+    }
+
+    let report = |(cluster, samples): (MeasuredCluster, _)| ClusterReport {
+        title: cluster.shape.title.to_owned(),
+        gather_seconds: cluster.gather_seconds,
+        samples,
+    };
+    Ok(RowReport {
+        name: row.name.to_owned(),
+        title: row.title.to_owned(),
+        has_quota: row.has_quota,
+        clusters: clusters.into_iter().map(report).collect(),
+    })
+}

@@ -1,0 +1,200 @@
+//! BullMQ and a cache of 2 GiB run together while the cluster goes from 3 nodes to 6 and back.
+//!
+//! With the default key families, the cache spreads. Without families, BullMQ ties all partitions,
+//! which then stay on three nodes until their disks fill up.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::TcpListener;
+use tokio::process::Command;
+use tokio::time::{Instant, sleep};
+
+use super::scale_large::{FREE_DISK_GIB, PARTITIONS, VALUE_BYTES, bulk, print_progress};
+use crate::harness::{
+    FlinCluster, Kubernetes, Machine, Observation, SmallDisks, TestNamespace, condition,
+    small_spec_with, with_namespace,
+};
+use crate::under_load::{LoadOptions, LoadedCluster, with_load};
+
+/// How long each of the two scenarios may take.
+pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
+
+/// The BullMQ program, whose packages must be in `NODE_PATH`. No image has Node.js.
+const BULLMQ: &str = "e2e/frameworks/node/bullmq-steady.js";
+const CLIENT_KEYS: u32 = 5_000;
+/// The jobs run this long before the scale-up.
+const WARM_UP: Duration = Duration::from_secs(60);
+/// The layout is watched this long after each change.
+const REST: Duration = Duration::from_secs(45);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(480);
+
+/// The storage class of the disks that fill up, and their size. Two are on each machine.
+const SMALL_CLASS: &str = "e2e-scale-tied";
+const SMALL_DISK_MIB: u32 = 4_096;
+/// New data is written at 5 MiB a second, in steps of this length.
+const GROWTH_PER_SECOND: u64 = (5 << 20) / VALUE_BYTES;
+const GROWTH_STEP_SECONDS: u64 = 15;
+
+/// With the default key families.
+pub(super) async fn spread(kubernetes: &Kubernetes) -> Result<String> {
+    for machine in Machine::workers(kubernetes).await? {
+        machine.require_free_disk(FREE_DISK_GIB).await?;
+    }
+
+    with_namespace(kubernetes, "e2e-scale-jobs", async |namespace| {
+        let spec = json!({"storage": {"size": "9Gi", "onScaleDown": "Delete"}});
+        scale_up_and_down(namespace, spec, async |_, seen| {
+            let said = seen.word("/status/raftGroups/lastScaleUp");
+            ensure!(
+                said.contains("of the data from 100% to 5"),
+                "the cache did not spread: {said}"
+            );
+            Ok(said.to_owned())
+        })
+        .await
+    })
+    .await
+}
+
+/// Without key families.
+pub(super) async fn tied(kubernetes: &Kubernetes) -> Result<String> {
+    let mut disks = Vec::new();
+    for name in ["e2e-scale-tied-1", "e2e-scale-tied-2"] {
+        disks.push(SmallDisks::make_named(kubernetes, SMALL_CLASS, name, SMALL_DISK_MIB).await?);
+    }
+
+    let result = with_namespace(kubernetes, "e2e-scale-tied", async |namespace| {
+        let storage = json!({"size": "1Gi", "storageClassName": SMALL_CLASS, "retain": "Delete"});
+        let spec = json!({"keyFamilies": [], "storage": storage});
+        scale_up_and_down(namespace, spec, async |loaded, seen| {
+            let members = &seen.cluster().context("the nodes were seen")?.members;
+            let empty = members.iter().filter(|member| member.replicas == 0).count();
+            ensure!(reason(&seen.object) == "KeysUsedTogether" && empty == 3, "{}", seen.summary());
+            grow_until_split(loaded).await
+        })
+        .await
+    })
+    .await;
+
+    for disks in disks {
+        disks.remove().await.context("remove the small disks")?;
+    }
+    result
+}
+
+/// Fills a cluster with these fields of a spec, and scales it under load. `on_six` checks it in between.
+async fn scale_up_and_down(
+    namespace: &TestNamespace,
+    mut fields: Value,
+    on_six: impl AsyncFnOnce(&LoadedCluster, &Observation) -> Result<String>,
+) -> Result<String> {
+    fields["partitions"] = PARTITIONS.into();
+    fields["resources"] =
+        json!({"requests": {"cpu": "50m", "memory": "96Mi"}, "limits": {"memory": "1Gi"}});
+    let cluster = FlinCluster::create_available(namespace, "jobs", small_spec_with(fields)).await?;
+    bulk(&cluster, "fill").await.context("write the data")?;
+
+    let options = LoadOptions::modest(CLIENT_KEYS, PARTITIONS);
+    let (summary, _) = with_load(&cluster, &options, async |loaded| {
+        let changes = async {
+            sleep(WARM_UP).await;
+            let seen = scale(loaded, 6).await.context("3 -> 6")?;
+            let summary = on_six(loaded, &seen).await?;
+            scale(loaded, 3).await.context("6 -> 3")?;
+            Ok(summary)
+        };
+        tokio::select! {
+            summary = with_bullmq(&cluster, changes) => summary,
+            never = print_progress(loaded) => match never {},
+        }
+    })
+    .await?;
+
+    bulk(&cluster, "verify").await.context("read the data")?;
+    Ok(summary)
+}
+
+/// Scales the cluster, and checks that its layout stays as it is afterwards.
+async fn scale(loaded: &LoadedCluster, nodes: u32) -> Result<Observation> {
+    loaded.cluster.scale(nodes).await?;
+    loaded.settled(nodes, SETTLE_TIMEOUT).await?;
+
+    let before = layout(&loaded.cluster).await?;
+    sleep(REST).await;
+    let after = layout(&loaded.cluster).await?;
+    ensure!(before == after, "the layout still changes, from {before} to {after}");
+    Ok(loaded.observer.now())
+}
+
+/// The numbers of all splits, merges and moves so far.
+async fn layout(cluster: &FlinCluster) -> Result<Value> {
+    let status = cluster.flin_json(&["cluster", "status"]).await?;
+    let groups = &status["raftGroups"];
+    Ok(json!([groups["splits"], groups["merges"], status["rebalance"]["replicasMoved"]]))
+}
+
+/// Writes new keys until tied partitions have left their full disks. No write may be rejected.
+async fn grow_until_split(loaded: &LoadedCluster) -> Result<String> {
+    let began = Instant::now();
+    let keys = GROWTH_PER_SECOND * GROWTH_STEP_SECONDS;
+
+    for step in 1.. {
+        let line = format!(
+            "bench --reads 0 --no-fill --warm-up 0 --order sequential --prefix new{step}: --keys {keys} \
+             --requests {keys} --rate {GROWTH_PER_SECOND} --value-size {VALUE_BYTES} --timeout 30 -o json"
+        );
+        let words: Vec<_> = line.split(' ').collect();
+        let report: Value =
+            serde_json::from_str(&loaded.cluster.flin_within(SETTLE_TIMEOUT, &words).await?)?;
+        ensure!(report["errors"] == json!([]), "writes were rejected: {}", report["errors"]);
+
+        if reason(&loaded.observer.now().object) == "SplitForSpace" {
+            let written_mib = (step * keys * VALUE_BYTES) >> 20;
+            return Ok(format!(
+                "tied partitions left after {written_mib} MiB more in {:.0?}",
+                began.elapsed()
+            ));
+        }
+    }
+    unreachable!("the disks fill up, and then writes are rejected")
+}
+
+fn reason(object: &Value) -> &Value {
+    &condition(object, "Rebalancing")["reason"]
+}
+
+/// Runs BullMQ through the first node during `changes`, and adds its result to theirs.
+async fn with_bullmq(
+    cluster: &FlinCluster,
+    changes: impl Future<Output = Result<String>>,
+) -> Result<String> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let mut program = Command::new("node")
+        .args([BULLMQ, &listener.local_addr()?.port().to_string()])
+        .env("CREDENTIALS", serde_json::to_string(&cluster.admin_credentials().await?)?)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .context("start BullMQ")?;
+
+    let work = async {
+        let mut lines = BufReader::new(program.stdout.take().context("it has an output")?).lines();
+        lines.next_line().await?.context("BullMQ has completed no job")?;
+        let summary = changes.await?;
+
+        drop(program.stdin.take());
+        let jobs = lines.next_line().await?.context("BullMQ has failed")?;
+        Ok(format!("{summary}; {jobs}"))
+    };
+
+    let pod = format!("{}-0", cluster.name);
+    tokio::select! {
+        result = work => result,
+        error = cluster.namespace.relay(&listener, &pod) => match error? {},
+    }
+}
