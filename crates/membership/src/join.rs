@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flin_data::partitioner::KeyFamilies;
 use flin_groups::clock::Clock;
 use flin_groups::membership::feature_level::upgrade_advice;
 use flin_meta::{ClusterState, Member, MemberState};
@@ -35,6 +36,8 @@ pub struct Applicant {
     pub client_address: String,
     /// Its failure zone; empty if unknown.
     pub zone: String,
+    /// The key families that its settings require; `None` if it accepts any.
+    pub key_families: Option<KeyFamilies>,
 }
 
 /// The membership that a node has received.
@@ -93,7 +96,7 @@ impl Applicant {
             let Seeds { addresses, lookup_error } = network.seeds().await;
             let mut reasons: Vec<String> = lookup_error.into_iter().collect();
             for address in &addresses {
-                match join_at(network, address, &mut request).await {
+                match join_at(network, address, &mut request, self.key_families.as_ref()).await {
                     Ok(joined) => {
                         info!(node = %joined.node, at = %address, "joined the cluster");
                         return Ok(joined);
@@ -116,6 +119,7 @@ async fn join_at(
     network: &impl Network,
     address: &str,
     request: &mut JoinRequest,
+    key_families: Option<&KeyFamilies>,
 ) -> Result<Joined, Failure> {
     let probe = JoinRequest { probe: true, checks_quorum: true, ..JoinRequest::default() };
     let probed = network.ask(address, probe, PROBE_TIMEOUT).await?;
@@ -125,6 +129,14 @@ async fn join_at(
 
     let state = state_in(&probed)?;
     check_seed_version(&probed, state.feature_level)?;
+
+    // The node would exit after it has joined, and leave a dead member behind.
+    if let Some(wanted) = key_families.filter(|wanted| **wanted != state.key_families) {
+        return Err(Failure::Retry(format!(
+            "the key families of its cluster are {}, not {wanted}: remove the setting key_families",
+            state.key_families
+        )));
+    }
 
     if let Some((node, member)) = predecessor(&state, request) {
         if let Some(original) = Original::find(network, &state, node).await {
@@ -212,12 +224,24 @@ mod tests {
     #[test]
     fn node_whose_predecessor_answers_is_a_copy_and_never_asks_to_join() {
         let network = TestNetwork::of_three();
-        let Err(Failure::Copy(original)) = now(join_at(&network, "n1:1", &mut request("n2")))
+        let Err(Failure::Copy(original)) = now(join_at(&network, "n1:1", &mut request("n2"), None))
         else {
             panic!("the copy was not detected");
         };
 
         assert_eq!(original.0.len(), 3);
+        assert!(network.requests.borrow().iter().all(|request| request.probe));
+    }
+
+    #[test]
+    fn node_with_other_key_families_never_asks_to_join() {
+        let network = TestNetwork::of_three();
+        let families = KeyFamilies::of_new_cluster();
+
+        let joined = now(join_at(&network, "n1:1", &mut request("n4"), Some(&families)));
+        assert!(
+            matches!(joined, Err(Failure::Retry(reason)) if reason.contains("none, not bull:*:"))
+        );
         assert!(network.requests.borrow().iter().all(|request| request.probe));
     }
 
@@ -228,7 +252,7 @@ mod tests {
         network.state.members.get_mut(&NodeId(2)).unwrap().peer_address = address.into();
 
         let mut request = JoinRequest { peer_address: address.into(), ..request("n2") };
-        let joined = now(join_at(&network, "n1:1", &mut request));
+        let joined = now(join_at(&network, "n1:1", &mut request, None));
         assert!(matches!(joined, Err(Failure::Retry(reason)) if reason.contains("earlier pod")));
         assert!(network.requests.borrow().iter().all(|request| request.probe));
     }
@@ -241,7 +265,7 @@ mod tests {
 
         for state in [MemberState::Draining, MemberState::Replaced] {
             network.state.members.get_mut(&NodeId(2)).unwrap().state = state;
-            now(join_at(&network, "n1:1", &mut request)).ok();
+            now(join_at(&network, "n1:1", &mut request, None)).ok();
 
             let sent = network.requests.borrow_mut().pop().unwrap();
             assert!(!sent.probe && sent.drains, "{state:?}");

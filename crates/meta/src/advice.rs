@@ -13,11 +13,17 @@ use crate::{ClusterState, PartitionUsage, Plan, Separation, Usage};
 /// Below this rate of operations, no leader is a bottleneck.
 const BUSY_OPERATIONS: f64 = 500.0;
 
+/// From this rate on, the measured shares of partitions and leaders are more than noise.
+const MEASURABLE_OPERATIONS: f64 = 100.0;
+
+/// A node that leads this share of the operations has hardly been relieved.
+const UNRELIEVED_SHARE: f64 = 0.75;
+
 /// The share of all commands from which cluster-aware clients count as the usual ones.
 const MOSTLY_ROUTED_SHARE: f64 = 0.75;
 
 /// Says what the last scale-up has achieved, or why it could not help.
-pub fn describe_scale_up(state: &ClusterState, plan: &Plan) -> Option<String> {
+pub fn describe_scale_up(state: &ClusterState, plan: &Plan, usage: &Usage) -> Option<String> {
     let nodes = state.serving().count();
     let before = state.scale_up.filter(|before| before.nodes < nodes)?;
     let subject = format!("the scale-up from {} to {nodes} nodes", before.nodes);
@@ -27,22 +33,41 @@ pub fn describe_scale_up(state: &ClusterState, plan: &Plan) -> Option<String> {
 
     let (from, to) = (before.peak, state.peak());
     let gain = |what: &str, from: usize, to: usize| {
-        (to < from).then(|| format!("the {what} from {from}% to {to}%"))
+        (to < from).then(|| format!("the share of the {what} from {from}% to {to}%"))
     };
-    let gains = [
-        gain("busiest node's share of the work", from.led_percent, to.led_percent),
-        gain("fullest node's share of the data", from.held_percent, to.held_percent),
-    ];
-    let gains: Vec<_> = gains.into_iter().flatten().collect();
 
-    Some(match &plan.uneven {
-        _ if !gains.is_empty() => format!("{subject} cut {}", gains.join(", and ")),
-        Some(uneven) => format!("{subject} spread no work or data, because {}", uneven.message),
-        None => format!(
+    // Without weights, the placement only knows numbers of partitions.
+    let unit = if state.workload.weights.is_empty() { "partitions" } else { "load" };
+    let led = gain(&format!("{unit} that one node leads"), from.led_percent, to.led_percent);
+    let stored = gain("partitions that one node stores", from.held_percent, to.held_percent);
+
+    Some(match (led.filter(|_| !has_one_busy_leader(state, usage)), stored, &plan.uneven) {
+        (Some(led), Some(stored), _) => format!("{subject} cut {led}, and {stored}"),
+        (Some(led), None, _) => format!("{subject} cut {led}"),
+        (None, Some(stored), _) => format!(
+            "{subject} cut {stored}, but did not relieve the busiest node, whose keys cannot be \
+             spread"
+        ),
+        (None, None, Some(uneven)) => {
+            format!("{subject} spread no work or data, because {}", uneven.message)
+        }
+        (None, None, None) => format!(
             "{subject} did not relieve the busiest node: add equally many nodes to each zone, and \
              spread the load over more keys"
         ),
     })
+}
+
+/// Whether one node leads most of the measured operations.
+fn has_one_busy_leader(state: &ClusterState, usage: &Usage) -> bool {
+    let total = usage.operations();
+    let led_by = |node| {
+        let groups =
+            state.data_groups().filter(|group| state.preferred_leader(*group) == Some(node));
+        usage.sum(groups.flat_map(|group| state.partitions_of(group))).operations
+    };
+    total >= MEASURABLE_OPERATIONS
+        && state.serving().any(|node| led_by(node) > total * UNRELIEVED_SHARE)
 }
 
 /// What users could change to make the cluster faster or more even, each in lower case.
@@ -88,7 +113,7 @@ fn hot_name(state: &ClusterState, usage: &Usage) -> Option<String> {
     let name = describe_name(state, hot)?;
 
     let has_other_leaders = state.serving().count() > usize::from(state.replication_factor);
-    (has_other_leaders && total >= BUSY_OPERATIONS).then(|| {
+    (has_other_leaders && total >= MEASURABLE_OPERATIONS).then(|| {
         format!(
             "{name} gets most requests, and only one leader can serve it: more nodes do not help \
              until you spread these requests over more names"

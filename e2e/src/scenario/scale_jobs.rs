@@ -49,10 +49,7 @@ pub(super) async fn spread(kubernetes: &Kubernetes) -> Result<String> {
         let spec = json!({"storage": {"size": "9Gi", "onScaleDown": "Delete"}});
         scale_up_and_down(namespace, spec, async |_, seen| {
             let said = seen.word("/status/raftGroups/lastScaleUp");
-            ensure!(
-                said.contains("of the data from 100% to 5"),
-                "the cache did not spread: {said}"
-            );
+            ensure!(said.contains("stores from 100% to 5"), "the cache did not spread: {said}");
             Ok(said.to_owned())
         })
         .await

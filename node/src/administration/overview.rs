@@ -35,6 +35,8 @@ impl Overview<'_> {
         let alive =
             state.members.keys().filter(|node| self.cluster_view.is_alive(**node, self.now_ms));
         let loads = Vec::from_iter(alive.filter_map(|node| self.cluster_view.load(*node)));
+        let usage = usage(self.cluster_view, state, self.now_ms);
+
         Cluster {
             cluster_id: state.cluster_id.to_string(),
             formed: state.formed,
@@ -55,10 +57,10 @@ impl Overview<'_> {
             handovers: state.handovers.iter().map(|(id, it)| self.handover(*id, it)).collect(),
             splits: state.regrouped.splits,
             merges: state.regrouped.merges,
-            last_scale_up: describe_scale_up(state, &plan).unwrap_or_default(),
+            last_scale_up: describe_scale_up(state, &plan, &usage).unwrap_or_default(),
             uneven_reason: plan.uneven.as_ref().map_or("", |uneven| uneven.reason.name()).into(),
             uneven: plan.uneven.map(|uneven| uneven.message).unwrap_or_default(),
-            advice: advice(state, &usage(self.cluster_view, state, self.now_ms)),
+            advice: advice(state, &usage),
             key_families: state.key_families.patterns(),
             tied_partitions: state.workload.tied().iter().map(|id| id.0.into()).collect(),
             uneven_zones: uneven_zones(state).unwrap_or_default(),

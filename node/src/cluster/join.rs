@@ -50,7 +50,14 @@ pub(crate) fn applicant(
     }
 
     let zone = settings.zone.clone().or_else(|| listed.map(|member| member.zone.clone()));
-    Ok(Applicant { name, peer_address, client_address, zone: zone.unwrap_or_default() })
+    let key_families = settings.key_families.clone();
+    Ok(Applicant {
+        name,
+        peer_address,
+        client_address,
+        zone: zone.unwrap_or_default(),
+        key_families,
+    })
 }
 
 /// A random UUID (version 4), which identifies an empty disk.

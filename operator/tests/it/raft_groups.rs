@@ -103,6 +103,58 @@ async fn too_few_groups_are_explained_and_the_unused_node_can_be_evicted() {
 }
 
 #[tokio::test]
+async fn status_says_why_a_scale_up_did_not_help_and_what_would() {
+    let test = with_one_group().await;
+    test.change_report(|report| {
+        let groups = &mut report.raft_groups;
+        groups.uneven = Some("keys are tied".to_owned());
+        groups.uneven_reason = "KeysUsedTogether".to_owned();
+        groups.last_scale_up = Some("it spread nothing".to_owned());
+        groups.advice = vec!["reconnect".to_owned(), "delete".to_owned()];
+    });
+    test.passes(1).await;
+
+    let groups = test.status().raft_groups.unwrap();
+    assert_eq!(test.condition_summary(REBALANCING), "False KeysUsedTogether");
+    assert_eq!(groups.last_scale_up.as_deref(), Some("it spread nothing"));
+    assert_eq!(groups.hint.as_deref(), Some("reconnect; delete"));
+    let events = test.api.events().join(" ");
+    assert!(events.contains("KeysUsedTogether") && events.contains("ScalingAdvice"), "{events}");
+    test.assert_at_rest().await;
+
+    test.change_report(|report| report.raft_groups.uneven_reason = "SplitForSpace".to_owned());
+    test.passes(1).await;
+    assert!(test.api.events().join(" ").contains("SplitForSpace"));
+}
+
+#[tokio::test]
+async fn key_families_reach_the_nodes_only_if_they_are_those_of_the_cluster() {
+    let test = with_one_group().await;
+    let config =
+        || test.field("/api/v1/namespaces/flin/configmaps/demo-config", "/data").to_string();
+    test.change_report(|report| {
+        report.feature_level = 5;
+        report.key_families = vec!["a:*:".to_owned(), "b:*:".to_owned()];
+    });
+    test.passes(1).await;
+    assert_eq!(test.status().key_families.unwrap(), ["a:*:", "b:*:"]);
+
+    for (families, reason) in
+        [(json!([]), "cannot be changed"), (json!(["a*:", "ab*:"]), "overlap")]
+    {
+        test.change_spec(|spec| spec["keyFamilies"] = families);
+        test.passes(2).await;
+        assert_eq!(test.condition_summary(PROGRESSING), "False InvalidSpec");
+        assert!(test.condition(PROGRESSING).message.contains(reason));
+        assert!(!config().contains("key_families"), "{}", config());
+    }
+
+    test.change_spec(|spec| spec["keyFamilies"] = json!(["b:*:", "a:*:"]));
+    test.passes(2).await;
+    assert!(config().contains(r#"key_families = \"a:*:,b:*:\""#), "{}", config());
+}
+
+#[tokio::test]
 async fn rollout_waits_for_a_running_split() {
     let test = with_one_group().await;
     test.change_report(|report| report.raft_groups.handovers_running = 1);

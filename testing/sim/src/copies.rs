@@ -55,6 +55,7 @@ async fn try_to_join(caller: &Caller, network: &impl Network, peer_address: Stri
         client_address: peer_address.replace(":6383", ":6384"),
         peer_address,
         zone: String::new(),
+        key_families: None,
     };
     let nonce = format!("00000000-0000-4000-9000-{:012x}", caller.time.now_us());
     let clock = MachineClock::new(caller.time.clone());

@@ -41,6 +41,7 @@ impl Caller {
             client_address: format!("{name}:6384"),
             name,
             zone: String::new(),
+            key_families: None,
         };
         let nonce = format!("00000000-0000-4000-8000-{disk_id:012x}");
         let clock = MachineClock::new(self.time.clone());

@@ -112,7 +112,7 @@ impl Loaded {
     }
 
     fn summary(&self) -> String {
-        describe_scale_up(&self.simulation.state, &self.simulation.plan()).unwrap()
+        describe_scale_up(&self.simulation.state, &self.simulation.plan(), &self.usage()).unwrap()
     }
 }
 
@@ -147,11 +147,20 @@ fn free_partitions_spread_around_a_small_home_group() {
     assert_eq!(cluster.groups_of(30..34), 1);
     assert!(cluster.simulation.held().iter().all(|held| held.abs_diff(32) <= 1));
     assert_eq!(cluster.reason(), None);
-    assert!(
-        cluster.summary().contains("share of the data from 100% to 5"),
-        "{}",
-        cluster.summary()
-    );
+    assert!(cluster.summary().contains("one node stores from 100% to 5"), "{}", cluster.summary());
+}
+
+#[test]
+fn scale_up_claims_no_relief_while_one_partition_gets_most_requests() {
+    let mut cluster = Loaded::new(64, 3, 1);
+    cluster.change(0..64, |partition| partition.operations = 0.0);
+    cluster.scale(6);
+    assert!(cluster.summary().contains("the partitions that one node leads from 100%"));
+
+    cluster.change(7..8, |partition| partition.operations = 400.0);
+    cluster.run(HOUR_S, 10);
+    let summary = cluster.summary();
+    assert!(summary.contains("did not relieve") && !summary.contains("leads"), "{summary}");
 }
 
 #[test]

@@ -82,9 +82,9 @@ fn because_of_ties(state: &ClusterState, outline: &Outline) -> Option<(UnevenRea
         _ => uneven_range(state, outline).map(|(least, most)| {
             let message = format!(
                 "transactions and scripts use {home} of {} partitions together, so these stay in \
-                 one Raft group and the nodes hold from {least} to {most}: to spread them, give \
-                 keys that are used together a hash tag, or restore into a cluster whose \
-                 keyFamilies cover them",
+                 one Raft group and the nodes hold from {least} to {most} partitions: to spread \
+                 them, give keys that are used together a hash tag, or restore into a cluster \
+                 whose keyFamilies cover them",
                 state.partitions
             );
             (UnevenReason::KeysUsedTogether, message)

@@ -68,11 +68,7 @@ async fn scale_up_keeps_undeclared_keys_together_and_spreads_the_others() {
     assert_eq!(answer.tied_partitions, Vec::from_iter(partitions));
     assert_eq!(tied_groups(&answer), 1);
     assert!(answer.members.iter().all(|member| (7..=9).contains(&member.replicas)), "{answer:?}");
-    assert!(
-        answer.last_scale_up.contains("of the data from 100% to 5"),
-        "{}",
-        answer.last_scale_up
-    );
+    assert!(answer.last_scale_up.contains("stores from 100% to 5"), "{}", answer.last_scale_up);
 
     assert_eq!(cluster.metric(1, "flin_spanning_transactions_total").await, 0.0);
     assert_keys(&mut cluster.redis(5).await, "k", 500).await;
