@@ -1,6 +1,7 @@
 //! Forwards requests to the peer that leads their partition.
 
 use std::collections::BTreeMap;
+use std::iter;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -98,6 +99,7 @@ async fn exchange(
                 if waiting.is_empty() && call.sent.answers.len() < IN_FLIGHT_MAX =>
             {
                 if n == 0 { break None }
+                gather(requests, &mut waiting).await;
             }
         }
     };
@@ -106,6 +108,15 @@ async fn exchange(
         let _ = request.answer.send(Err(Lost::NotSent));
     }
     Some((secure?, call))
+}
+
+/// Adds the requests of the other connections that are ready to a `batch`. Tokio runs a woken task
+/// next, so without this pause most batches would have one request, and cost as much as a full one.
+async fn gather(requests: &mut mpsc::Receiver<Forwarded>, batch: &mut Vec<Forwarded>) {
+    tokio::task::yield_now().await;
+
+    let room = BATCH_REQUESTS_MAX.saturating_sub(batch.len());
+    batch.extend(iter::from_fn(|| requests.try_recv().ok()).take(room));
 }
 
 /// The two streams of a call, and the requests that may have reached the peer.
