@@ -2,8 +2,8 @@
 
     throughput.py celery|rq|rq-steady SECONDS
 
-One worker runs the jobs, and another job is added for each one that ends. With `rq-steady`, 50 jobs are added per
-second instead, and the figure is the inverse of the median time from adding a job until it has run.
+One worker runs the jobs, and another job is added for each one that ends. With `rq-steady`, up to 50 jobs are added
+per second instead, one at a time, and the figure is the inverse of the median time until a job has run.
 """
 
 import json

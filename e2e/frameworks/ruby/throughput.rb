@@ -1,33 +1,45 @@
 # Prints how many Sidekiq jobs are added and completed per second, as JSON.
 #
-#     throughput.rb SECONDS
+#     sidekiq -r ./throughput.rb -q throughput SECONDS
 #
-# One process with ten threads runs the jobs, and ten threads add another job for each one that ends.
+# Each job adds the next one, so the backlog stays the same. The process exits after the measurement.
 
 require "json"
+require "sidekiq/api"
 require_relative "jobs"
 
-THREADS = 10
-NAME = "throughput-#{Process.pid}"
+UNFINISHED = 1000
+WARM_UP_SECONDS = 0.5
+COMPLETED = Queue.new
 
-def run_job(redis)
-  RecordJob.perform_async(NAME, "job")
-  redis.blpop("sidekiq:#{NAME}", timeout: 90) or raise "no job has ended"
-end
+Sidekiq.logger = Sidekiq::Logger.new($stderr, level: :warn)
 
-def connect
-  Redis.new(port: ENV.fetch("REDIS_PORT").to_i)
-end
+class ChainedJob
+  include Sidekiq::Job
+  sidekiq_options queue: "throughput"
 
-worker = spawn("sidekiq", "-r", File.join(__dir__, "jobs.rb"), "-c", THREADS.to_s, out: :err)
-at_exit { Process.kill("KILL", worker) }
-run_job(connect)
-
-start = Time.now
-threads = Array.new(THREADS) do
-  Thread.new(connect) do |redis|
-    (1..).find { run_job(redis) && Time.now > start + ARGV.fetch(0).to_f }
+  def perform
+    ChainedJob.perform_async
+    COMPLETED << true
   end
 end
-completed = threads.sum(&:value)
-puts JSON.generate(perSecond: completed / (Time.now - start), completed: completed)
+
+def measure(seconds)
+  sleep WARM_UP_SECONDS
+  start = Time.now
+  before = COMPLETED.size
+  sleep seconds
+
+  per_second = (COMPLETED.size - before) / (Time.now - start)
+  puts JSON.generate(perSecond: per_second, completed: COMPLETED.size)
+  $stdout.flush
+  exit!(0)
+end
+
+Sidekiq.configure_server do |config|
+  config.on(:startup) do
+    Sidekiq::Queue.new("throughput").clear
+    Sidekiq::Client.push_bulk("class" => ChainedJob, "args" => [[]] * UNFINISHED)
+    Thread.new { measure(ARGV.fetch(0).to_f) }
+  end
+end

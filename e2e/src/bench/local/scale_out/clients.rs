@@ -1,6 +1,5 @@
 //! Runs the load of a row against a cluster.
 
-use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -18,8 +17,6 @@ use crate::load::report;
 /// The connections for each node, with shared cores and with a quota.
 pub(super) const SHARED_CONNECTIONS: usize = 24;
 pub(super) const QUOTA_CONNECTIONS: usize = 48;
-
-const FRAMEWORKS: &str = "e2e/frameworks";
 
 /// The clients of one row.
 pub(super) struct Clients<'a> {
@@ -45,11 +42,18 @@ impl<'a> Clients<'a> {
         Clients { row, options, generator }
     }
 
-    /// Runs the load through the first `connected` nodes. A framework uses only the first node.
-    pub(super) fn run(&self, nodes: &Nodes, connected: u16, seconds: u32) -> Result<Outcome> {
+    /// Runs the load through the first `connected` nodes. A framework connects to one of them, which
+    /// depends on the `round`.
+    pub(super) fn run(
+        &self,
+        nodes: &Nodes,
+        connected: u16,
+        round: u16,
+        seconds: u32,
+    ) -> Result<Outcome> {
         let per_node = if self.row.has_quota { QUOTA_CONNECTIONS } else { SHARED_CONNECTIONS };
         let connections = per_node * usize::from(connected);
-        let port = nodes.resp_port(0);
+        let port = nodes.resp_port(round % connected);
 
         match self.row.load {
             Load::Requests { .. } => {
@@ -107,10 +111,10 @@ fn flin_bench_command(address: &str) -> Result<Command> {
     Ok(bench)
 }
 
-/// `words` are an interpreter, a program, and its first arguments.
+/// Runs the command in `words`, with the number of seconds as its last argument.
 fn framework(words: &[&str], port: u16, seconds: u32) -> Result<Outcome> {
     let mut program = Command::new(words[0]);
-    program.arg(Path::new(FRAMEWORKS).join(words[1])).args(&words[2..]).arg(seconds.to_string());
+    program.args(&words[1..]).arg(seconds.to_string());
     for variable in ["REDIS_PORT", "REDIS_OTHER_PORT"] {
         program.env(variable, port.to_string());
     }

@@ -56,7 +56,7 @@ impl MeasuredCluster {
 
         let is_loaded = matches!(shape.history, History::Scaled | History::Upgraded);
         if is_loaded {
-            clients.run(&cluster.nodes, 3, LOAD_BEFORE_SCALING_SECONDS)?;
+            clients.run(&cluster.nodes, 3, 0, LOAD_BEFORE_SCALING_SECONDS)?;
         }
         cluster.grow(is_loaded.then_some(clients))?;
 
@@ -78,12 +78,17 @@ impl MeasuredCluster {
         Ok(())
     }
 
-    pub(super) fn measure(&mut self, clients: &Clients, seconds: u32) -> Result<Sample> {
+    pub(super) fn measure(
+        &mut self,
+        clients: &Clients,
+        round: u16,
+        seconds: u32,
+    ) -> Result<Sample> {
         let processes = self.nodes.processes();
         let cpu_us = || processes.iter().map(|id| Ok(Usage::of(*id)?.cpu_us)).sum::<Result<u64>>();
 
         let before_us = cpu_us()?;
-        let outcome = clients.run(&self.nodes, self.shape.connected_nodes, seconds)?;
+        let outcome = clients.run(&self.nodes, self.shape.connected_nodes, round, seconds)?;
         let cpu_us = (cpu_us()? - before_us) as f64 / outcome.completed.max(1) as f64;
         Ok(Sample { per_second: outcome.per_second, cpu_us, failed: outcome.failed })
     }
@@ -124,7 +129,7 @@ impl MeasuredCluster {
         let began = Instant::now();
         loop {
             match load {
-                Some(clients) => _ = clients.run(&self.nodes, 3, LOAD_STEP_SECONDS)?,
+                Some(clients) => _ = clients.run(&self.nodes, 3, 0, LOAD_STEP_SECONDS)?,
                 None => sleep(Duration::from_millis(200)),
             }
 

@@ -35,8 +35,8 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
     seconds: u32,
     /// How often each cluster is measured.
-    #[arg(long, default_value_t = 7, value_parser = value_parser!(u32).range(1..))]
-    rounds: u32,
+    #[arg(long, default_value_t = 7, value_parser = value_parser!(u16).range(1..))]
+    rounds: u16,
     /// The directory with the programs of the last release.
     #[arg(long)]
     released: PathBuf,
@@ -111,10 +111,10 @@ fn measure(row: &Row, released: &Path, options: &Options) -> Result<RowReport> {
 
     // Each round begins with another cluster.
     let count = clusters.len();
-    for round in 0..options.rounds as usize {
+    for round in 0..options.rounds {
         for turn in 0..count {
-            let (cluster, samples) = &mut clusters[(round + turn) % count];
-            samples.push(cluster.measure(&clients, options.seconds)?);
+            let (cluster, samples) = &mut clusters[(usize::from(round) + turn) % count];
+            samples.push(cluster.measure(&clients, round, options.seconds)?);
         }
     }
 

@@ -21,7 +21,7 @@ pub(super) struct Report {
     pub(super) flin: String,
     pub(super) released: String,
     pub(super) seconds: u32,
-    pub(super) rounds: u32,
+    pub(super) rounds: u16,
     pub(super) rows: Vec<RowReport>,
 }
 

@@ -19,9 +19,9 @@ pub(super) enum Load {
     Routed { reads: u32 },
     /// A worker of BullMQ completes jobs, and another one is added for each.
     BullMq,
-    /// The same for the framework that this program in `e2e/frameworks` uses.
+    /// The same for the framework that this command runs.
     Framework(&'static [&'static str]),
-    /// RQ runs 50 jobs a second beside 2,500 reads. The figure is the inverse of a job's duration.
+    /// RQ runs up to 50 jobs a second beside 2,500 reads. The figure is the inverse of a job's duration.
     JobsBesideCache,
 }
 
@@ -87,7 +87,7 @@ const ENQUEUE: Load = requests("MULTI; SADD queues q^; LPUSH queue:q^ @; EXEC");
 
 pub(super) const ROWS: [Row; 18] = [
     shared("bullmq", "BullMQ", Load::BullMq, &[SCALED, UPGRADED]),
-    shared("sidekiq", "Sidekiq", Load::Framework(&["ruby", "ruby/throughput.rb"]), &[SCALED]),
+    shared("sidekiq", "Sidekiq", Load::Framework(SIDEKIQ), &[SCALED]),
     shared("celery", "Celery", Load::Framework(&["python3", PYTHON_JOBS, "celery"]), &[SCALED]),
     shared("rq", "RQ", Load::Framework(&["python3", PYTHON_JOBS, "rq"]), &[SCALED]),
     shared("rq-cache", "RQ beside a cache, 1 / median time", Load::JobsBesideCache, &[SCALED]),
@@ -131,8 +131,9 @@ pub(super) const ROWS: [Row; 18] = [
     limited("enqueue-groups", "`MULTI` with one hot key", ENQUEUE, &[SIX_GROUPS, SIX_RELEASED]),
 ];
 
-/// The program for Celery and RQ, relative to `e2e/frameworks`.
-pub(super) const PYTHON_JOBS: &str = "python/throughput.py";
+pub(super) const PYTHON_JOBS: &str = "e2e/frameworks/python/throughput.py";
+const SIDEKIQ: &[&str] =
+    &["sidekiq", "-r", "./e2e/frameworks/ruby/throughput.rb", "-q", "throughput"];
 
 const fn requests(template: &'static str) -> Load {
     Load::Requests { template, pipeline: 1 }
