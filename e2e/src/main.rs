@@ -74,7 +74,7 @@ enum Command {
     BenchLargerThanMemory(bench::local::larger_than_memory::Options),
     /// Measures the replacement of a node, and 3 -> 5 -> 3 nodes, with gigabytes on loopback.
     BenchScaling(bench::local::scaling::Options),
-    /// Measures what more nodes buy, beside three nodes of the last release.
+    /// Measures what more nodes buy, compared with three nodes of the last release.
     BenchScaleOut(bench::local::scale_out::Options),
     /// Measures the embedded library beside RocksDB.
     BenchEmbedded(bench::local::Options),

@@ -102,7 +102,8 @@ impl Administration for AdminHandler {
             return Err(AdminError::TryLater("the replicas are still starting".into()));
         }
 
-        // Nodes of 0.4.0 may have raised the level of the forming cluster, which then has no families.
+        // Nodes of 0.4.0 may have raised the level of the forming cluster, which then has no
+        // families.
         if self.state()?.allows(FeatureLevel::FIFTH) {
             let families = self.key_families.clone().unwrap_or_else(KeyFamilies::of_new_cluster);
             self.change(Change::SetKeyFamilies { families, is_standby: false }).await?;

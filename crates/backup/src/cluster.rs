@@ -89,7 +89,7 @@ pub trait StandbyTarget: Source + Target {
     /// Applies a [`Write::Restore`] in one partition.
     fn restore_in(&self, partition: PartitionId, write: Write) -> Result<Reply>;
 
-    /// Makes `families` those of the cluster, whose partitions have all begun to load. Returns once
+    /// Sets the key families of a cluster whose partitions have all begun to load. Returns once
     /// no node can route by other families any more.
     fn adopt_key_families(&self, families: &KeyFamilies) -> Result<()>;
 

@@ -88,7 +88,8 @@ impl Call {
     /// The same number for the calls of one command, or of one script.
     pub fn kind(&self, partitioner: &Partitioner) -> u64 {
         let script = self.arguments.get(1).filter(|_| self.command.group == Group::Scripting);
-        // A rename within one partition runs in the executor, so it must not share the back-off of those that copy.
+        // A rename within one partition runs in the executor, so it must not share the back-off of
+        // renames that copy.
         let renames_in_place = matches!(self.command.name, "rename" | "renamenx")
             && self.keys().map(|key| partitioner.partition_of(&key)).is_sorted_by(PartialEq::eq);
         hash_of(script.map_or(self.command.name.as_bytes(), |script| script))

@@ -121,7 +121,7 @@ impl Services {
         self.usage.lookups()
     }
 
-    /// How many requests have come from clients that route by themselves.
+    /// How many requests have come from cluster-aware clients.
     pub fn routed_requests(&self) -> u64 {
         self.routed_requests.load(Relaxed)
     }

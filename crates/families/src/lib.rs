@@ -36,7 +36,7 @@ struct Family {
 /// Why a list of families is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadFamilies {
-    /// A pattern is invalid by itself.
+    /// A pattern is malformed.
     #[error("the key family {pattern:?} {problem}, as in \"bull:*:\"")]
     Malformed {
         /// The pattern.

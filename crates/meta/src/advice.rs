@@ -31,7 +31,8 @@ pub fn describe_scale_up(state: &ClusterState, plan: &Plan, usage: &Usage) -> Op
         return Some(format!("{subject} is still being balanced"));
     }
 
-    let (from, to) = (before.peak, state.peak());
+    let from = before.peak;
+    let to = state.peak();
     let gain = |what: &str, from: usize, to: usize| {
         (to < from).then(|| format!("the share of the {what} from {from}% to {to}%"))
     };

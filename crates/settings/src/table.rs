@@ -119,7 +119,8 @@ settings! {
     bootstrap_file: PathBuf = Some("/etc/flin/bootstrap/cluster.json"), Kind::Path;
     /// The key families of a new cluster: prefixes in which one `*` stands for a name. All keys
     /// with the same prefix share a partition. If it is empty, a new cluster gets `bull:*:`, and an
-    /// existing one keeps its families. A node does not start with other families than its cluster has.
+    /// existing one keeps its families. A node does not start with other families than its cluster
+    /// has.
     key_families: Option<KeyFamilies> = Some(""), Kind::OptionalKeyFamilies;
     /// A TOML file with settings of this table, except this one. The node starts without the file
     /// if it is the default one, and refuses to start if a file that was named does not exist.

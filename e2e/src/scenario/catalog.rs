@@ -48,7 +48,8 @@ pub(super) struct Scenario {
     pub(super) run: for<'a> fn(&'a Kubernetes) -> LocalBoxFuture<'a, Result<String>>,
 }
 
-/// All of them, in the order in which they run: the demo cluster first, while nothing else is going on.
+/// All of them, in the order in which they run: the demo cluster first, while nothing else is going
+/// on.
 pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "install",

@@ -83,7 +83,8 @@ pub(super) async fn tied(kubernetes: &Kubernetes) -> Result<String> {
     result
 }
 
-/// Fills a cluster with these fields of a spec, and scales it under load. `on_six` checks it in between.
+/// Fills a cluster with these fields of a spec, and scales it under load. `on_six` checks it in
+/// between.
 async fn scale_up_and_down(
     namespace: &TestNamespace,
     mut fields: Value,

@@ -32,7 +32,8 @@ impl Layout {
         !self.has_fixed_families && state.allows(FeatureLevel::FIFTH)
     }
 
-    /// Replaces the key families. The caller has checked that no partition has keys or serves clients.
+    /// Replaces the key families. The caller has checked that no partition has keys or serves
+    /// clients.
     pub(super) async fn set_families(&self, families: &KeyFamilies) -> Result<(), Status> {
         let change = Change::SetKeyFamilies { families: families.clone(), is_standby: true };
         self.router.change(change).await.map_err(unavailable)?;

@@ -99,7 +99,8 @@ pub(super) async fn prepare(
     Ok(Prepared { id, directory, network, damage, is_copy })
 }
 
-/// The setting only has an effect when a cluster forms, so a later change would be ignored silently.
+/// The setting only has an effect when a cluster forms, so a later change would be ignored
+/// silently.
 fn check_key_families(settings: &Settings, directory: &DataDir) -> Result<(), ServerError> {
     let Some(wanted) = settings.key_families.clone() else { return Ok(()) };
     match load_cached(&directory.path().join(CLUSTER_STATE_FILE)) {

@@ -67,7 +67,8 @@ fn is_exempt(pod: &Pod, report: &Report) -> bool {
     }
 }
 
-/// A serving node stays empty only if the layout is uneven: too few Raft groups, or tied partitions.
+/// A serving node stays empty only if the layout is uneven: too few Raft groups, or tied
+/// partitions.
 fn is_empty(member: &Member, report: &Report) -> bool {
     let is_unused = report.raft_groups.uneven.is_some()
         && report.rebalance.handovers_left == 0

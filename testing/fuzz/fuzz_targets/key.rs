@@ -147,7 +147,8 @@ fn partition(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let partitions = 1 + (input.word() % u64::from(PARTITIONS_MAX)) as u16;
     let key = input.rest();
-    let (slot, partition) = (slot_of(key), Partitioner::new(partitions).partition_of(key));
+    let slot = slot_of(key);
+    let partition = Partitioner::new(partitions).partition_of(key);
     assert!(slot < SLOTS && partition.0 < partitions);
     assert!(slots_of(partition, partitions).contains(&slot));
     assert_eq!(partition.first_group().first_partition(), Some(partition));

@@ -76,7 +76,7 @@ pub(crate) struct Options {
     /// With --scaling: measure the nodes of the last release
     #[arg(long, conflicts_with_all = OTHER_THAN_SCALING)]
     released: bool,
-    /// Measure what more nodes buy, beside three nodes of the last release; needs root
+    /// Measure what more nodes buy, compared with three nodes of the last release; needs root
     #[arg(long, conflicts_with = "peers")]
     scale_out: bool,
     /// Measure the lag of a standby under load, and its promotion
@@ -88,10 +88,13 @@ pub(crate) struct Options {
     /// Also measure clusters of these in the same run: etcd, nats, and with --local also rabbitmq (Q1) and kafka (T1, T2)
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
-    /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1, T1 or T2 with --local, a row such as set-pipe with --redis or --scale-out, a data type with --elements or --whole-keys, values, keys or collections with --scaling
+    /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1,
+    /// T1 or T2 with --local, a row such as set-pipe with --redis or --scale-out, a data type with
+    /// --elements or --whole-keys, values, keys or collections with --scaling
     #[arg(long)]
     only: Option<String>,
-    /// Length of each measurement; 20 with --kind, 10 with --local, 600 with --standby, 3 with --scale-out, else 5. With --scaling, the most that a step may take: 600
+    /// Length of each measurement; 20 with --kind, 10 with --local, 600 with --standby, 3 with
+    /// --scale-out, else 5. With --scaling, the most that a step may take: 600
     #[arg(long)]
     seconds: Option<u32>,
     /// How often everything is measured, in alternation; 7 with --scale-out

@@ -309,7 +309,7 @@ fn computed_value_in_pages_equals_the_same_in_one_prepare() {
                 let mut commit = workspace.into_commit().unwrap();
                 lock(&mut partition);
                 let pages = commit.results.into_iter().flatten().map(TransactionWrite::Stage);
-                let pages = Vec::from_iter(pages);
+                let pages: Vec<_> = pages.into_iter().collect();
                 assert_eq!(pages.len() > 1, is_paged);
                 stage(&mut partition, &pages);
 

@@ -54,7 +54,7 @@ impl Part {
 
     /// For each round, one part for each of its groups.
     fn into_rounds(self) -> Vec<Vec<Part>> {
-        // A client that routes by itself sends its requests to several nodes, in no order.
+        // A cluster-aware client sends its requests to several nodes, in no order.
         let mut rounds = (self.submission.mode == Mode::Proxy).then(Rounds::default);
         let mut parts = BTreeMap::<usize, BTreeMap<_, Part>>::new();
 

@@ -36,7 +36,7 @@ impl JointWork {
         }
     }
 
-    /// Reports the work of a script that has timed out after it had fetched so many `keys`, and
+    /// Reports the work of a script that has timed out after fetching `keys` keys, and
     /// returns its `error` with the cause, if that may be the layout.
     pub(super) fn report_timeout(&self, router: &Router, keys: usize, error: Value) -> Value {
         let topology = router.topology();

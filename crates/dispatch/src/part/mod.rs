@@ -1,9 +1,9 @@
 //! How the requests of a client reach their data (ADR 59).
 //!
 //! The requests of a pipeline are divided by Raft group, in their order, into one *part* for each
-//! group. The parts are sent concurrently. A part goes to the leader of its group as the client's own
-//! arguments, and the leader runs the commands one after the other. gRPC, the console and the loops
-//! over shards put [typed operations](typed) into parts in the same way.
+//! group. The parts are sent concurrently. A part goes to the leader of its group as the client's
+//! own arguments, and the leader runs the commands one after the other. gRPC, the console and the
+//! loops over shards put [typed operations](typed) into parts in the same way.
 //!
 //! ```text
 //!                        this node leads         +--> only reads: a snapshot

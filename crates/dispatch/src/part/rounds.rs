@@ -1,4 +1,5 @@
-//! Divides a pipeline into rounds, so that the order that programs rely on holds across Raft groups.
+//! Divides a pipeline into rounds, so that the order that programs rely on holds across Raft
+//! groups.
 //!
 //! The parts of one round run concurrently, and a round begins when the previous one has ended.
 //! Each request goes into the earliest round that these rules allow:
@@ -13,7 +14,7 @@
 //! - An `EVALSHA` runs after an earlier `EVAL`, which may store its script.
 //!
 //! With jobs in group A and their queue in group B, `HSET, LPUSH, HSET, LPUSH` takes two rounds,
-//! however long it goes on.
+//! however long it is.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -13,10 +13,10 @@ use crate::job::Job;
 /// For so long the reports say that a script needs a tie, so that a lost report does no harm.
 const REQUIRED_MS: u64 = 10_000;
 
-/// One in so many requests votes for the dominant name.
+/// The sampling interval of the requests that vote for the dominant name.
 const REQUESTS_PER_VOTE: u32 = 64;
-/// A name is dominant once it leads by so many votes. Its lead is limited to twice that, so that
-/// another name can soon take its place.
+/// A name is dominant once it leads by this number of votes. Its lead is limited to twice that, so
+/// that another name can soon take its place.
 const DOMINANT_LEAD: u8 = 8;
 const NAME_BYTES_MAX: usize = 80;
 

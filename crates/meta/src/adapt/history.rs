@@ -17,7 +17,7 @@ const PERIODS_MAX: usize = 12;
 /// The time that a complete history covers.
 pub(super) const WINDOW_S: u64 = PERIOD_S * PERIODS_MAX as u64;
 
-/// Joint work is steady if it reaches its threshold in so many periods.
+/// Joint work is steady if it reaches its threshold in this number of periods.
 const STEADY_PERIODS: usize = 4;
 /// The time for which steady work has lasted, at least.
 pub(super) const STEADY_S: u64 = PERIOD_S * STEADY_PERIODS as u64;
@@ -117,7 +117,8 @@ impl History {
         self.periods.push_back(period);
     }
 
-    /// The rates of a cluster with so many `partitions`. The caller adds sizes, disks and the time.
+    /// The rates of a cluster with this number of `partitions`. The caller adds sizes, disks and
+    /// the time.
     pub fn usage(&self, partitions: u16) -> Usage {
         let weight = 1.0 / self.periods.len().max(1) as f64;
         let mut operations = vec![0.0; partitions.into()];

@@ -170,7 +170,7 @@ fn harmless_size(state: &ClusterState) -> usize {
     share.min(partitions - share).max(1)
 }
 
-/// About how long it takes to gather so many `bytes`.
+/// About how long it takes to gather `bytes` of data.
 fn gathering_s(state: &ClusterState, bytes: u64) -> u64 {
     let pace = match state.rebalance.bytes_per_second {
         0 => MOVE_BYTES_PER_SECOND,

@@ -9,7 +9,7 @@ use crate::ClusterState;
 /// The shortest time between two changes that load causes.
 const LOAD_BALANCING_PAUSE_S: u64 = 300;
 
-/// Group ids are never reused. So many are kept for scaling and repairs.
+/// Group ids are never reused. This number of ids is reserved for scaling and repairs.
 const RESERVED_GROUP_IDS: usize = 32_000;
 
 /// The measurements of a cluster.
@@ -23,7 +23,7 @@ pub struct Usage {
     pub partitions: Vec<PartitionUsage>,
     /// The nodes that have reported.
     pub nodes: BTreeMap<NodeId, NodeUsage>,
-    /// The partitions whose joint work is steady, and still going on.
+    /// The partitions whose joint work is steady and has not stopped.
     pub steady: BTreeSet<PartitionId>,
     /// The partitions of recent scripts that cannot finish across Raft groups.
     pub required: BTreeSet<PartitionId>,
@@ -57,7 +57,7 @@ pub struct NodeUsage {
     pub connections: f64,
     /// The commands of these clients.
     pub commands: f64,
-    /// The commands of clients that route by themselves, on port 6384.
+    /// The commands of cluster-aware clients, on port 6384.
     pub routed_commands: f64,
 }
 

@@ -96,7 +96,8 @@ pub(super) fn join(
     Ok(Effect::Changed)
 }
 
-/// Records the cluster as it is before a node joins, unless that node continues an earlier scale-up.
+/// Records the cluster as it is before a node joins, unless that node continues an earlier
+/// scale-up.
 fn record_scale_up(cluster: &mut ClusterState) {
     let is_spreading = !cluster.jobs.is_empty()
         || !cluster.handovers.is_empty()

@@ -98,7 +98,7 @@ fn regrouping(state: &ClusterState, groups: &[Expected], candidates: &Candidates
 
     let cool = Expected::without(groups, &hot);
     let partitions = groups.iter().map(Expected::size).sum();
-    let mut sorted = Vec::from_iter(&cool);
+    let mut sorted: Vec<_> = cool.iter().collect();
     sorted.sort_by_key(|one| (&one.nodes, one.size()));
     for alike in sorted.chunk_by(|one, next| one.nodes == next.nodes) {
         let size = alike.iter().map(|one| one.size()).sum();

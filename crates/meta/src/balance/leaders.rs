@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use crate::{ClusterState, Placement, leadership};
 use flin_storage::ids::{GroupId, NodeId, ReplicaId};
 
-/// The fewest changes of preferred leaders after which every serving node leads an equal weight of partitions, as far as
-/// its replicas and the sizes of groups allow that. Groups that are busy or have no majority keep their leaders. The meta group changes only if its
-/// preferred leader does not serve.
+/// The fewest changes of preferred leaders after which every serving node leads an equal weight of
+/// partitions, as far as its replicas and the sizes of groups allow that. Groups that are busy or
+/// have no majority keep their leaders. The meta group changes only if its preferred leader does
+/// not serve.
 pub(super) fn changes(state: &ClusterState) -> BTreeMap<GroupId, ReplicaId> {
     let nodes: Vec<_> = state.serving().collect();
     let number = |node: NodeId| nodes.binary_search(&node).ok();

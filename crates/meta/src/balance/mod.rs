@@ -5,7 +5,8 @@
 //!
 //! A plan has two steps. First an `outline` says where partitions should end and which hand-overs lead there: `automatic`
 //! if the number of groups follows the nodes, and `fixed` otherwise. Below feature level 3 the number is that of the
-//! partitions. `home` sets tied partitions aside before `automatic` spreads the others. Then `work` and `handovers` choose what begins now.
+//! partitions. `home` sets tied partitions aside before `automatic` spreads the others. Then `work`
+//! and `handovers` choose what begins now.
 
 mod automatic;
 mod bundle;

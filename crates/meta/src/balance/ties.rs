@@ -83,7 +83,8 @@ impl Loaded {
         usage
     }
 
-    /// Runs the balancer for `seconds` in `steps`. Returns how many moves and hand-overs have begun.
+    /// Runs the balancer for `seconds` in `steps`. Returns how many moves and hand-overs have
+    /// begun.
     fn run(&mut self, seconds: u64, steps: u64) -> u64 {
         let begun = |simulation: &Simulation| {
             simulation.state.next_job_id + simulation.state.next_handover_id.0
@@ -155,6 +156,7 @@ fn scale_up_claims_no_relief_while_one_partition_gets_most_requests() {
     let mut cluster = Loaded::new(64, 3, 1);
     cluster.change(0..64, |partition| partition.operations = 0.0);
     cluster.scale(6);
+    cluster.run(60, 3);
     assert!(cluster.summary().contains("the partitions that one node leads from 100%"));
 
     cluster.change(7..8, |partition| partition.operations = 400.0);
@@ -282,7 +284,7 @@ enum Event {
     Lose(u64),
     /// These partitions get a rate of operations, a rate of joint work, and mebibytes of data.
     Load(Range<usize>, u32, u32, u64),
-    /// The balancer takes so many steps, which may leave its work unfinished.
+    /// The balancer takes this number of steps, which may leave its work unfinished.
     Work(usize),
     Hours(u64),
 }

@@ -87,7 +87,7 @@ pub(super) fn is_settled(cluster: &Cluster, nodes: usize) -> bool {
         && is_quiet(cluster)
 }
 
-/// Whether so many nodes are alive and in balance, although some may hold nothing.
+/// Whether this number of `nodes` are alive and in balance, although some may hold nothing.
 pub(super) fn is_balanced(cluster: &Cluster, nodes: u16) -> bool {
     cluster.members.iter().filter(|member| member.alive).count() == usize::from(nodes)
         && is_quiet(cluster)

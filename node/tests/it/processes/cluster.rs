@@ -1,5 +1,6 @@
 //! A cluster of real `flin-node` processes, on loopback unless told otherwise.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -193,16 +194,16 @@ impl Cluster {
             command.env("FLIN_ADVERTISED_PEER_ADDRESS", &peer);
             command.env("FLIN_ADVERTISED_CLIENT_ADDRESS", &cluster);
         }
-        for (name, value) in &self.settings {
-            command.arg(format!("--{name}={value}"));
-        }
-        for (name, value) in &self.nodes[node].settings {
+
+        let mut settings: BTreeMap<&str, &str> = self.settings.iter().copied().collect();
+        settings.extend(self.nodes[node].settings.iter().map(|(name, value)| (*name, &**value)));
+        for (name, value) in settings {
             command.arg(format!("--{name}={value}"));
         }
         command
     }
 
-    /// Tells one node a setting, from its next start on.
+    /// Sets or replaces a setting of one node, from its next start on.
     pub fn set(&mut self, node: usize, name: &'static str, value: String) {
         self.nodes[node].settings.push((name, value));
     }

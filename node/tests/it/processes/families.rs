@@ -12,11 +12,11 @@ use super::standby::{PARTITIONS, demote, follow_until, start_standby_with};
 use crate::processes::stored_data::backup::command;
 
 const JOBS: u32 = 40;
+const ADD_JOBS: &str = "for~id=1,ARGV[2]~do~redis.call('SET',ARGV[1]..id,id)~end";
 
 /// Adds jobs to the queue `prefix`, with keys that the script derives.
 async fn add_jobs(redis: &MultiplexedConnection, prefix: &str) {
-    let script = "for~id=1,ARGV[2]~do~redis.call('SET',ARGV[1]..id,id)~end";
-    say::<()>(redis, &format!("EVAL {script} 1 {prefix}wait {prefix} {JOBS}")).await;
+    say::<()>(redis, &format!("EVAL {ADD_JOBS} 1 {prefix}wait {prefix} {JOBS}")).await;
 }
 
 async fn assert_jobs(redis: &MultiplexedConnection, prefix: &str) {
@@ -35,9 +35,13 @@ async fn script_on_a_family_stays_in_one_group_and_every_node_serves_its_keys() 
     let cluster = Cluster::start(3, 8, &[]).await;
     assert_eq!(cluster.regroup(8).await.key_families, ["bull:*:"]);
 
+    // The first `EVAL` would also store the script, which may be in another group.
+    say::<String>(&cluster.redis(0).await, &format!("SCRIPT LOAD {ADD_JOBS}")).await;
     for node in 0..3 {
+        let spanning = || cluster.metric(node, "flin_spanning_transactions_total");
+        let before = spanning().await;
         add_jobs(&cluster.redis(node).await, "bull:mails:").await;
-        assert_eq!(cluster.metric(node, "flin_spanning_transactions_total").await, 0.0);
+        assert_eq!(spanning().await, before);
     }
 
     for node in 0..3 {

@@ -5,7 +5,8 @@
 //! nothing between two passes that would matter for a decision, so the next leader of the meta group decides
 //! alike. The groups themselves carry the moves out ([`moves`](crate::membership::moves)).
 //!
-//! On all other nodes it only records the load, updates their metrics ([`RebalanceMetrics`]), and watches the [`Progress`] of the moves.
+//! On all other nodes it only records the load, updates their metrics ([`RebalanceMetrics`]), and
+//! watches the [`Progress`] of the moves.
 
 mod decide;
 mod metrics;

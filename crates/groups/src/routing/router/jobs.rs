@@ -74,7 +74,7 @@ impl Router {
         self.forward(leader, Encoded { to, run, is_idempotent: only_reads }).await
     }
 
-    /// Counts so many `requests` that have used all these `partitions` together (ADR 70).
+    /// Counts `requests` that have each used all of `partitions` together (ADR 70).
     pub fn count_joint_work(&self, partitions: &[PartitionId], requests: u64) {
         for partition in partitions {
             self.groups.partitions.of(*partition).traffic.add_joint(requests);

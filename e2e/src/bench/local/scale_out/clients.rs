@@ -28,7 +28,7 @@ pub(super) struct Clients<'a> {
 /// What a run has achieved.
 pub(super) struct Outcome {
     pub(super) per_second: f64,
-    /// The requests or jobs that have succeeded, including those of a warm-up.
+    /// The requests or jobs that have succeeded, warm-up included.
     pub(super) completed: u64,
     pub(super) failed: u64,
 }
@@ -42,8 +42,8 @@ impl<'a> Clients<'a> {
         Clients { row, options, generator }
     }
 
-    /// Runs the load through the first `connected` nodes. A framework connects to one of them, which
-    /// depends on the `round`.
+    /// Runs the load through the first `connected` nodes. A framework connects to one of them,
+    /// which depends on the `round`.
     pub(super) fn run(
         &self,
         nodes: &Nodes,
@@ -119,9 +119,11 @@ fn framework(words: &[&str], port: u16, seconds: u32) -> Result<Outcome> {
         program.env(variable, port.to_string());
     }
 
+    // Sidekiq prints a line of its own first.
     let printed = output(&mut program)?;
+    let last_line = printed.lines().last().unwrap_or_default();
     let jobs: Jobs =
-        serde_json::from_str(&printed).with_context(|| format!("parse {printed:?}"))?;
+        serde_json::from_str(last_line).with_context(|| format!("parse {printed:?}"))?;
     Ok(jobs.into())
 }
 

@@ -111,7 +111,7 @@ fn encode(template: &str, random: &mut SmallRng) -> String {
     request
 }
 
-/// Reads so many replies, whose values have no line breaks. Returns whether none is an error.
+/// Reads a batch of replies, whose values have no line breaks. Returns whether none is an error.
 fn read_replies(
     input: &mut BufReader<impl std::io::Read>,
     mut count: usize,

@@ -1,5 +1,5 @@
-//! What more nodes buy: each load runs on new clusters of several sizes in alternation, and on three
-//! nodes of the last release.
+//! What more nodes buy: each load runs on new clusters of several sizes in alternation, and on
+//! three nodes of the last release.
 //!
 //! On shared cores, more nodes cannot be faster, so those rows show that a scale-up does no harm.
 //! The rows with a CPU quota for each node show what it gains.

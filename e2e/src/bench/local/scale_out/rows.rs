@@ -13,7 +13,7 @@ pub(super) struct Row {
 /// What the clients do.
 #[derive(Clone, Copy)]
 pub(super) enum Load {
-    /// Connections to all nodes repeat a [request](super::generator), so many in each pipeline.
+    /// Connections to all nodes repeat a [request](super::generator), in pipelines of this length.
     Requests { template: &'static str, pipeline: usize },
     /// A cluster-aware client sends `GET` and `SET`, with this percentage of reads.
     Routed { reads: u32 },
@@ -21,7 +21,8 @@ pub(super) enum Load {
     BullMq,
     /// The same for the framework that this command runs.
     Framework(&'static [&'static str]),
-    /// RQ runs up to 50 jobs a second beside 2,500 reads. The figure is the inverse of a job's duration.
+    /// RQ runs up to 50 jobs per second beside 2,500 reads. The figure is the inverse of a job's
+    /// duration.
     JobsBesideCache,
 }
 

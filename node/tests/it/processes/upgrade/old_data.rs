@@ -394,9 +394,18 @@ async fn release_that_was_never_finalized_is_upgraded_node_by_node() {
     }
     assert_eq!(format_of(&nodes.data), 3);
 
-    // Both versions know level 4, so it can be reached while they run side by side.
+    let request = FinalizeUpgradeRequest { cluster_id: nodes.cluster_id() };
+    for node in 0..NODES {
+        let refused = admin(node).finalize_upgrade(request.clone()).await;
+        assert_eq!(refused.expect_err("a node is old").code(), Code::FailedPrecondition);
+    }
+
+    // The cluster skips level 4.
+    nodes.kill(0);
+    nodes.launch(0, Version::Current);
+    wait_until_all_are_ready().await;
     finalize(&nodes.cluster_id()).await;
-    assert_eq!(format_of(&nodes.data), 4);
+    assert_eq!(format_of(&nodes.data), FeatureLevel::NEWEST.0);
     assert_all_nodes_serve("finalized").await;
     wait_until(async || ask(0, "GET step-0:0:0").await == r#""1""#).await;
 }
