@@ -22,6 +22,8 @@ impl Part {
     /// Runs the requests of a pipeline, which may be of any groups. `reservation` grows with their
     /// replies, which are returned in any order.
     pub(crate) async fn run_all(mut self, reservation: &MemoryReservation) -> Vec<Finished> {
+        self.report_enqueues();
+
         while let Some(first) = self.requests.front().map(|request| request.location.group) {
             // A request over several groups waits for all before it, and holds up all after it.
             let groups = || self.requests.iter().map_while(|request| request.location.group);

@@ -76,6 +76,27 @@ async fn scale_up_keeps_undeclared_keys_together_and_spreads_the_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
+async fn pipelined_enqueue_ties_its_two_keys_and_other_pipelined_writes_tie_nothing() {
+    let cluster = Cluster::start(1, PARTITIONS, &[]).await;
+    let mut redis = cluster.redis(0).await;
+    let mut pipeline = redis::pipe();
+    pipeline.set("a", 1).set("b", 1).sadd("queues", "mails").lpush("queue:mails", "job");
+
+    let load = tokio::spawn(async move {
+        loop {
+            pipeline.exec_async(&mut redis).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    });
+    let answer = cluster.ask(0, |answer| !answer.tied_partitions.is_empty()).await;
+    load.abort();
+
+    let partitions: BTreeSet<_> = ["queues", "queue:mails"].map(partition_of).into();
+    assert_eq!(answer.tied_partitions, partitions.into_iter().collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn five_nodes_gather_scattered_keys_and_their_backup_keeps_the_ties() {
     let (cluster, remote, mut redis) = start(5, PARTITIONS).await;
     write_keys(&mut redis, "k", 500).await;
