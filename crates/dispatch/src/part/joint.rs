@@ -1,13 +1,9 @@
 //! Reports joint work: requests that use keys of several partitions atomically (ADR 70).
 
-use flin_commands::Mode;
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_groups::routing::router::Router;
 use flin_resp::Value;
 use flin_storage::ids::{FeatureLevel, PartitionId};
-
-use super::Part;
-use super::request::{Content, PartRequest};
 
 /// The partitions that one run of a request has used together. There are none, or at least two.
 #[derive(Default)]
@@ -61,27 +57,5 @@ impl JointWork {
         Value::error(format!(
             "{text}. Its keys are in several Raft groups, which is slower; {remedy}"
         ))
-    }
-}
-
-impl Part {
-    /// Reports each `SADD` that is directly followed by a push as joint work. Sidekiq and Resque
-    /// enqueue a job in this way, and across groups the push would wait for a second commit.
-    pub(super) fn report_enqueues(&self) {
-        if self.submission.mode != Mode::Proxy {
-            return;
-        }
-
-        let is_any = |request: &PartRequest, names: &[&str]| match &request.content {
-            Content::Call(call) => names.contains(&call.command.name),
-            Content::Exec(_) | Content::Typed(_) => false,
-        };
-        for (first, second) in self.requests.iter().zip(self.requests.iter().skip(1)) {
-            if is_any(first, &["sadd"]) && is_any(second, &["lpush", "rpush"]) {
-                let partitions = [first, second].map(|request| request.location.partition);
-                JointWork::new(partitions.into_iter().flatten().collect(), false)
-                    .report(&self.submission.services.router);
-            }
-        }
     }
 }

@@ -33,6 +33,7 @@
 
 mod answer;
 mod dispatch;
+mod enqueues;
 mod environment;
 mod forward;
 mod joint;

@@ -1,0 +1,29 @@
+//! Recognizes pipelines that enqueue a job without a transaction.
+
+use flin_commands::Mode;
+
+use super::Part;
+use super::joint::JointWork;
+use super::request::{Content, PartRequest};
+
+impl Part {
+    /// Reports each `SADD` that is directly followed by a push as joint work. Sidekiq and Resque
+    /// enqueue a job in this way, and across groups the push would wait for a second commit.
+    pub(super) fn report_enqueues(&self) {
+        if self.submission.mode != Mode::Proxy {
+            return;
+        }
+
+        let is_any = |request: &PartRequest, names: &[&str]| match &request.content {
+            Content::Call(call) => names.contains(&call.command.name),
+            Content::Exec(_) | Content::Typed(_) => false,
+        };
+        for (first, second) in self.requests.iter().zip(self.requests.iter().skip(1)) {
+            if is_any(first, &["sadd"]) && is_any(second, &["lpush", "rpush"]) {
+                let partitions = [first, second].map(|request| request.location.partition);
+                JointWork::new(partitions.into_iter().flatten().collect(), false)
+                    .report(&self.submission.services.router);
+            }
+        }
+    }
+}
