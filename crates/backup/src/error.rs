@@ -19,6 +19,9 @@ pub enum Error {
         /// Why it failed.
         reason: String,
     },
+    /// The engine that is backed up has failed.
+    #[error("cannot {}: {}", .0.act, .0.source)]
+    Engine(EngineError),
     /// The cluster cannot do it now.
     #[error("{0}")]
     Unavailable(String),
@@ -104,6 +107,6 @@ impl Error {
 
 impl From<EngineError> for Error {
     fn from(error: EngineError) -> Error {
-        Error::storage(error.act, error.source)
+        Error::Engine(error)
     }
 }

@@ -23,6 +23,7 @@
 
 mod embedded;
 mod identity;
+mod pinned;
 mod set_aside;
 
 use std::fs::{self, File, OpenOptions};
@@ -38,6 +39,7 @@ use crate::disk::{self, DRAFT_SUFFIX, if_exists};
 pub use embedded::EmbeddedDir;
 pub use identity::Identity;
 use identity::{Owner, read_owner, write_identity_file};
+pub use pinned::with_real_paths;
 use set_aside::SET_ASIDE;
 
 const IDENTITY: &str = "identity";
@@ -122,6 +124,8 @@ pub struct LockedDir {
     path: PathBuf,
     /// It has an `flock`, which the kernel releases when the process ends.
     lock: File,
+    /// Keeps a [pinned] `path` valid.
+    pin: Option<File>,
 }
 
 impl LockedDir {
@@ -155,8 +159,8 @@ impl DataDir {
     /// # Errors
     /// See [`DataDirError`]. A directory that is refused is not changed.
     pub fn open(path: impl AsRef<Path>) -> Result<DataDir> {
-        let path = path.as_ref().to_path_buf();
-        let dir = create_and_lock(&path)?;
+        let dir = create_and_lock(path.as_ref())?;
+        let path = dir.path.clone();
         let emptied = empty_if_retired(&path)?;
         let identity = match read_owner(&path)? {
             None => None,
@@ -304,7 +308,7 @@ fn create_and_lock(path: &Path) -> Result<LockedDir> {
     refuse_foreign(path)?;
     let dir = take_lock(path)?;
     // Another process may have used the directory before it was locked.
-    refuse_foreign(path)?;
+    refuse_foreign(&dir.path)?;
     Ok(dir)
 }
 
@@ -410,13 +414,17 @@ fn is_empty_dir(path: &Path) -> Result<bool> {
 }
 
 fn take_lock(path: &Path) -> Result<LockedDir> {
+    // Files are opened by path for as long as the directory is used. The working directory or a
+    // symbolic link may change meanwhile.
+    let path = fs::canonicalize(path).map_err(failed("find the data directory", path))?;
+
     let lock_path = path.join(LOCK);
     let mut options = OpenOptions::new();
     let lock = options.read(true).write(true).create(true).truncate(false).open(&lock_path);
     let lock = lock.map_err(failed("open the lock file", &lock_path))?;
     match rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(LockedDir { path: path.to_path_buf(), lock }),
-        Err(Errno::WOULDBLOCK) => Err(DataDirError::InUse { path: path.to_path_buf() }),
+        Ok(()) => Ok(LockedDir { path, lock, pin: None }),
+        Err(Errno::WOULDBLOCK) => Err(DataDirError::InUse { path }),
         Err(error) => Err(failed("lock", &lock_path)(error.into())),
     }
 }

@@ -6,6 +6,7 @@
 //! - [`table::Table`] keeps recent writes and hot records in memory, in front of an engine.
 //! - [`data_dir::DataDir`] makes sure that the directory belongs to this node and that no other
 //!   process uses it.
+//! - [`space`] decides when a disk is short of space.
 //!
 //! The disk under the log is a parameter: [`disk::RealDisk`] in production, and that of
 //! `flin-fakes` in tests and simulations that need power failures and disk errors.
@@ -18,4 +19,5 @@ pub mod mapping;
 pub mod priority;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
+pub mod space;
 pub mod table;

@@ -19,7 +19,10 @@ pub struct Backups(Repository);
 impl Backups {
     /// The backups in the folder `path`, which is created with the first. Each database needs a folder of its own.
     pub fn folder(path: impl AsRef<Path>) -> Backups {
-        Backups(Repository::new(Folder::new(path.as_ref())))
+        // The program may change its working directory before it makes a backup.
+        let path = path.as_ref();
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        Backups(Repository::new(Folder::new(&path)))
     }
 
     /// Encrypts new backups, and restores only those that are encrypted with this passphrase.
@@ -36,7 +39,8 @@ impl Flin {
     /// Writes a backup of this moment while other threads go on, and returns its name.
     ///
     /// # Errors
-    /// [`Error::TryLater`] if the folder cannot be written.
+    /// [`Error::TryLater`] if the folder cannot be written; [`Error::Unusable`] if a value is
+    /// damaged.
     pub fn backup(&self, backups: &Backups) -> Result<String> {
         // The backup would count the keys with their values.
         self.database.engine.recount(PARTITION)?;
@@ -96,5 +100,9 @@ impl Target for DatabaseTarget<'_> {
 }
 
 fn failure(error: flin_backup::Error) -> Error {
-    if error.is_transient() { Error::try_later(error) } else { Error::unusable(error) }
+    match error {
+        flin_backup::Error::Engine(error) => Error::of_read(error),
+        error if error.is_transient() => Error::try_later(error),
+        error => Error::unusable(error),
+    }
 }

@@ -1,4 +1,4 @@
-//! A clock that never goes back while a database is open.
+//! A clock that goes back only when the database resets it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -25,18 +25,38 @@ impl Clock {
         Clock { source: Box::new(source), latest: AtomicU64::new(0) }
     }
 
-    /// Returns the time, which is never before an earlier result.
+    /// Returns the time, which is never before an earlier result, except after a reset.
     pub fn now(&self) -> Timestamp {
-        let now = (self.source)();
-        self.advance_to(now);
-        Timestamp(self.latest.load(Ordering::Relaxed))
+        loop {
+            // In this order, so that a time from before a reset is never stored after it.
+            let latest = self.latest.load(Ordering::Acquire);
+            let Timestamp(now) = (self.source)();
+
+            // Most calls are within the same millisecond, and only read.
+            if now <= latest {
+                return Timestamp(latest);
+            }
+            let advanced =
+                self.latest.compare_exchange(latest, now, Ordering::AcqRel, Ordering::Relaxed);
+            if advanced.is_ok() {
+                return Timestamp(now);
+            }
+        }
+    }
+
+    /// How far this clock is ahead of its source.
+    pub fn lead_ms(&self) -> u64 {
+        let latest = self.latest.load(Ordering::Acquire);
+        latest.saturating_sub((self.source)().0)
+    }
+
+    /// Sets the clock back to its source.
+    pub fn reset(&self) {
+        self.latest.store((self.source)().0, Ordering::Release);
     }
 
     /// Makes sure that the clock is never before `moment` from now on.
     pub fn advance_to(&self, moment: Timestamp) {
-        // Most calls are within the same millisecond, and only read.
-        if self.latest.load(Ordering::Relaxed) < moment.0 {
-            self.latest.fetch_max(moment.0, Ordering::Relaxed);
-        }
+        self.latest.fetch_max(moment.0, Ordering::AcqRel);
     }
 }

@@ -1,12 +1,15 @@
 //! Errors, by what the caller can do about them.
 
 use std::io::{self, ErrorKind};
+use std::iter;
 use std::sync::Arc;
 
 use flin_data::operation::Refusal;
-use flin_engine::data_dir::DataDirError;
+use flin_engine::data_dir::{DataDirError, with_real_paths};
 use flin_storage::engine::EngineError;
-use flin_storage::log::LogError;
+use rustix::io::Errno;
+
+type BoxedError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The cause of an error, with its own causes.
 pub type Cause = Arc<dyn std::error::Error + Send + Sync>;
@@ -37,33 +40,41 @@ pub enum Error {
 
 impl Error {
     /// The error of an open database that cannot be used any more.
-    pub(crate) fn stopped(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-        Error::Stopped(Arc::from(error.into()))
+    pub(crate) fn stopped(error: impl Into<BoxedError>) -> Error {
+        Error::Stopped(cause(error.into()))
     }
 
     /// The error of a database that cannot be opened.
-    pub(crate) fn unusable(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-        Error::Unusable(Arc::from(error.into()))
+    pub(crate) fn unusable(error: impl Into<BoxedError>) -> Error {
+        Error::Unusable(cause(error.into()))
     }
 
     /// The error of an operation that can be tried again.
-    pub(crate) fn try_later(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-        Error::TryLater(Arc::from(error.into()))
+    pub(crate) fn try_later(error: impl Into<BoxedError>) -> Error {
+        Error::TryLater(cause(error.into()))
     }
 
-    /// Converts an error of the log while the database is opened.
-    pub(crate) fn of_opened_log(error: LogError) -> Error {
-        match &error {
-            LogError::Disk { source, .. } if source.kind() == ErrorKind::StorageFull => {
-                Error::try_later(error)
-            }
-            _ => Error::unusable(error),
+    /// Converts an error that has prevented opening the database.
+    pub(crate) fn of_opening(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+        let is_any = |codes: &[Errno]| codes.iter().any(|code| is_caused_by(&error, *code));
+
+        if is_any(&[Errno::NOSPC, Errno::DQUOT]) {
+            Error::try_later(NotOpened("the disk is full: free a few MiB", error.into()))
+        } else if is_any(&[Errno::MFILE, Errno::NFILE]) {
+            let advice = "too many files are open: close some, or raise `ulimit -n`";
+            Error::try_later(NotOpened(advice, error.into()))
+        } else if is_any(&[Errno::ACCESS, Errno::ROFS]) {
+            let advice = "the directory must be writable, even for reading: change its \
+                          permissions, or copy it";
+            Error::unusable(NotOpened(advice, error.into()))
+        } else {
+            Error::unusable(error)
         }
     }
 
     /// Converts an error of the engine while the database is opened.
     pub(crate) fn of_opened_engine(error: EngineError) -> Error {
-        if is_damage(&error) { Error::unusable(Damaged(error)) } else { Error::unusable(error) }
+        if is_damage(&error) { Error::unusable(Damaged(error)) } else { Error::of_opening(error) }
     }
 
     /// Converts an error of a read.
@@ -71,6 +82,50 @@ impl Error {
         if is_damage(&error) { Error::unusable(DamagedValue(error)) } else { error.into() }
     }
 }
+
+/// An error and its causes.
+fn chain<'a>(
+    error: &'a (dyn std::error::Error + 'static),
+) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
+    iter::successors(Some(error), |error| error.source())
+}
+
+/// Whether a system call has failed with `code`. RocksDB reports only the text of such an error.
+fn is_caused_by(error: &(dyn std::error::Error + 'static), code: Errno) -> bool {
+    let text = io::Error::from(code).to_string();
+    let text = text.split(" (os error").next().unwrap_or(&text);
+    chain(error).any(|cause| cause.to_string().contains(text))
+}
+
+/// Prepares an error for the program, whose users do not know the pinned path of the directory.
+fn cause(error: BoxedError) -> Cause {
+    let has_pinned_path = chain(&*error).any(|cause| {
+        let message = cause.to_string();
+        with_real_paths(&message) != message
+    });
+    if has_pinned_path { rewritten(&*error).into() } else { error.into() }
+}
+
+/// A copy of an error with real paths. An error of the system keeps its type.
+fn rewritten(error: &(dyn std::error::Error + 'static)) -> BoxedError {
+    if let Some(code) = error.downcast_ref().and_then(io::Error::raw_os_error) {
+        return io::Error::from_raw_os_error(code).into();
+    }
+
+    let message = with_real_paths(&error.to_string());
+    Rewritten { message, source: error.source().map(rewritten) }.into()
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+struct Rewritten {
+    message: String,
+    source: Option<BoxedError>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot open the database, because {0}")]
+struct NotOpened(&'static str, #[source] BoxedError);
 
 fn is_damage(error: &EngineError) -> bool {
     error.source.downcast_ref().map(io::Error::kind) == Some(ErrorKind::InvalidData)
@@ -91,6 +146,7 @@ impl From<DataDirError> for Error {
                 "the database in {} is open already, in this process or another: clone its handle, or close it first",
                 path.display()
             )),
+            error @ DataDirError::Disk { .. } => Error::of_opening(error),
             error => Error::unusable(error),
         }
     }

@@ -42,9 +42,10 @@ mod hash_rows;
 mod maintenance;
 mod open;
 mod options;
+#[cfg(test)]
+mod processes;
 mod queue;
 mod scan;
-mod space;
 mod stream;
 mod value_log;
 mod write_lock;

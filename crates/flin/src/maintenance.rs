@@ -24,6 +24,10 @@ const BUSY_BYTES: u32 = 512 << 10;
 /// applied again when the database is opened.
 pub(crate) const LOG_BYTES_MAX: u64 = 128 << 20;
 
+/// The size of the log above which opening truncates it. Each process that ends without closing the
+/// database leaves a segment.
+const OPENED_LOG_BYTES_MAX: u64 = 1 << 20;
+
 /// The background threads. Dropping it ends them, and makes everything durable.
 pub(crate) struct Maintenance {
     database: Arc<Database>,
@@ -34,6 +38,11 @@ pub(crate) struct Maintenance {
 impl Maintenance {
     /// Starts the threads for `database`.
     pub fn start(database: Arc<Database>) -> Result<Self> {
+        // A database that cannot be tidied up can still be read.
+        if let Err(error) = tidy_after_opening(&database) {
+            report(&database, error);
+        }
+
         let mut maintenance =
             Maintenance { database, is_closing: Arc::default(), threads: Vec::new() };
         let (mut collector, is_closing) = (Collector::new(), maintenance.is_closing.clone());
@@ -41,7 +50,9 @@ impl Maintenance {
             collector.run(database, &|| is_closing.load(Ordering::Relaxed)).map(|()| INTERVAL)
         })?;
         maintenance.repeat("flin-background", |database| {
-            let has_removed = database.remove_expired();
+            database.check_directory()?;
+            let has_removed =
+                database.follow_system_clock().and_then(|()| database.remove_expired());
             if database.values.log.size_bytes() > LOG_BYTES_MAX {
                 database.checkpoint()?;
             }
@@ -71,14 +82,10 @@ impl Maintenance {
                 pause = match job(&database) {
                     Ok(pause) => pause,
                     Err(error @ Error::TryLater(_)) => {
-                        warn!(%error, "maintenance of an embedded database has to wait");
+                        report(&database, error);
                         INTERVAL
                     }
-                    // If the log cannot be truncated, further writes would fill the disk.
-                    Err(error) => {
-                        warn!(%error, "an embedded database stops");
-                        return database.stop(error);
-                    }
+                    Err(error) => return report(&database, error),
                 };
             }
         };
@@ -98,8 +105,50 @@ impl Drop for Maintenance {
         }
         if let Err(error) = self.database.sync() {
             warn!(%error, "the last writes to an embedded database may not be durable");
-        } else if let Err(error) = self.database.empty_log() {
-            warn!(%error, "an embedded database will read its log when it is opened");
+        } else if let Err(error) = tidy_before_closing(&self.database) {
+            warn!(%error, "an embedded database was closed without freeing its unused space");
         }
+    }
+}
+
+/// Does the work that the last process has left, if that ended without closing the database.
+fn tidy_after_opening(database: &Database) -> Result<()> {
+    database.follow_system_clock()?;
+    if !database.is_written()? {
+        return Ok(());
+    }
+
+    if database.values.log.size_bytes() > OPENED_LOG_BYTES_MAX {
+        database.checkpoint()?;
+    }
+    // This process may not close the database either, so the result must be durable now.
+    if Collector::catch_up(database)? {
+        database.checkpoint()?;
+    }
+    Ok(())
+}
+
+fn tidy_before_closing(database: &Database) -> Result<()> {
+    if !database.is_written()? {
+        return Ok(());
+    }
+
+    // The collector cannot free the segment that the log is writing.
+    database.empty_log()?;
+
+    let last_index = database.last_index();
+    Collector::catch_up(database)?;
+    let has_moved_values = database.last_index() != last_index;
+    if has_moved_values { database.empty_log() } else { Ok(()) }
+}
+
+/// Logs an error of the maintenance, and stops the database unless a retry may succeed. If the log
+/// cannot be truncated, further writes would fill the disk.
+fn report(database: &Database, error: Error) {
+    if let Error::TryLater(_) = error {
+        warn!(%error, "maintenance of an embedded database has to wait");
+    } else {
+        warn!(%error, "an embedded database stops");
+        database.stop(error);
     }
 }

@@ -1,6 +1,7 @@
 //! Opening a database.
 
-use std::path::Path;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use flin_engine::data_dir::EmbeddedDir;
@@ -8,9 +9,11 @@ use flin_engine::disk::RealDisk;
 use flin_engine::log::LogOptions;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
 use flin_engine::table::{Table, TableOptions};
+use rustix::process::{Resource, getrlimit};
 
 use crate::batch::PARTITION;
 use crate::clock::Clock;
+use crate::database::space::COMPACTION_BYTES_MAX;
 use crate::database::{self, Database, Dependencies};
 use crate::error::{Error, Result};
 use crate::handle::Flin;
@@ -25,14 +28,18 @@ const WRITE_BUFFER_BYTES: usize = 8 << 20;
 const FILTER_BYTES_MAX: usize = 64 << 20;
 /// What a key with a short value is taken to need of the cache.
 const CACHED_KEY_BYTES: usize = 3 << 10;
+/// RocksDB keeps at most this fraction of the process's file descriptors, within these bounds.
+const OPEN_FILES_DIVISOR: u64 = 4;
+const OPEN_FILES: RangeInclusive<u64> = 20..=1_024;
 
 impl Flin {
     /// Opens the database in the directory `path`, or creates it. All acknowledged writes are
     /// there, however the last process ended. See [`Options`] for less durable, faster writes.
     ///
     /// # Errors
-    /// [`Error::TryLater`] if the database is open already, in this process or another;
-    /// [`Error::Unusable`] if the directory has other files, or a damaged database.
+    /// [`Error::TryLater`] if the database is open already, in this process or another, or if
+    /// the disk or the process's table of open files is full; [`Error::Unusable`] if the directory
+    /// is read-only, or has other files or a damaged database.
     pub fn open(path: impl AsRef<Path>) -> Result<Flin> {
         Options::new().open(path)
     }
@@ -44,14 +51,18 @@ impl Options {
     /// # Errors
     /// As [`Flin::open`].
     pub fn open(self, path: impl AsRef<Path>) -> Result<Flin> {
-        let dependencies = open_files(path.as_ref(), &self)?;
+        self.open_with_clock(path.as_ref(), Clock::system())
+    }
+
+    pub(crate) fn open_with_clock(self, path: &Path, clock: Clock) -> Result<Flin> {
+        let dependencies = open_files(path, &self, clock)?;
         Flin::start(Arc::new(Database::open(dependencies, self.durability)?))
     }
 }
 
 /// Opens the log and the engine in `path`.
-fn open_files(path: &Path, options: &Options) -> Result<Dependencies<RealDisk>> {
-    let directory = EmbeddedDir::open(path)?;
+fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependencies<RealDisk>> {
+    let directory = open_directory(path)?;
     let log_options = LogOptions {
         // With relaxed durability the end of a segment is the only time at which writers wait for the disk.
         segment_bytes: if options.durability == Durability::Fsync { 16 << 20 } else { 24 << 20 },
@@ -62,7 +73,7 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies<RealDisk>> 
         prefill: options.durability == Durability::Fsync,
     };
     let values = ValueLog::open(RealDisk, &directory.log_dir(), log_options);
-    let values = values.map_err(Error::of_opened_log)?;
+    let values = values.map_err(Error::of_opening)?;
     if options.durability == Durability::Relaxed {
         values.log.expect_unsynced_writes();
     }
@@ -72,7 +83,7 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies<RealDisk>> 
             let path = directory.path().display();
             return Err(Error::unusable(format!("the log in {path} was removed; restore it")));
         }
-        database::create(&*values.log).map_err(Error::of_opened_log)?;
+        database::create(&*values.log).map_err(Error::of_opening)?;
     }
     // Records, blocks of RocksDB and the filter get a little more than half. The allocator takes the rest, because each thread that
     // has filled a cache keeps some of its memory.
@@ -84,13 +95,33 @@ fn open_files(path: &Path, options: &Options) -> Result<Dependencies<RealDisk>> 
         uses_zstd: false,
         // Files of pointers are small, and each compaction rewrites all that they overlap.
         level_0_files: 8,
+        compaction_bytes_max: Some(COMPACTION_BYTES_MAX),
+        open_files_max: open_files_max(),
+        free_bytes: values.free_bytes(),
         ..RocksOptions::default()
     };
     let engine =
         RocksEngine::open(directory.state_dir(), rocks_options).map_err(Error::of_opened_engine)?;
     let table = Table::with_flusher(engine, TableOptions { dirty_bytes: DIRTY_BYTES, cache_bytes })
-        .map_err(Error::unusable)?;
+        .map_err(Error::try_later)?;
     let table = table.with_key_filter(PARTITION, filter_bytes);
-    let (clock, cached_keys_max) = (Clock::system(), (cache_bytes / CACHED_KEY_BYTES) as u64);
+    let cached_keys_max = (cache_bytes / CACHED_KEY_BYTES) as u64;
     Ok(Dependencies { table, values, clock, cached_keys_max, directory: Some(directory) })
+}
+
+fn open_directory(path: &Path) -> Result<EmbeddedDir> {
+    // Without its trailing `/` or `/.`, a path can be created, and can be recognized as a link.
+    let path: PathBuf = path.components().collect();
+    if path.is_symlink() && !path.exists() {
+        let path = path.display();
+        return Err(Error::unusable(format!(
+            "{path} is a symbolic link that leads nowhere: create or mount its target"
+        )));
+    }
+    Ok(EmbeddedDir::open(path)?.pinned())
+}
+
+fn open_files_max() -> i32 {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    (limit / OPEN_FILES_DIVISOR).clamp(*OPEN_FILES.start(), *OPEN_FILES.end()) as i32
 }

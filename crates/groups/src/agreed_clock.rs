@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use flin_data::operation::CLOCK_TOLERANCE_MS;
 use flin_storage::ids::{NodeId, Timestamp};
 use flin_storage::mutex::lock;
 
@@ -31,7 +32,8 @@ use crate::clock::{Clock, ClockComparison, Sleep};
 /// How far a wall clock may be from the majority. The first report on a connection is up to a second old.
 pub const TOLERANCE_MS: u64 = 2_000;
 /// How far the time of a partition may be ahead. Two leaders that follow each other can be twice the tolerance apart.
-pub const PARTITION_TOLERANCE_MS: u64 = 2 * TOLERANCE_MS + 1_000;
+pub const PARTITION_TOLERANCE_MS: u64 = CLOCK_TOLERANCE_MS;
+const _: () = assert!(PARTITION_TOLERANCE_MS > 2 * TOLERANCE_MS);
 
 /// A clock counts as skewed once it has been off for so long. If all clocks are set at once, the reports say so before.
 const SKEWED_AFTER_MS: u64 = 2_000;

@@ -307,6 +307,11 @@ pub trait Engine: Reader + Send + Sync + 'static {
     /// About how much of the disk a range takes, with rows that are deleted or overwritten and not compacted yet.
     fn disk_bytes(&self, range: &KeyRange) -> DiskBytes;
 
+    /// The memory of the rows that the next flush writes.
+    fn unflushed_bytes(&self) -> u64 {
+        0
+    }
+
     /// Reads about `bytes` of rows from the key `from` on, only so that their checksums are checked. Returns where to go on, or
     /// `None` after the last row. A pass begins with an empty key.
     fn scrub(&self, _from: &[u8], _bytes: usize) -> Result<Option<Vec<u8>>> {

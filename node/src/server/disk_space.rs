@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flin_data::keys::{PartitionState, group_range, partition_range};
+use flin_engine::space::{self, Volume};
 use flin_groups::disk_usage::DiskUsage;
 use flin_groups::routing::cluster_view::{ClusterView, DiskSpace};
 use flin_storage::engine::Engine;
@@ -111,24 +112,16 @@ fn is_held(engine: &dyn Engine, partition: PartitionId) -> bool {
     PartitionState::load(engine, partition).is_ok_and(|state| state.is_some())
 }
 
-/// The size and the free space of a volume. Blocks reserved for root do not count as free.
+/// The size and the free space of a volume.
 pub(super) fn measure(path: &Path) -> io::Result<DiskSpace> {
-    let volume = rustix::fs::statvfs(path)?;
-    let bytes = |blocks: u64| blocks.saturating_mul(volume.f_frsize);
-    Ok(DiskSpace {
-        total: bytes(volume.f_blocks),
-        free: bytes(volume.f_bavail),
-        is_short: false,
-        reserve: 0,
-    })
+    let Volume { total_bytes, free_bytes } = Volume::measure(path)?;
+    Ok(DiskSpace { total: total_bytes, free: free_bytes, is_short: false, reserve: 0 })
 }
 
-/// Decides whether `disk` is short of space. Once it is, a quarter more than the reserve has to be free again: otherwise writes
-/// would be refused and accepted in turns.
+/// Decides whether `disk` is short of space.
 fn check_reserve(disk: DiskSpace, reserve_bytes: Option<u64>, was_short: bool) -> DiskSpace {
     let reserve = reserve_of(disk, reserve_bytes);
-    let enough = if was_short { reserve.saturating_add(reserve / 4) } else { reserve };
-    DiskSpace { is_short: disk.free < enough, reserve, ..disk }
+    DiskSpace { is_short: space::is_short(disk.free, reserve, was_short), reserve, ..disk }
 }
 
 /// How many more bytes of snapshots the volume at `path` can take now. None if that cannot be measured.

@@ -1,12 +1,12 @@
 //! Notices dead rows that no compaction will remove. RocksDB compacts only when writes fill its levels, so an idle node would keep
 //! the space of a `FLUSHALL`, or of a large deleted collection, for ever.
 
+use flin_engine::space;
 use flin_groups::disk_usage::DiskUsage;
 
 /// The sizes are compared at each so many calls, which come a second apart.
 const CALLS_PER_LOOK: u32 = 30;
-/// Files count as mostly dead if they exceed the live data by this factor, and by the margin. Indexes can double the data.
-const FACTOR: u64 = 4;
+/// The size of the files that is never worth a compaction.
 const MARGIN_BYTES: u64 = 256 << 20;
 /// A node counts as idle if its files change by less than this between two looks.
 const IDLE_BYTES_MAX: u64 = 16 << 20;
@@ -31,7 +31,7 @@ impl IdleGarbage {
     pub(super) fn is_due(&mut self, DiskUsage { disk, live_bytes }: DiskUsage) -> bool {
         let disk_bytes = disk.rows + disk.shared;
         let before = std::mem::replace(&mut self.last_disk_bytes, disk_bytes);
-        let is_mostly_dead = disk_bytes.saturating_sub(MARGIN_BYTES) / FACTOR > live_bytes;
+        let is_mostly_dead = space::is_mostly_dead(disk_bytes, live_bytes, MARGIN_BYTES);
         self.is_reclaimed &= is_mostly_dead && disk_bytes < before + IDLE_BYTES_MAX;
 
         let is_idle = disk_bytes.abs_diff(before) < IDLE_BYTES_MAX;

@@ -7,6 +7,10 @@ use crate::database::Database;
 use crate::keys::Kind;
 use crate::refusal::{Refusal, check_key, check_pattern};
 
+/// How far the time of a partition may be ahead of the clock before it needs a
+/// [reset](DatabaseWrite::ResetTime).
+pub const CLOCK_TOLERANCE_MS: u64 = 5_000;
+
 /// A read of what the databases of a partition hold.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -274,7 +274,7 @@ impl Record {
     }
 
     /// The size of its elements, which are none for a plain string.
-    pub(crate) fn extent(&self) -> Extent {
+    pub fn extent(&self) -> Extent {
         let decoded = self.header().has_elements().then(|| Extent::decode(self.value.clone()));
         decoded.and_then(Result::ok).map(|(extent, _)| extent).unwrap_or_default()
     }

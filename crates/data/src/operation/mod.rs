@@ -13,7 +13,7 @@ pub use read::{Read, TtlUnit};
 pub use waiter::{WaitFor, WaiterId, WaiterRequest, WaiterStep};
 pub use write::Write;
 
-pub use crate::database::operation::{Browse, DatabaseRead, DatabaseWrite};
+pub use crate::database::operation::{Browse, CLOCK_TOLERANCE_MS, DatabaseRead, DatabaseWrite};
 pub use crate::database::results::{BrowsePage, BrowseRow};
 pub use crate::keys::Kind;
 pub use crate::limits::{

@@ -1,5 +1,6 @@
 //! The data directory of an embedded database. It has a log and an engine like that of a node.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use flin_storage::feature_level::FeatureLevel;
@@ -7,7 +8,7 @@ use flin_storage::feature_level::FeatureLevel;
 use super::identity::{EMBEDDED_LINE, ROWS};
 use super::{
     DataDirError, IDENTITY, JOINING, LockedDir, Owner, RETIRED, Result, TITLE, create_and_lock,
-    create_subdirs, failed, has_file, is_empty_dir, read_owner, write_atomically,
+    create_subdirs, failed, has_file, is_empty_dir, pinned, read_owner, write_atomically,
 };
 use crate::disk::sync_dir;
 
@@ -25,8 +26,8 @@ impl EmbeddedDir {
     /// # Errors
     /// See [`DataDirError`]. A directory that is refused is not changed.
     pub fn open(path: impl AsRef<Path>) -> Result<EmbeddedDir> {
-        let path = path.as_ref().to_path_buf();
-        let dir = create_and_lock(&path)?;
+        let dir = create_and_lock(path.as_ref())?;
+        let path = dir.path.clone();
         // A node that is joining its cluster, or was removed from it, owns the directory without an
         // identity.
         if has_file(&path, JOINING)? || has_file(&path, RETIRED)? {
@@ -39,6 +40,25 @@ impl EmbeddedDir {
         }
         create_subdirs(&path)?;
         Ok(EmbeddedDir(dir))
+    }
+
+    /// Makes its paths follow the directory when that is renamed, if the system supports it. Users
+    /// do not know these paths, so pass messages through
+    /// [`with_real_paths`](super::with_real_paths).
+    #[must_use]
+    pub fn pinned(mut self) -> EmbeddedDir {
+        if let Some((pin, path)) = pinned::pin(&self.path) {
+            self.0.pin = Some(pin);
+            self.0.path = path;
+        }
+        self
+    }
+
+    /// Whether the directory was deleted, or moved to another file system, since it was opened.
+    pub fn is_deleted(&self) -> bool {
+        // Some file systems do not count links, and some users delete lock files.
+        self.lock.metadata().is_ok_and(|lock| lock.nlink() == 0)
+            && has_file(&self.path, IDENTITY).is_ok_and(|exists| !exists)
     }
 
     /// The newest format that its rows may have in a backup. Only a restore raises it.

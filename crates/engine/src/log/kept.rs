@@ -2,6 +2,8 @@
 //!
 //! When the log drops a *kept* segment, it renames `<sequence>.log` to `<sequence>.values`, and forgets it. After a crash the file
 //! has one of both names. Which segments were kept is not stored, so all that are found at opening count as kept.
+//! Short segments are the exception: they are never kept, so a process that writes little leaves no
+//! file behind.
 //!
 //! A file whose values are no longer needed can become a new segment. That spares the kernel freeing its pages and blocks, and
 //! finding others. It keeps its name until then, so after a crash it is a kept segment that nobody reads.
@@ -15,12 +17,15 @@ use flin_storage::ids::{GroupId, LogIndex};
 use flin_storage::log::{LogError, Result};
 
 use super::payload::ENTRY_HEADER_BYTES;
-use super::segment::{KEPT_EXTENSION, segment_path};
+use super::segment::{KEPT_EXTENSION, Segment, segment_path};
+use super::segment_pool::{SHORT_SEGMENT_BYTES, Sizing};
+use super::write::SegmentLength;
 use super::{LogOptions, SharedLog, recovery};
 use crate::disk::if_exists;
 
 impl<D: Disk> SharedLog<D> {
-    /// As [`SharedLog::open`], for a log that may have kept segments. Also returns their sequence numbers and files.
+    /// As [`SharedLog::open`], for a log that starts with a short segment and may have kept
+    /// segments. Also returns the sequence numbers and files of the kept segments.
     ///
     /// # Errors
     /// As [`SharedLog::open`].
@@ -29,7 +34,7 @@ impl<D: Disk> SharedLog<D> {
         dir: &Path,
         options: LogOptions,
     ) -> Result<(Self, Vec<(u64, PathBuf)>)> {
-        let log = recovery::open(disk, dir, &options, set_aside)?;
+        let log = recovery::open(disk, dir, &options, Sizing::Growing, set_aside)?;
         let act = format!("list {}", dir.display());
         let names = log.disk.list(dir).map_err(|source| LogError::Disk { act, source })?;
 
@@ -37,17 +42,32 @@ impl<D: Disk> SharedLog<D> {
             let sequence = name.strip_suffix(KEPT_EXTENSION)?.strip_suffix('.')?.parse().ok()?;
             Some((sequence, dir.join(name)))
         });
-        let sealed = Vec::from_iter(log.index().segments.keys().copied().rev().skip(1));
+        let sealed: Vec<u64> = (log.index().segments.values().rev().skip(1))
+            .filter(|usage| log.may_keep(&usage.segment))
+            .map(|usage| usage.segment.sequence)
+            .collect();
         sealed.iter().for_each(|sequence| log.keep(*sequence));
         let sealed = sealed.into_iter().map(|sequence| (sequence, log.path_of(sequence)));
         let kept = dropped.chain(sealed).collect();
         Ok((log, kept))
     }
 
-    /// The segment that has an entry, and the offset of the entry's data in it.
+    /// The segment that has an entry, and the offset of the entry's data in it. Returns `None` if
+    /// the segment is too short to be kept.
     pub fn position_of(&self, group: GroupId, index: LogIndex) -> Option<(u64, u32)> {
-        let location = *self.index().groups.get(&group)?.locations.get(index)?;
-        Some((location.segment, location.offset + ENTRY_HEADER_BYTES as u32))
+        let log = self.index();
+        let location = *log.groups.get(&group)?.locations.get(index)?;
+        let may_keep = self.may_keep(&log.segments.get(&location.segment)?.segment);
+        may_keep.then_some((location.segment, location.offset + ENTRY_HEADER_BYTES as u32))
+    }
+
+    fn may_keep(&self, segment: &Segment<D::File>) -> bool {
+        segment.length > SHORT_SEGMENT_BYTES || segment.length >= self.pool.segment_bytes()
+    }
+
+    /// Limits new segments to about `bytes`, so that they fit on a nearly full disk.
+    pub fn limit_segments(&self, bytes: u64) {
+        self.pool.limit_length(bytes);
     }
 
     /// The path that a segment has until it is dropped.
@@ -68,12 +88,12 @@ impl<D: Disk> SharedLog<D> {
         self.writer().active.sequence
     }
 
-    /// Begins a new segment, so that the last one can be dropped.
+    /// Begins a new short segment, so that the last one can be dropped.
     ///
     /// # Errors
     /// As a write.
     pub fn begin_segment(&self) -> Result<()> {
-        self.rotate(&mut self.writer(), 0)
+        self.rotate(&mut self.writer(), SegmentLength::of(self.pool.short_bytes()))
     }
 
     /// Makes the names of the dropped segments durable. With its old name and new content a file would look like a damaged segment.

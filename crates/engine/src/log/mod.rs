@@ -51,7 +51,7 @@ use self::end_marker::{EndMarker, Position};
 use self::index::Index;
 use self::page_cache::PageCache;
 use self::segment::Segment;
-use self::segment_pool::SegmentPool;
+use self::segment_pool::{SegmentPool, Sizing};
 use self::write::Writer;
 
 pub use self::format::{RECORD_BYTES_MAX, records_end};
@@ -62,7 +62,8 @@ const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4_096..=1 << 30;
 /// How a [`SharedLog`] uses disk and memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogOptions {
-    /// The length of a segment file, from 4 KiB to 1 GiB. A record that does not fit gets a longer segment.
+    /// The length of a segment file, from 4 KiB to 1 GiB. A record that does not fit gets a
+    /// longer segment. On a nearly full disk, the log is opened with a shorter one.
     pub segment_bytes: u64,
     /// The size of all files above which [`Log::reclaim`] moves entries to free old segments. At
     /// least four segments.
@@ -133,7 +134,7 @@ impl<D: Disk> SharedLog<D> {
     /// fails or a newer version of Flin wrote the log, [`LogError::Refused`] if the options are
     /// invalid.
     pub fn open(disk: D, dir: &Path, options: LogOptions) -> Result<Self> {
-        recovery::open(disk, dir, &options, D::remove)
+        recovery::open(disk, dir, &options, Sizing::Fixed, D::remove)
     }
 
     /// Gives [that advice](DiskFile::expect_unsynced_writes) for each segment from now on.

@@ -35,8 +35,8 @@ use super::page_cache::{PageCache, REPLAYED_SEGMENTS};
 use super::payload::decode;
 use super::replay::Replay;
 use super::segment::{Segment, parse_segment_name, segment_path};
-use super::segment_pool::SegmentPool;
-use super::write::{Writer, create_segment};
+use super::segment_pool::{SegmentPool, Sizing};
+use super::write::{SegmentLength, Writer, create_segment};
 use super::{LogOptions, SharedLog};
 
 /// A segment file whose header was read.
@@ -62,6 +62,7 @@ pub(super) fn open<D: Disk>(
     disk: D,
     dir: &Path,
     options: &LogOptions,
+    sizing: Sizing,
     discard: fn(&D, &Path) -> io::Result<()>,
 ) -> Result<SharedLog<D>> {
     options.validate()?;
@@ -94,13 +95,25 @@ pub(super) fn open<D: Disk>(
     // free files may hold records of segments with the same numbers, which would be valid here. So
     // they are not recycled.
     let recycle = newest.is_some();
-    let pool = SegmentPool::open(&disk, dir, options, &names, recycle).map_err(failed)?;
+    let pool = SegmentPool::open(&disk, dir, options, sizing, &names, recycle).map_err(failed)?;
 
     let header = match newest {
         Some(tail) => next_header(&mut index, &tail)?,
         None => Header::after(0, 0),
     };
-    let (segment, position) = create_segment(&disk, dir, &pool, &index, header, 0, |error| error)?;
+    let create = |bytes| {
+        create_segment(&disk, dir, &pool, &index, header, SegmentLength::of(bytes), |error| error)
+    };
+    let first_bytes = pool.length_after(0);
+    let (segment, position) = match create(first_bytes) {
+        // Only a log that is open can free space.
+        Err(LogError::Disk { source, .. })
+            if source.kind() == io::ErrorKind::StorageFull && pool.short_bytes() < first_bytes =>
+        {
+            create(pool.short_bytes())?
+        }
+        created => created?,
+    };
     if header.sequence > header.previous + 1 {
         // The newest segment had no records and was replaced.
         disk.remove(&segment_path(dir, header.sequence - 1)).map_err(failed)?;

@@ -9,15 +9,18 @@
 //!   that discards freed blocks takes tens of milliseconds for one, and holds up syncs meanwhile.
 //!   When a follower has caught up, the log drops a gigabyte at once.
 //!
+//! The log of an embedded database [grows](Sizing::Growing) instead: most such databases are small,
+//! and are opened for a few writes.
+//!
 //! A free file is called `spare-<number>`; it is renamed when it becomes a segment. Recycled files
 //! are not erased: the checksum of a record covers the sequence number of its segment, so old
 //! records do not pass for new ones.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use std::{io, mem};
 
 use flin_storage::disk::{Disk, DiskFile};
 use flin_storage::log::compacted_bytes;
@@ -32,6 +35,22 @@ const FILL_BYTES: usize = 128 << 10;
 
 /// The pace at which the thread removes segments, unless the log grows faster.
 const REMOVED_BYTES_PER_SECOND: f64 = (128 << 20) as f64;
+
+/// The length of the first segment of a growing log, and of any log on a nearly full disk. Such
+/// segments are never [kept](super::kept), so raising this length would delete values.
+pub(super) const SHORT_SEGMENT_BYTES: u64 = 256 << 10;
+/// Each segment of a growing log is this many times as long as the previous one.
+const GROWTH_FACTOR: u64 = 8;
+
+/// How long the segments of a log are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sizing {
+    /// All segments have the usual length.
+    Fixed,
+    /// Each time the log is opened, it starts with a short segment and grows to the usual length.
+    /// It has no free files until then, and leaves none behind.
+    Growing,
+}
 
 /// A file that can become a segment. What is in it does not matter.
 #[derive(Debug)]
@@ -53,6 +72,7 @@ struct Shared<D: Disk> {
     disk: D,
     dir: PathBuf,
     segment_bytes: u64,
+    sizing: Sizing,
     /// The segments that one compaction drops. Each of their files that is not kept has to be filled anew.
     free_files_max: usize,
     state: Mutex<State<D::File>>,
@@ -73,6 +93,8 @@ struct State<F> {
     retired: Vec<Arc<Segment<F>>>,
     /// The most bytes that free files may take: what the segments leave of the budget.
     free_bytes_max: u64,
+    /// See [`SegmentPool::limit_length`].
+    length_max: u64,
     /// An error of the thread, to be returned to the next caller of [`SegmentPool::retire`].
     failed: Option<io::Error>,
     closed: bool,
@@ -85,18 +107,21 @@ impl<D: Disk> SegmentPool<D> {
         disk: &D,
         dir: &Path,
         options: &LogOptions,
+        sizing: Sizing,
         names: &[String],
         recycle: bool,
     ) -> io::Result<Self> {
         let LogOptions { segment_bytes, budget_bytes, prefill, .. } = *options;
         let free_files_max = (compacted_bytes(budget_bytes) / segment_bytes).max(2) as usize;
+        let recycle = recycle && sizing == Sizing::Fixed;
         let mut state = State {
             free: Vec::new(),
             released: Vec::new(),
             next_number: 1,
-            refill: true,
+            refill: sizing == Sizing::Fixed,
             retired: Vec::new(),
             free_bytes_max: 0,
+            length_max: u64::MAX,
             failed: None,
             closed: false,
         };
@@ -115,6 +140,7 @@ impl<D: Disk> SegmentPool<D> {
             disk: disk.clone(),
             dir: dir.to_path_buf(),
             segment_bytes,
+            sizing,
             free_files_max,
             state: Mutex::new(state),
             changed: Condvar::new(),
@@ -128,6 +154,31 @@ impl<D: Disk> SegmentPool<D> {
         self.shared.segment_bytes
     }
 
+    /// The length of a short segment, unless the usual length is shorter.
+    pub fn short_bytes(&self) -> u64 {
+        SHORT_SEGMENT_BYTES.min(self.shared.segment_bytes)
+    }
+
+    /// The length of the segment that follows one of `previous_bytes`, which is zero for the first.
+    pub fn length_after(&self, previous_bytes: u64) -> u64 {
+        let usual = self.shared.segment_bytes;
+        if self.shared.sizing == Sizing::Fixed {
+            return usual;
+        }
+
+        let grown = previous_bytes.saturating_mul(GROWTH_FACTOR);
+        grown.min(self.shared.state().length_max).clamp(self.short_bytes(), usual)
+    }
+
+    /// Limits the new segments of a growing log to about `bytes`, and removes longer free files.
+    pub fn limit_length(&self, bytes: u64) {
+        let length_max = bytes.checked_ilog2().map_or(0, |exponent| 1 << exponent);
+        self.shared.state().length_max = length_max;
+        if length_max < self.shared.segment_bytes {
+            self.shared.remove_free_files();
+        }
+    }
+
     /// The bytes of all free files.
     pub fn size_bytes(&self) -> u64 {
         self.shared.state().free.len() as u64 * self.shared.segment_bytes
@@ -136,6 +187,11 @@ impl<D: Disk> SegmentPool<D> {
     /// Returns a file of `length` bytes: a free one if it has that length, else a new one.
     pub fn take(&self, length: u64) -> io::Result<FreeFile<D::File>> {
         if length != self.shared.segment_bytes {
+            let reaches_usual_length = self.length_after(length) == self.shared.segment_bytes;
+            if self.shared.sizing == Sizing::Growing && reaches_usual_length {
+                self.shared.state().refill = true;
+                self.shared.changed.notify_all();
+            }
             return self.shared.create(length);
         }
         let open = |path: &Path| {
@@ -205,6 +261,9 @@ impl<D: Disk> Drop for SegmentPool<D> {
             // reported that.
             let _ = thread.join();
         }
+        if self.shared.sizing == Sizing::Growing {
+            self.shared.remove_free_files();
+        }
     }
 }
 
@@ -224,6 +283,14 @@ impl<D: Disk> Shared<D> {
         // If the removal fails too, the file is removed when the log is opened.
         file.allocate(length).inspect_err(|_| drop(self.disk.remove(&path)))?;
         Ok(FreeFile { path, file })
+    }
+
+    fn remove_free_files(&self) {
+        let free = mem::take(&mut self.state().free);
+        for FreeFile { path, .. } in free {
+            // If this fails, the file is removed when the log is opened.
+            let _ = self.disk.remove(&path);
+        }
     }
 
     /// What the thread does until the pool is closed. If filling a file fails, it is not tried
@@ -353,7 +420,7 @@ mod tests {
         let (disk, dir) = (MemoryDisk::new(), Path::new("/log"));
         disk.create_dir(dir).expect("a directory");
         let options = LogOptions { segment_bytes: USUAL, prefill: false, ..LogOptions::default() };
-        let pool = SegmentPool::open(&disk, dir, &options, &[], true).expect("open");
+        let pool = SegmentPool::open(&disk, dir, &options, Sizing::Fixed, &[], true).expect("open");
         let segments = lengths.iter().zip(1..).map(|(&length, sequence)| {
             let FreeFile { path, file } = pool.take(length).expect("a file");
             Arc::new(Segment::new(sequence, path, file, length, 0))

@@ -158,7 +158,8 @@ impl<D: Disk> SharedLog<D> {
     pub(super) fn write_record(&self, writer: &mut Writer<D::File>) -> Result<u32> {
         let length = record_bytes(writer.record.bytes.len() - FRAME_BYTES);
         if u64::from(writer.position) + length as u64 > writer.active.length {
-            self.rotate(writer, length)?;
+            let wanted_bytes = self.pool.length_after(writer.active.length);
+            self.rotate(writer, SegmentLength { wanted_bytes, record_bytes: length })?;
         }
         let active = &writer.active;
         let offset = writer.position;
@@ -180,8 +181,8 @@ impl<D: Disk> SharedLog<D> {
         Ok(offset)
     }
 
-    /// Syncs the active segment and replaces it by a new one with room for a record of `length` bytes.
-    pub(super) fn rotate(&self, writer: &mut Writer<D::File>, length: usize) -> Result<()> {
+    /// Syncs the active segment and replaces it by a new one.
+    pub(super) fn rotate(&self, writer: &mut Writer<D::File>, length: SegmentLength) -> Result<()> {
         self.sync_segment(&writer.active, writer.position)?;
         let header = Header::after(writer.active.sequence, writer.position);
         let stop = |error| self.stop(error);
@@ -201,9 +202,24 @@ impl<D: Disk> SharedLog<D> {
     }
 }
 
-/// Creates the segment that `header` describes, with a checkpoint and room for a record of `length`
-/// bytes, and returns it with the offset of its first record. The header's length is set here. On
-/// return the segment and its name are durable.
+/// The length of a new segment.
+#[derive(Clone, Copy)]
+pub(super) struct SegmentLength {
+    pub wanted_bytes: u64,
+    /// The length of the first record, which must fit in any case.
+    pub record_bytes: usize,
+}
+
+impl SegmentLength {
+    /// The length of a segment for which no record is waiting.
+    pub fn of(wanted_bytes: u64) -> Self {
+        SegmentLength { wanted_bytes, record_bytes: 0 }
+    }
+}
+
+/// Creates the segment that `header` describes, with a checkpoint, and returns it with the offset
+/// of its first record. The header's length is set here. On return the segment and its name are
+/// durable.
 ///
 /// The file gets its name last. So a file with the name of a segment and a bad header is damaged;
 /// it cannot be the result of a crash while the segment was created.
@@ -216,7 +232,7 @@ pub(super) fn create_segment<D: Disk>(
     pool: &SegmentPool<D>,
     index: &Index<D::File>,
     header: Header,
-    length: usize,
+    length: SegmentLength,
     stop: impl FnOnce(LogError) -> LogError,
 ) -> Result<(Segment<D::File>, u32)> {
     let path = segment_path(dir, header.sequence);
@@ -228,11 +244,12 @@ pub(super) fn create_segment<D: Disk>(
     encoder.put_checkpoint(index.groups.iter().map(|(id, group)| (*id, group.metadata)));
     let mut record = encoder.bytes;
     seal(&mut record, header.sequence, HEADER_BYTES as u32, 0);
-    let length = pool.segment_bytes().max((HEADER_BYTES + record.len() + length) as u64);
+
+    let needed_bytes = (HEADER_BYTES + record.len() + length.record_bytes) as u64;
+    let length = needed_bytes.max(length.wanted_bytes);
     let header = Header { length: u32::try_from(length).expect("at most 1 GiB"), ..header };
     let mut bytes = header.encode().to_vec();
     bytes.append(&mut record);
-
     let free = pool.take(length).map_err(|e| failed("allocate", e))?;
     let written = free.file.write_at(&bytes, 0).and_then(|()| free.file.sync_data());
     if let Err(error) = written {

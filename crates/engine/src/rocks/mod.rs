@@ -80,6 +80,9 @@ const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 
 /// The size at which RocksDB begins a new MANIFEST. It is read completely when the database is opened.
 const MANIFEST_BYTES_MAX: usize = 16 << 20;
+/// The step in which space for the MANIFEST is allocated. RocksDB's default of 4 MiB would be most
+/// of a small database.
+const MANIFEST_ALLOCATION_BYTES: usize = 64 << 10;
 
 /// The refill period of the rate limiter.
 const RATE_LIMIT_REFILL_US: i64 = 10_000;
@@ -116,6 +119,9 @@ pub struct RocksOptions {
     pub uses_zstd: bool,
     /// The number of flushed files at which they are compacted.
     pub level_0_files: i32,
+    /// The most input of one compaction, which needs as much free space. Compactions of flushed
+    /// files can be larger. `None` is RocksDB's default of 25 tables.
+    pub compaction_bytes_max: Option<u64>,
     /// The free space until [`Engine::set_free_space`] tells it. RocksDB starts compactions while it opens.
     pub free_bytes: u64,
 }
@@ -131,6 +137,7 @@ impl Default for RocksOptions {
             background_bytes_per_second: None,
             uses_zstd: true,
             level_0_files: 4,
+            compaction_bytes_max: None,
             free_bytes: u64::MAX,
         }
     }
@@ -248,6 +255,9 @@ fn db_options(options: &RocksOptions, cache: &Cache) -> Result<Options, rocksdb:
     db.set_memtable_whole_key_filtering(true);
     db.set_max_write_buffer_number(WRITE_BUFFERS_MAX);
     db.set_level_zero_file_num_compaction_trigger(options.level_0_files);
+    if let Some(bytes) = options.compaction_bytes_max {
+        db.set_max_compaction_bytes(bytes);
+    }
     throttle::raise_limits(&mut db);
     db.set_max_background_jobs(options.background_jobs);
     db.set_max_open_files(options.open_files_max);
@@ -268,6 +278,7 @@ fn db_options(options: &RocksOptions, cache: &Cache) -> Result<Options, rocksdb:
     db.set_keep_log_file_num(INFO_LOGS_MAX);
     db.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     db.set_max_manifest_file_size(MANIFEST_BYTES_MAX);
+    db.set_manifest_preallocation_size(MANIFEST_ALLOCATION_BYTES);
     Ok(db)
 }
 
@@ -412,9 +423,12 @@ impl Engine for RocksEngine {
 
     fn disk_bytes(&self, (from, to): &KeyRange) -> DiskBytes {
         let rows = self.db.get_approximate_sizes(&[rocksdb::Range::new(from, to)]);
-        let unflushed = property(&self.db, "rocksdb.cur-size-all-mem-tables");
-        let shared = blob_gc::file_bytes(&self.db) + unflushed;
+        let shared = blob_gc::file_bytes(&self.db) + self.unflushed_bytes();
         DiskBytes { rows: rows.into_iter().sum(), shared }
+    }
+
+    fn unflushed_bytes(&self) -> u64 {
+        property(&self.db, "rocksdb.cur-size-all-mem-tables")
     }
 
     fn scrub(&self, from: &[u8], bytes: usize) -> Result<Option<Vec<u8>>> {

@@ -15,6 +15,7 @@ use flin_storage::mutex::lock;
 use rocksdb::DB;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
+use super::blob_gc::property;
 use super::compact_options;
 
 /// A scan may pass so many tombstones, and one more for each row, before it counts.
@@ -60,7 +61,10 @@ impl TombstoneCompactor {
     }
 
     pub(super) fn set_free_space(&self, bytes: u64) {
-        self.has_room.store(bytes >= FREE_BYTES_MIN, Ordering::Relaxed);
+        // A compaction writes at most the size of all tables, and blobs in half of the free space.
+        let table_bytes = || property(&self.db, "rocksdb.live-sst-files-size");
+        let has_room = bytes >= FREE_BYTES_MIN || bytes / 4 > table_bytes();
+        self.has_room.store(has_room, Ordering::Relaxed);
     }
 
     /// Notes a scan that has visited so many `rows` of `range` since `count` began.

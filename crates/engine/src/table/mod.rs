@@ -396,6 +396,13 @@ impl<E: Engine> Engine for Table<E> {
         self.shared.engine.disk_bytes(range)
     }
 
+    fn unflushed_bytes(&self) -> u64 {
+        let dirty = self.shared.dirty();
+        let dirty_bytes: usize = dirty.newest_first().map(|rows| rows.read().size_bytes()).sum();
+        drop(dirty);
+        dirty_bytes as u64 + self.shared.engine.unflushed_bytes()
+    }
+
     fn scrub(&self, from: &[u8], bytes: usize) -> Result<Option<Vec<u8>>> {
         self.shared.engine.scrub(from, bytes)
     }

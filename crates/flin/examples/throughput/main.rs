@@ -2,7 +2,7 @@
 //! and 1 KiB values.
 //!
 //! ```text
-//! cargo run --release -p flin --example throughput -- [relaxed|fsync|random|large] [rounds]
+//! cargo run --release -p flin --example throughput -- [relaxed|fsync|random|large|short] [rounds]
 //! ```
 //! Both have the same memory and the same durability: with `fsync` writes are on the disk on
 //! return, and otherwise they are left to the operating system. Each round begins with an empty
@@ -11,22 +11,9 @@
 mod store;
 mod workloads;
 
-use std::path::Path;
-
 use anyhow::{Context, Result, bail, ensure};
-use flin::{Durability, Options};
-use flin_baseline::RocksBaseline;
 
-use crate::store::Store;
 use crate::workloads::{Figures, Round};
-
-fn open(flin: bool, path: &Path, sync: bool) -> Result<Box<dyn Store>> {
-    if flin {
-        let durability = if sync { Durability::Fsync } else { Durability::Relaxed };
-        return Ok(Box::new(Options::new().durability(durability).open(path)?));
-    }
-    Ok(Box::new(RocksBaseline::open(path, sync)?))
-}
 
 fn median(figures: &[f64]) -> f64 {
     let mut sorted = figures.to_vec();
@@ -38,11 +25,12 @@ fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     let name = arguments.next().unwrap_or_else(|| "relaxed".to_owned());
     let work: fn(&mut Round<'_>) -> Result<()> = match &*name {
-        "relaxed" => |round| round.ascending(50_000),
-        "fsync" => |round| round.ascending(2_000),
-        "random" => |round| round.random(50_000, 300_000),
-        "large" => |round| round.random(500_000, 1_000_000),
-        _ => bail!("`{name}` is none of relaxed, fsync, random and large"),
+        "relaxed" => |round| round.ascending(&*round.open(false)?, 50_000),
+        "fsync" => |round| round.ascending(&*round.open(true)?, 2_000),
+        "random" => |round| round.random(&*round.open(false)?, 50_000, 300_000),
+        "large" => |round| round.random(&*round.open(false)?, 500_000, 1_000_000),
+        "short" => |round| round.short_runs(200),
+        _ => bail!("`{name}` is none of relaxed, fsync, random, large and short"),
     };
     let rounds: usize = arguments.next().map_or(Ok(5), |text| text.parse()).context("rounds")?;
     ensure!(rounds > 0, "no rounds, no figures");
@@ -52,9 +40,8 @@ fn main() -> Result<()> {
         // They also take turns in being first.
         for subject in [round % 2, (round + 1) % 2] {
             let directory = tempfile::tempdir_in(".")?;
-            let store = open(subject == 0, &directory.path().join("data"), name == "fsync")?;
             work(&mut Round {
-                store: &*store,
+                is_flin: subject == 0,
                 directory: directory.path(),
                 figures: &mut figures[subject],
             })?;

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use anyhow::{Result, ensure};
+use flin::{Durability, Options};
+use flin_baseline::RocksBaseline;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngCore, SeedableRng};
 
@@ -27,15 +29,41 @@ pub type Figures = BTreeMap<&'static str, Vec<f64>>;
 
 /// One round of one store.
 pub struct Round<'a> {
-    pub store: &'a dyn Store,
+    /// Whether the store is Flin or plain RocksDB.
+    pub is_flin: bool,
     pub directory: &'a Path,
     pub figures: &'a mut Figures,
 }
 
 impl Round<'_> {
+    /// Opens the store. With `sync`, its writes are on the disk when they return.
+    pub fn open(&self, sync: bool) -> Result<Box<dyn Store>> {
+        let path = self.directory.join("data");
+        if !self.is_flin {
+            return Ok(Box::new(RocksBaseline::open(&path, sync)?));
+        }
+
+        let durability = if sync { Durability::Fsync } else { Durability::Relaxed };
+        Ok(Box::new(Options::new().durability(durability).open(path)?))
+    }
+
+    /// Opens the store, sets one of 100 small keys and closes it, `runs` times for each durability.
+    pub fn short_runs(&mut self, runs: u64) -> Result<()> {
+        for (name, sync) in
+            [("O1 open, set and close, fsync", true), ("O2 open, set and close, relaxed", false)]
+        {
+            let begun = Instant::now();
+            for run in 0..runs {
+                self.open(sync)?.set(&key(0, run % 100), &run.to_be_bytes())?;
+            }
+            self.figures.entry(name).or_default().push(runs as f64 / begun.elapsed().as_secs_f64());
+        }
+        Ok(())
+    }
+
     /// Ascending keys, `count` for each thread, which all have the same value.
-    pub fn ascending(&mut self, count: u64) -> Result<()> {
-        let (store, value) = (self.store, &random_value(&mut SmallRng::seed_from_u64(1)));
+    pub fn ascending(&mut self, store: &dyn Store, count: u64) -> Result<()> {
+        let value = &random_value(&mut SmallRng::seed_from_u64(1));
         let hot = |random: &mut SmallRng| random.random_range(0..HOT_KEYS.min(count));
 
         self.time("E1 set", count, 1, |thread, number, _| store.set(&key(thread, number), value))?;
@@ -67,8 +95,7 @@ impl Round<'_> {
     }
 
     /// Random keys, `count` for each thread, with values that cannot be compressed. Each thread then does so many `overwrites`.
-    pub fn random(&mut self, count: u64, overwrites: u64) -> Result<()> {
-        let store = self.store;
+    pub fn random(&mut self, store: &dyn Store, count: u64, overwrites: u64) -> Result<()> {
         let any = |thread, random: &mut SmallRng| random_key(thread, random.random_range(0..count));
 
         self.time("R1 set", count, 1, |thread, number, random| {

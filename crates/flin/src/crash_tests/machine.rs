@@ -81,9 +81,9 @@ pub fn open_log<D: ValueDisk>(disk: D, dir: &Path) -> Result<ValueLog<D>> {
         cache_bytes: 0,
         prefill: false,
     };
-    let values = ValueLog::open(disk, dir, options).map_err(Error::of_opened_log)?;
+    let values = ValueLog::open(disk, dir, options).map_err(Error::of_opening)?;
     if !database::exists(&*values.log) {
-        database::create(&*values.log).map_err(Error::of_opened_log)?;
+        database::create(&*values.log).map_err(Error::of_opening)?;
     }
     Ok(values)
 }

@@ -5,6 +5,7 @@ mod machine;
 mod processes;
 mod replay;
 mod steps;
+mod time;
 mod values;
 
 use std::sync::atomic::Ordering;

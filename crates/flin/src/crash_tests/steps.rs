@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flin_data::operation::{Read, Reply};
 
 use crate::batch::Batch;
-use crate::collector::Collector;
+use crate::collector::{Collector, Occasion};
 use crate::database::Database;
 use crate::error::Result;
 use crate::value_log::ValueDisk;
@@ -26,7 +26,7 @@ pub fn batch(step: usize) -> Batch {
 }
 
 pub fn collect<D: ValueDisk>(database: &Database<D>) -> Result<()> {
-    Collector::new().collect(database, &|| false)
+    Collector::new().collect(database, Occasion::Background, &|| false).map(drop)
 }
 
 /// Checks that the database is as after some step, and returns that.

@@ -15,7 +15,7 @@ use super::machine::{Database, Machine, SEGMENT_BYTES};
 use super::steps::{batch, collect, last_step, value};
 use super::{get, set};
 use crate::batch::{Batch, record_key};
-use crate::collector::Collector;
+use crate::collector::{Collector, Occasion};
 use crate::database::Condition;
 use crate::error::{Error, Result};
 use crate::options::Durability::{Fsync, Relaxed};
@@ -123,7 +123,7 @@ fn collection_undoes_no_write_after_its_snapshot() {
         }
         false
     };
-    Collector::new().collect(&database, &write_meanwhile).unwrap();
+    Collector::new().collect(&database, Occasion::Background, &write_meanwhile).unwrap();
     assert_eq!(
         [get(&database, "set"), get(&database, "deleted")],
         [Reply::Bytes(value(2)), Reply::Nil]

@@ -59,7 +59,7 @@ impl<D: ValueDisk> Database<D> {
         if applied > last {
             // Up to 0.3.0 a power failure could lose the end of a relaxed log after the engine was flushed.
             let reset = log.write(&[LogEdit::Reset { group: GROUP, index: applied, term }]);
-            reset.and_then(|()| log.sync()).map_err(Error::of_opened_log)?;
+            reset.and_then(|()| log.sync()).map_err(Error::of_opening)?;
         }
 
         if applied < last {
@@ -67,7 +67,7 @@ impl<D: ValueDisk> Database<D> {
         }
         while writer.state.applied < last {
             let page = log.entries(GROUP, writer.state.applied.next(), last.next(), PAGE_BYTES);
-            for entry in page.map_err(Error::of_opened_log)? {
+            for entry in page.map_err(Error::of_opening)? {
                 let command = Command::decode(entry.data).map_err(|error| {
                     let index = entry.index;
                     Error::unusable(format!("write {index} in the log cannot be decoded: {error}"))

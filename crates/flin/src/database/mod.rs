@@ -6,31 +6,31 @@
 
 mod apply;
 mod read;
+pub(crate) mod space;
+mod time;
 mod write;
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
-use bytes::Bytes;
 use flin_data::keys::PartitionState;
-use flin_data::operation::Write;
-use flin_data::read::has_due;
 use flin_engine::data_dir::EmbeddedDir;
 use flin_engine::disk::RealDisk;
 use flin_engine::table::Table;
-use flin_storage::engine::{self, Edit, Engine, EngineError, Reader, WriteBatch};
+use flin_storage::engine::{self, Engine, EngineError, Reader};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, ReplicaId};
 use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM, Log, LogEdit, LogError};
 use flin_storage::mutex::lock;
 
+use self::space::Space;
 pub(crate) use self::write::Condition;
 use self::write::Request;
 use crate::batch::PARTITION;
 use crate::clock::Clock;
+use crate::collector::Census;
 use crate::error::{Error, Result};
 use crate::group_commit::GroupCommit;
 use crate::options::Durability;
-use crate::space::{Space, admit_flush};
 use crate::value_log::{ValueDisk, ValueLog};
 use crate::write_lock::WriteLock;
 
@@ -39,12 +39,6 @@ const GROUP: GroupId = GroupId(1);
 
 /// The only replica of the group.
 const REPLICA: ReplicaId = ReplicaId(1);
-
-/// The row with [`Space::live_bytes`]. Without it a large database would be counted whenever it is opened.
-const LIVE_BYTES_KEY: &[u8] = b"\0\0V";
-
-/// The most expired keys that a single write removes.
-const EXPIRED_PER_WRITE_MAX: u32 = 1_000;
 
 /// The storage and the clock of a database. Tests replace them.
 pub(crate) struct Dependencies<D: ValueDisk> {
@@ -82,6 +76,8 @@ struct Writer {
     state: PartitionState,
     /// Whether the directory is known to have the format of this version.
     is_upgraded: bool,
+    /// The bytes that were logged since the free space was last measured.
+    unmeasured_bytes: usize,
 }
 
 /// Whether there is a database in `log`.
@@ -104,7 +100,8 @@ fn load_state(reader: &dyn Reader) -> Result<PartitionState> {
 impl<D: ValueDisk> Database<D> {
     /// Opens a database, and applies what its engine lost in a crash.
     pub fn open(dependencies: Dependencies<D>, durability: Durability) -> Result<Self> {
-        let Dependencies { table, values, clock, cached_keys_max, directory } = dependencies;
+        // After an error these are dropped in reverse order, so the directory stays locked longest.
+        let Dependencies { directory, values, table, clock, cached_keys_max } = dependencies;
         let log = values.log.clone();
         // With the mark, damage at the end of the log cannot pass for a write that a crash has torn.
         let table = table.without_hash_index().before_each_drain(move || {
@@ -114,21 +111,23 @@ impl<D: ValueDisk> Database<D> {
         });
 
         let state = load_state(&table)?;
-        let live_bytes = table.get(LIVE_BYTES_KEY)?.and_then(|row| row.first_chunk().copied());
+        let census = Census::load(&table)?;
+        let may_overcount = table.may_overcount()?;
         let database = Database {
             group_commit: GroupCommit::new(),
-            writer: WriteLock::new(Ok(Writer { state, is_upgraded: false })),
+            writer: WriteLock::new(Ok(Writer { state, is_upgraded: false, unmeasured_bytes: 0 })),
             checkpointing: Mutex::default(),
             durability,
             cached_keys_max,
-            may_overcount: table.may_overcount()?.into(),
+            may_overcount: may_overcount.into(),
             clock,
-            space: Space::new(live_bytes.map_or(0, u64::from_be_bytes)),
+            space: Space::new(census.live_bytes),
             engine: table,
             values,
             directory,
         };
         database.with_writer(|writer| database.recover(writer))?;
+        database.measure_room();
         Ok(database)
     }
 
@@ -183,12 +182,32 @@ impl<D: ValueDisk> Database<D> {
         self.with_writer(|_| Ok(self.values.log.active_segment()))
     }
 
-    /// Stores the result of a count.
-    pub fn set_live_bytes(&self, bytes: u64) -> Result<()> {
-        self.space.live_bytes.store(bytes, Ordering::Relaxed);
-        let value = Bytes::copy_from_slice(&bytes.to_be_bytes());
-        let edits = vec![Edit::Put { key: LIVE_BYTES_KEY.into(), value }];
-        Ok(self.engine.write(WriteBatch { edits })?)
+    /// The number of keys, which counts some twice after blind writes.
+    pub fn approximate_keys(&self) -> Result<u64> {
+        self.with_writer(|writer| Ok(writer.state.keys))
+    }
+
+    /// Whether this process has written or replayed an entry. If not, it leaves the files as they
+    /// are.
+    pub fn is_written(&self) -> Result<bool> {
+        self.with_writer(|writer| Ok(writer.is_upgraded))
+    }
+
+    /// Returns the error that has stopped the database, if there is one.
+    pub fn check_running(&self) -> Result<()> {
+        self.with_writer(|_| Ok(()))
+    }
+
+    /// Returns an error if the directory is gone. The open files would accept writes, and lose
+    /// them.
+    pub fn check_directory(&self) -> Result<()> {
+        match self.directory.as_ref().filter(|directory| directory.is_deleted()) {
+            Some(directory) => Err(Error::stopped(format!(
+                "the directory {} was deleted, or moved to another disk, while the database was open",
+                directory.path().display()
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Makes everything written so far durable.
@@ -196,26 +215,12 @@ impl<D: ValueDisk> Database<D> {
         self.check_log(self.values.log.sync())
     }
 
-    /// Returns `error` for every write from now on.
+    /// Returns `error` for every write from now on, unless an earlier error has stopped them.
     pub fn stop(&self, error: Error) {
-        if let Ok(mut writer) = self.writer.lock(0) {
+        if let Ok(mut writer) = self.writer.lock(0)
+            && writer.is_ok()
+        {
             *writer = Err(error);
-        }
-    }
-
-    /// Removes some of the keys that have expired. Returns whether there were any.
-    pub fn remove_expired(&self) -> Result<bool> {
-        let from = self.with_writer(|Writer { state, .. }| {
-            Ok((!state.restore.is_running).then_some(state.due_from))
-        })?;
-        let Some(from) = from else { return Ok(false) };
-        if !has_due(&self.engine, PARTITION, from, self.clock.now())? {
-            return Ok(false);
-        }
-        match self.write(Write::ExpireDue { limit: EXPIRED_PER_WRITE_MAX }) {
-            // Only a restore that has just begun refuses it.
-            Ok(_) | Err(Error::Refused(_)) => Ok(true),
-            Err(error) => Err(error),
         }
     }
 
@@ -231,7 +236,7 @@ impl<D: ValueDisk> Database<D> {
 
     fn checkpoint_with(&self, flush: fn(&Table<D::Engine>) -> engine::Result<()>) -> Result<()> {
         let (_one_at_a_time, log) = (lock(&self.checkpointing), &self.values.log);
-        admit_flush(&self.values)?;
+        self.admit_flush()?;
         flush(&self.engine)?;
         let flushed =
             PartitionState::load_persisted(&self.engine, PARTITION)?.map(|state| state.applied);
@@ -245,9 +250,6 @@ impl<D: ValueDisk> Database<D> {
     /// Leaves an empty log, so that opening reads no value, and a damaged one costs no other key.
     pub fn empty_log(&self) -> Result<()> {
         let log = &self.values.log;
-        if !self.with_writer(|writer| Ok(writer.is_upgraded))? {
-            return Ok(());
-        }
         self.checkpoint()?;
         self.check_log(log.begin_segment().and_then(|()| log.reclaim_within(0)))
     }

@@ -16,11 +16,15 @@ use flin_storage::log::{Entry, EntryKind, INITIAL_TERM, Log, LogEdit};
 
 use super::apply::{LoggedBatch, LoggedWrite};
 use super::read::counted_state;
+use super::space::MEASURE_INTERVAL_BYTES;
 use super::{Database, GROUP, Writer};
 use crate::batch::{Batch, KeyWrite, bytes};
 use crate::error::{Error, Result};
 use crate::options::Durability;
 use crate::value_log::ValueDisk;
+
+/// About what the log stores for an entry in addition to its data.
+const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// What a thread waits for.
 pub(super) enum Request {
@@ -69,9 +73,16 @@ impl<D: ValueDisk> Database<D> {
     /// Sets and deletes keys. On return that is as durable as [`Durability`] says.
     pub fn write_batch(&self, mut batch: Batch, condition: Condition) -> Result<Reply> {
         batch.seal()?;
-        if batch.writes.iter().any(|write| write.value.is_some()) {
-            self.space.admit(batch.command.size_bytes(), &self.values)?;
+
+        let mut values = batch.writes.iter().filter_map(|write| write.value.as_ref());
+        let _admission = match values.clone().next() {
+            Some(_) => self.admit(batch.command.size_bytes())?,
+            None => self.admit_deletion()?,
+        };
+        if values.any(|value| value.expiry != Expiry::None) {
+            self.follow_system_clock()?;
         }
+
         // Such a write needs no disk. A look into the index here would take its locks from the thread that writes.
         let is_blind = |write: &KeyWrite| {
             write.value.is_some()
@@ -86,9 +97,9 @@ impl<D: ValueDisk> Database<D> {
     /// The same for an operation of the state machine. It must not need the value of a long string.
     pub fn write(&self, write: Write) -> Result<Reply> {
         write.check()?;
-        if write.grows() {
-            self.space.admit(write.size_bytes(), &self.values)?;
-        }
+        let _admission =
+            if write.grows() { self.admit(write.size_bytes())? } else { self.admit_deletion()? };
+        self.follow_system_clock()?;
         Ok(self.submit(Request::Operation(write))?.accepted()?)
     }
 
@@ -137,7 +148,7 @@ impl<D: ValueDisk> Database<D> {
         }
     }
 
-    fn commit(&self, writer: &mut Writer, request: Request) -> Result<Reply> {
+    pub(super) fn commit(&self, writer: &mut Writer, request: Request) -> Result<Reply> {
         let (logged, reply) = self.log(writer, request, 0)?;
         let applied = logged.map_or(Ok(Reply::Nil), |logged| self.apply(writer, logged))?;
         Ok(reply.unwrap_or(applied))
@@ -205,6 +216,12 @@ impl<D: ValueDisk> Database<D> {
         if !writer.is_upgraded {
             self.upgrade(writer, FeatureLevel::FIRST)?;
         }
+        writer.unmeasured_bytes += data.len() + ENTRY_OVERHEAD_BYTES;
+        if writer.unmeasured_bytes >= MEASURE_INTERVAL_BYTES {
+            writer.unmeasured_bytes = 0;
+            self.note_log_growth();
+        }
+
         let index = LogIndex(writer.state.applied.next().0 + unapplied as u64);
         let entries = vec![Entry { index, term: INITIAL_TERM, kind: EntryKind::Command, data }];
         self.check_log(self.values.log.write(&[LogEdit::Append { group: GROUP, entries }]))?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use flin_engine::disk::RealDisk;
 use flin_engine::mapping::Mapping;
 use flin_engine::rocks::RocksEngine;
+use flin_engine::space::Volume;
 use flin_storage::disk::Disk;
 use flin_storage::engine::Engine;
 
@@ -37,9 +38,8 @@ impl ValueDisk for RealDisk {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        let disk = rustix::fs::statvfs(dir)?;
-        // Some file systems have no size.
-        Ok(if disk.f_blocks == 0 { u64::MAX } else { disk.f_bavail.saturating_mul(disk.f_frsize) })
+        let volume = Volume::measure(dir)?;
+        Ok(if volume.total_bytes == 0 { u64::MAX } else { volume.free_bytes })
     }
 }
 

@@ -84,8 +84,8 @@ impl<D: ValueDisk> ValueLog<D> {
         self.disk.free_bytes(&self.dir).unwrap_or(u64::MAX)
     }
 
-    /// Lets pointers lead into an entry, and returns its segment and its offset; `None` if the system refuses to map the segment.
-    /// One thread calls it at a time.
+    /// Lets pointers lead into an entry, and returns its segment and its offset; `None` if the
+    /// segment is short, or the system refuses to map it. One thread calls it at a time.
     pub fn keep(&self, group: GroupId, index: LogIndex) -> Option<(u64, u32)> {
         let (segment, offset) = self.log.position_of(group, index)?;
         if !self.files().by_segment.contains_key(&segment) {

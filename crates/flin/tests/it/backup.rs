@@ -36,3 +36,21 @@ fn backup_of_a_cluster_is_restored() {
     let identity = std::fs::read_to_string(folder.path().join("identity")).unwrap();
     assert!(identity.contains("rows = 3\n"), "{identity}");
 }
+
+#[test]
+fn backup_reports_a_lost_value_as_damage() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("db");
+    Flin::open(&path).unwrap().set("lost", vec![7; 400_000]).unwrap();
+    for file in std::fs::read_dir(path.join("log")).unwrap() {
+        let file = file.unwrap().path();
+        if file.extension().is_some_and(|extension| extension == "values") {
+            std::fs::remove_file(file).unwrap();
+        }
+    }
+
+    let backups = Backups::folder(folder.path().join("backups"));
+    let error = Flin::open(&path).unwrap().backup(&backups).unwrap_err();
+    assert!(matches!(error, Error::Unusable(_)), "{error:?}");
+    assert!(error.to_string().contains("`lost`"), "{error}");
+}

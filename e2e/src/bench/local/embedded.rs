@@ -25,9 +25,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         options.rounds
     );
     // A round with random keys takes minutes.
-    for (table, rounds) in
-        [("fsync", options.rounds), ("relaxed", options.rounds), ("random", 1), ("large", 1)]
-    {
+    for (table, rounds) in [
+        ("fsync", options.rounds),
+        ("relaxed", options.rounds),
+        ("random", 1),
+        ("large", 1),
+        ("short", options.rounds),
+    ] {
         println!("measuring {table}");
         let mut example = Command::new(beside("examples/throughput")?);
         example.current_dir(&options.data).args([table, &rounds.to_string()]);

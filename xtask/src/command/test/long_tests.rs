@@ -8,6 +8,8 @@ pub(super) const PARTS: [(&str, &[&str]); 3] = [
             "power_failure_after_any_change_leaves_the_state_after_a_step_and_everything_durable",
             "power_failure_after_any_change_leaves_whole_batches_and_everything_durable",
             "power_failure_after_any_change_loses_no_acknowledged_write",
+            "small_database_stays_small_for_a_thousand_runs",
+            "small_disk_loses_no_write_and_recovers_after_deletions_with_many_seeds",
         ],
     ),
     (

@@ -33,7 +33,7 @@ fn refusal_of(directory: &Path) -> String {
 #[test]
 fn directory_with_values_in_its_log_is_marked_with_format_4() {
     let directory = tempfile::tempdir().unwrap();
-    Flin::open(directory.path()).unwrap().set("key", [7; 5_000]).unwrap();
+    Flin::open(directory.path()).unwrap().set("key", vec![7; 400_000]).unwrap();
 
     let identity = std::fs::read_to_string(directory.path().join("identity")).unwrap();
     assert!(identity.lines().any(|line| line == "format = 4"), "{identity}");
@@ -43,10 +43,13 @@ fn directory_with_values_in_its_log_is_marked_with_format_4() {
 #[ignore = "needs the last release"]
 fn last_release_accepts_the_format_of_a_directory_with_values_in_its_log() {
     let directory = tempfile::tempdir().unwrap();
-    Flin::open(directory.path()).unwrap().set("key", [7; 5_000]).unwrap();
+    Flin::open(directory.path()).unwrap().set("key", vec![7; 400_000]).unwrap();
 
     // The node checks the format before it looks at the owner.
     let refusal = refusal_of(directory.path());
     assert!(refusal.contains("has the data of an embedded database"), "{refusal}");
-    assert_eq!(Flin::open(directory.path()).unwrap().get("key").unwrap().unwrap(), vec![7; 5_000]);
+    assert_eq!(
+        Flin::open(directory.path()).unwrap().get("key").unwrap().unwrap(),
+        vec![7; 400_000]
+    );
 }

@@ -2,4 +2,3 @@
 
 mod killed;
 mod last_release;
-mod small_disk;

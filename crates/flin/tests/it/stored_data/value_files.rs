@@ -10,7 +10,7 @@ use flin::{Batch, Durability, Flin, Options, Ttl};
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 const HUNDRED_YEARS: Duration = Duration::from_secs(100 * YEAR.as_secs());
 
-/// Each session leaves a value file. This many make the collector run when the database is closed.
+/// In the stored sample, each session has left a value file, and the collector has run.
 const SESSIONS: usize = 7;
 const KEYS_PER_SESSION: usize = 100;
 /// The lengths around those from which a value stays in the log, with relaxed durability and with

@@ -1,0 +1,239 @@
+//! The collector, which frees the disk space of overwritten and deleted data.
+//!
+//! Writers do not track garbage. Instead, a *collection* counts the live data in a snapshot
+//! ([`census`]), empties the value files that have the least of it ([`values`]), and compacts
+//! RocksDB if its files are mostly dead ([`compaction`]). This module decides when to collect:
+//!
+//! - in the background, some time after writes, and sooner if the disk is short of space;
+//! - when a writer is waiting for space;
+//! - when the database is opened or closed, because a process may be too short-lived for the above.
+
+mod census;
+mod compaction;
+mod values;
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use flin_engine::space::is_mostly_dead;
+use flin_storage::engine::Engine as _;
+use flin_storage::ids::LogIndex;
+use tracing::debug;
+
+pub(crate) use self::census::Census;
+use self::compaction::{Compactor, ENGINE_MARGIN_BYTES};
+use self::values::Collected;
+use crate::database::Database;
+use crate::database::space::{AT_REST, CLOSING, DUE, allows_reuse};
+use crate::error::{Error, Result};
+use crate::value_log::ValueDisk;
+
+/// The time between collections while the database is written. Deletions make no file grow, so only
+/// a count notices them. The interval is a tenth of this if the disk is short of space.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The interval is at least this many times as long as a count takes.
+const INTERVAL_PER_COUNT: u32 = 50;
+/// After a collection that has freed nothing, the collector rests this many times as long as the
+/// collection took, even if writers are waiting.
+const REST_PER_COLLECTION: u32 = 4;
+
+/// How long emptied files are kept for the log to reuse.
+const REUSE_TIME: Duration = Duration::from_secs(3);
+
+/// What short-lived processes may spend on counts, in bytes read for each new log segment. A
+/// process that writes starts two segments, so this is about two milliseconds for each process.
+const COUNT_BUDGET_BYTES: u64 = 128 << 10;
+
+/// When a collection runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    Background,
+    /// The program is waiting, so the collection tolerates more garbage, and does not pause.
+    OpeningOrClosing,
+}
+
+/// Decides when to collect.
+pub(crate) struct Collector {
+    ended: Instant,
+    interval: Duration,
+    /// The least time between the last collection and the next.
+    rest: Duration,
+    /// The last write before the last collection, and whether the disk was short of space. `None`
+    /// if the collection has failed.
+    seen: Option<(LogIndex, bool)>,
+    has_failed: bool,
+    compactor: Compactor,
+}
+
+impl Collector {
+    pub fn new() -> Self {
+        Collector {
+            ended: Instant::now(),
+            interval: INTERVAL,
+            rest: Duration::ZERO,
+            seen: None,
+            has_failed: false,
+            compactor: Compactor::new(),
+        }
+    }
+
+    /// Collects in the background if that is due. It stops early once the database `is_closing`.
+    pub fn run<D: ValueDisk>(
+        &mut self,
+        database: &Database<D>,
+        is_closing: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        database.engine.set_free_space(database.values.free_bytes());
+
+        let collected = self.collect_if_due(database, is_closing);
+        self.remove_released(database, is_closing).and(collected)
+    }
+
+    /// Collects while the database is opened or closed, if that is worth the wait. Returns whether
+    /// it has collected.
+    pub fn catch_up<D: ValueDisk>(database: &Database<D>) -> Result<bool> {
+        if !is_worth_waiting_for(database)? {
+            return Ok(false);
+        }
+
+        let mut collector = Collector::new();
+        let collected = collector.collect(database, Occasion::OpeningOrClosing, &|| false);
+        collector.remove_released(database, &|| true).and(collected).map(|_| true)
+    }
+
+    fn collect_if_due<D: ValueDisk>(
+        &mut self,
+        database: &Database<D>,
+        is_closing: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        let last_index = database.last_index();
+        let lacks_room = database.lacks_room();
+        if is_closing() || !self.is_due(database, last_index, lacks_room) {
+            return Ok(());
+        }
+
+        let begun = Instant::now();
+        let result = self.collect(database, Occasion::Background, is_closing);
+        let has_freed = matches!(result, Ok(true));
+
+        self.ended = Instant::now();
+        self.rest = if has_freed { Duration::ZERO } else { begun.elapsed() * REST_PER_COLLECTION };
+        self.has_failed = result.is_err();
+        // On a full disk, the space that was freed may let the next collection free more.
+        let is_finished = result.is_ok() && !(lacks_room && has_freed);
+        self.seen = is_finished.then_some((last_index, lacks_room));
+
+        let is_exhausted = lacks_room && !has_freed && database.lacks_room();
+        database.space.end_collection(is_exhausted.then_some(last_index));
+        if is_closing() { Ok(()) } else { result.map(drop) }
+    }
+
+    fn is_due<D: ValueDisk>(
+        &self,
+        database: &Database<D>,
+        last_index: LogIndex,
+        lacks_room: bool,
+    ) -> bool {
+        let elapsed = self.ended.elapsed();
+        if database.space.has_waiting_writer() {
+            return elapsed >= self.rest;
+        }
+
+        let file_bytes = database.values.files().bytes;
+        let is_overdue = database.space.exceeds(file_bytes, DUE);
+        if is_overdue && !self.has_failed {
+            return true;
+        }
+
+        let interval = if lacks_room || is_overdue { self.interval / 10 } else { self.interval };
+        elapsed >= interval.max(self.rest)
+            && self.seen != Some((last_index, lacks_room))
+            && (lacks_room || file_bytes > 0 || database.engine_bytes() > ENGINE_MARGIN_BYTES)
+    }
+
+    /// Runs one collection. Returns whether it has freed space.
+    pub fn collect<D: ValueDisk>(
+        &mut self,
+        database: &Database<D>,
+        occasion: Occasion,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<bool> {
+        // Truncating the log is the cheapest way to make room, and it is often enough.
+        if database.lacks_room() {
+            database.checkpoint()?;
+            database.space.wake_writers();
+        }
+
+        let Collected { mut census, count_time, released } =
+            values::collect(database, occasion, is_cancelled)?;
+        self.interval = INTERVAL.max(count_time * INTERVAL_PER_COUNT);
+
+        // Garbage that cannot be freed, as in a damaged file, must not keep the collector busy or
+        // slow down the writers.
+        if released == 0 {
+            let file_bytes = database.values.files().bytes;
+            census.live_bytes = census.live_bytes.max(file_bytes * 100 / AT_REST.percent);
+        }
+        database.space.live_bytes.store(census.live_bytes, Relaxed);
+
+        let stored = Census::load(&database.engine)?;
+        census.futile_disk_bytes = stored.futile_disk_bytes;
+        census.futile_engine_bytes = stored.futile_engine_bytes;
+        let has_compacted = !is_cancelled() && self.compactor.run(database, &mut census)?;
+
+        census.store(&database.engine)?;
+        debug!(census.live_bytes, released, has_compacted, "collected garbage");
+        Ok(released > 0 || has_compacted)
+    }
+
+    /// Removes the emptied files that the log has not reused in time. A due collection goes first.
+    fn remove_released<D: ValueDisk>(
+        &self,
+        Database { values, space, .. }: &Database<D>,
+        is_closing: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        while values.log.released_bytes() > 0 {
+            let is_urgent = is_closing() || !allows_reuse(values, space.live_bytes.load(Relaxed));
+            let may_wait =
+                self.ended.elapsed() < REUSE_TIME || space.exceeds(values.files().bytes, DUE);
+            if may_wait && !is_urgent {
+                break;
+            }
+
+            let begun = Instant::now();
+            values.log.remove_released().map_err(Error::try_later)?;
+            if !is_urgent {
+                pause_after_removal(begun);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether opening or closing should wait for a collection. The number of keys reveals mass
+/// deletions. Other garbage, such as a trimmed stream, is found by a count when that is affordable.
+fn is_worth_waiting_for<D: ValueDisk>(database: &Database<D>) -> Result<bool> {
+    let file_bytes = database.values.files().bytes;
+    let engine_bytes = database.engine_bytes();
+    let has_garbage = |census: Census| {
+        file_bytes > CLOSING.bytes(census.live_bytes)
+            || is_mostly_dead(engine_bytes, census.engine_bytes, ENGINE_MARGIN_BYTES)
+    };
+    let is_small = !has_garbage(Census::default());
+    if is_small {
+        return Ok(false);
+    }
+
+    let keys = database.approximate_keys()?;
+    let census = Census::load(&database.engine)?.scaled_down_to(keys);
+    let segments = database.active_segment()?.saturating_sub(census.segment) + 1;
+    let is_affordable = census.recount_cost(keys) <= segments.saturating_mul(COUNT_BUDGET_BYTES);
+    Ok(is_affordable || has_garbage(census) || database.lacks_room())
+}
+
+/// Pauses after a file was removed, because a file system that discards freed blocks delays the
+/// syncs of the log meanwhile. Closing the database ends the pause.
+fn pause_after_removal(begun: Instant) {
+    thread::park_timeout(begun.elapsed() * 4);
+}

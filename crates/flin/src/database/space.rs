@@ -1,0 +1,259 @@
+//! The disk space of a database: when writes are rejected, and when they are slowed down.
+//!
+//! A database keeps a *reserve* of free space, so that it can always flush, reopen and collect.
+//! While less is free, the disk is *short*: writes that add data wait briefly for the
+//! [collector](crate::collector), and are rejected if it cannot make room. Other writes continue.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Condvar, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use flin_data::keys::partition_range;
+use flin_engine::space::is_short;
+use flin_storage::engine::{DiskBytes, Engine as _};
+use flin_storage::ids::LogIndex;
+use flin_storage::log::Log as _;
+use flin_storage::mutex::lock;
+
+use super::Database;
+use crate::batch::PARTITION;
+use crate::error::{Error, Result};
+use crate::value_log::{ValueDisk, ValueLog};
+
+/// The size of the value files at which a collection ends, in percent of the live data.
+pub(crate) const COLLECTED_PERCENT: u64 = 160;
+/// The size above which a background collection moves values.
+pub(crate) const AT_REST: Threshold = Threshold { percent: 200, bytes_min: 0, margin_bytes: 0 };
+/// The size above which opening and closing wait for a collection.
+pub(crate) const CLOSING: Threshold =
+    Threshold { percent: 270, bytes_min: 2 << 20, margin_bytes: 0 };
+/// The size at which a collection starts immediately. Without the minimum, the collections of a
+/// small database would follow each other too closely.
+pub(crate) const DUE: Threshold =
+    Threshold { percent: 235, bytes_min: 400 << 20, margin_bytes: MARGIN_BYTES };
+/// The size at which writers slow down. Values that the collector has yet to move count too,
+/// because they will be on the disk twice.
+const SLOWED: Threshold =
+    Threshold { percent: 275, bytes_min: 490 << 20, margin_bytes: MARGIN_BYTES };
+/// Room for the segment that crosses a threshold, and for the files of RocksDB.
+const MARGIN_BYTES: u64 = 16 << 20;
+
+/// The reserve of an empty database. It covers the writes between two measurements.
+const RESERVE_BYTES_MIN: u64 = 4 << 20;
+/// The most that is reserved for moving values, whether they are in value files or in blob files.
+const MOVE_RESERVE_BYTES_MAX: u64 = 128 << 20;
+/// The most that is reserved for the output of a compaction.
+const COMPACTION_RESERVE_BYTES_MAX: u64 = 512 << 20;
+/// The most input of a compaction. The output then fits into the reserve.
+pub(crate) const COMPACTION_BYTES_MAX: u64 = 384 << 20;
+/// The most free space that a flush is expected to need.
+const FLUSH_BYTES_MAX: u64 = 16 << 20;
+/// Free space that exceeds any reserve.
+const AMPLE_BYTES: u64 = 1 << 30;
+
+/// The free space is measured each time this much was logged, and before a longer write.
+pub(crate) const MEASURE_INTERVAL_BYTES: usize = 1 << 20;
+/// A new log segment takes at most this fraction of the free space.
+const SEGMENT_DIVISOR: u64 = 8;
+
+/// How long a write waits for the collector to make room.
+const ROOM_WAIT_MAX: Duration = Duration::from_secs(3);
+/// How long writes are rejected without waiting, after a collection that could free nothing.
+const EXHAUSTED_TIME: Duration = Duration::from_secs(30);
+
+/// A slowed writer pauses one millisecond for this many bytes, unless the collector catches up.
+const BYTES_PER_MS: usize = 2 << 10;
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// The permission for a write.
+pub(crate) type Admission<'a> = Option<MutexGuard<'a, ()>>;
+
+/// A size of the value files, relative to the live data.
+#[derive(Clone, Copy)]
+pub(crate) struct Threshold {
+    pub percent: u64,
+    bytes_min: u64,
+    /// The live data that is not counted.
+    margin_bytes: u64,
+}
+
+impl Threshold {
+    pub fn bytes(self, live_bytes: u64) -> u64 {
+        self.bytes_min.max(live_bytes.saturating_sub(self.margin_bytes) * self.percent / 100)
+    }
+}
+
+/// What writers and the collector know about the disk.
+#[derive(Default)]
+pub(crate) struct Space {
+    /// The live data, as the collector has last counted it.
+    pub live_bytes: AtomicU64,
+    /// The values that the running collection has yet to move.
+    pub moving_bytes: AtomicU64,
+    /// Whether the disk was short when it was last measured.
+    is_short: AtomicBool,
+    /// Whether deletions have grown the log so much that it must be truncated before the next one.
+    needs_truncation: AtomicBool,
+    /// Held during a long write if space is limited, so that two cannot count on the same room.
+    long_write: Mutex<()>,
+    demand: Mutex<Demand>,
+    /// Signals that the collector has freed space or finished a collection.
+    collected: Condvar,
+}
+
+/// What waiting writers need from the collector.
+#[derive(Default)]
+struct Demand {
+    /// The room that the longest waiting write needs, or `None` if no write is waiting.
+    bytes: Option<u64>,
+    /// The last write before a collection that could free nothing, and the time of that collection.
+    /// Until there is a later write, another collection is unlikely to help.
+    exhausted: Option<(LogIndex, Instant)>,
+}
+
+impl Space {
+    pub fn new(live_bytes: u64) -> Self {
+        Space { live_bytes: live_bytes.into(), ..Space::default() }
+    }
+
+    pub fn exceeds(&self, file_bytes: u64, threshold: Threshold) -> bool {
+        file_bytes > threshold.bytes(self.live_bytes.load(Relaxed))
+    }
+
+    pub fn has_waiting_writer(&self) -> bool {
+        lock(&self.demand).bytes.is_some()
+    }
+
+    /// Makes the waiting and the slowed writers check the space again.
+    pub fn wake_writers(&self) {
+        drop(lock(&self.demand));
+        self.collected.notify_all();
+    }
+
+    /// Wakes the waiting writers, which ask for another collection if they still need one.
+    pub fn end_collection(&self, exhausted_at: Option<LogIndex>) {
+        let exhausted = exhausted_at.map(|index| (index, Instant::now()));
+        *lock(&self.demand) = Demand { bytes: None, exhausted };
+        self.collected.notify_all();
+    }
+}
+
+impl<D: ValueDisk> Database<D> {
+    /// Delays or rejects a write that adds `bytes`, if the collector needs time or room. The
+    /// caller keeps the result until the write is done.
+    pub fn admit(&self, bytes: usize) -> Result<Admission<'_>> {
+        let space = &self.space;
+        let is_long = bytes >= MEASURE_INTERVAL_BYTES;
+        let admission =
+            (is_long && self.measure_room() < AMPLE_BYTES).then(|| lock(&space.long_write));
+        if is_long || space.is_short.load(Relaxed) {
+            // The write takes space in the log, and again when it is flushed.
+            self.wait_for_room(2 * bytes as u64)?;
+        }
+
+        let is_slowed =
+            || space.exceeds(self.values.files().bytes + space.moving_bytes.load(Relaxed), SLOWED);
+        if is_slowed() {
+            let pause = Duration::from_millis(bytes.div_ceil(BYTES_PER_MS) as u64).min(PAUSE_MAX);
+            drop(space.collected.wait_timeout_while(lock(&space.demand), pause, |_| is_slowed()));
+        }
+        Ok(admission)
+    }
+
+    /// Prepares for a write that adds no data. Such writes are never rejected, but their entries
+    /// could fill the reserve before the collector truncates the log.
+    pub fn admit_deletion(&self) -> Result<Admission<'_>> {
+        let needs_truncation = &self.space.needs_truncation;
+        if needs_truncation.load(Relaxed) && needs_truncation.swap(false, Relaxed) {
+            match self.checkpoint() {
+                Ok(()) | Err(Error::TryLater(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Measures the disk after [`MEASURE_INTERVAL_BYTES`] were logged.
+    pub fn note_log_growth(&self) {
+        if self.measure_room() == 0 && self.values.log.size_bytes() > self.values.free_bytes() / 4 {
+            self.space.needs_truncation.store(true, Relaxed);
+        }
+    }
+
+    /// Rejects a flush that is likely to fail, because a failed flush stops the database.
+    pub fn admit_flush(&self) -> Result<()> {
+        // Both sizes overestimate: small rows take more memory, and long values stay in the log.
+        let flushed_bytes =
+            self.engine.unflushed_bytes().min(self.values.log.size_bytes()).min(FLUSH_BYTES_MAX);
+        if self.values.free_bytes() < flushed_bytes { Err(disk_full()) } else { Ok(()) }
+    }
+
+    /// Whether the disk is short, or has no room for a write that is waiting.
+    pub fn lacks_room(&self) -> bool {
+        let wanted_bytes = lock(&self.space.demand).bytes;
+        self.measure_room() <= wanted_bytes.unwrap_or(0)
+    }
+
+    /// Measures the disk. Returns the free space beyond the reserve, or zero if the disk is short.
+    pub fn measure_room(&self) -> u64 {
+        let free_bytes = self.values.free_bytes();
+        self.values.log.limit_segments(free_bytes / SEGMENT_DIVISOR);
+
+        // Asking RocksDB for its size is too slow to do needlessly.
+        let reserve_bytes = if free_bytes < 2 * AMPLE_BYTES { self.reserve() } else { AMPLE_BYTES };
+        let is_short = is_short(free_bytes, reserve_bytes, self.space.is_short.load(Relaxed));
+        self.space.is_short.store(is_short, Relaxed);
+        if is_short { 0 } else { free_bytes - reserve_bytes }
+    }
+
+    /// The size of RocksDB's files and memtables.
+    pub fn engine_bytes(&self) -> u64 {
+        let DiskBytes { rows, shared } = self.engine.disk_bytes(&partition_range(PARTITION));
+        rows + shared
+    }
+
+    /// The reserve grows with the database, so that a small one can use a nearly full disk.
+    fn reserve(&self) -> u64 {
+        let DiskBytes { rows, shared } = self.engine.disk_bytes(&partition_range(PARTITION));
+        let stored_bytes = rows + shared + self.values.files().bytes;
+        let collection_bytes =
+            stored_bytes.min(MOVE_RESERVE_BYTES_MAX).max(rows.min(COMPACTION_RESERVE_BYTES_MAX));
+
+        // After a crash, opening the database may write the whole log to RocksDB.
+        RESERVE_BYTES_MIN + self.values.log.size_bytes() + collection_bytes
+    }
+
+    /// Returns once there is room for `bytes`. A write that follows a deletion thus succeeds
+    /// without a retry, although the collector frees the space in the background.
+    fn wait_for_room(&self, bytes: u64) -> Result<()> {
+        let deadline = Instant::now() + ROOM_WAIT_MAX;
+        let last_index = self.last_index();
+
+        while self.measure_room() <= bytes {
+            self.check_running()?;
+
+            let mut demand = lock(&self.space.demand);
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            let is_exhausted = demand
+                .exhausted
+                .is_some_and(|(index, at)| index >= last_index && at.elapsed() < EXHAUSTED_TIME);
+            if is_exhausted || time_left.is_zero() {
+                return Err(disk_full());
+            }
+            demand.bytes = demand.bytes.max(Some(bytes));
+            drop(self.space.collected.wait_timeout(demand, time_left));
+        }
+        Ok(())
+    }
+}
+
+/// Whether emptied files may be kept for the log to reuse. They count towards the space limit for
+/// `live_bytes`, and RocksDB cannot use their room.
+pub(crate) fn allows_reuse<D: ValueDisk>(values: &ValueLog<D>, live_bytes: u64) -> bool {
+    values.files().bytes + values.log.released_bytes() <= SLOWED.bytes(live_bytes)
+        && values.free_bytes() >= AMPLE_BYTES
+}
+
+fn disk_full() -> Error {
+    Error::try_later("the disk is nearly full: delete keys, or free some space")
+}
