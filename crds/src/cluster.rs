@@ -141,8 +141,8 @@ pub struct FlinClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<PodTemplate>,
 
-    /// Labels for the StatefulSet, Services, ConfigMaps, Secrets, volume claims and so on. They do not
-    /// replace those of the operator. Pods get theirs from `podTemplate`.
+    /// Labels for the StatefulSet, Services, ConfigMaps, Secrets, volume claims and so on. They do
+    /// not replace those of the operator. Pods get theirs from `podTemplate`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
 
@@ -157,7 +157,8 @@ pub struct FlinClusterSpec {
     pub restarted_at: Option<String>,
 
     /// Whether the operator leaves the cluster as it is. It still updates the status, the
-    /// PodDisruptionBudget, the Service for the leader, TLS, passwords and the retention of volumes.
+    /// PodDisruptionBudget, the Service for the leader, TLS, passwords and the retention of
+    /// volumes.
     #[serde(default)]
     pub paused: bool,
 
@@ -170,8 +171,8 @@ pub struct FlinClusterSpec {
     pub maintenance: Option<Maintenance>,
 
     /// Whether the API server refuses to delete the FlinCluster and its namespace. It needs the
-    /// admission policies that come with the definitions; the condition DeletionProtected says whether
-    /// they exist.
+    /// admission policies that come with the definitions; the condition DeletionProtected says
+    /// whether they exist.
     #[serde(default)]
     pub deletion_protection: bool,
 

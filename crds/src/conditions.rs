@@ -135,7 +135,8 @@ pub mod reason {
     pub const KEYS_USED_TOGETHER: &str = "KeysUsedTogether";
     /// Partitions that are used together are in several Raft groups, because of disk space.
     pub const SPLIT_FOR_SPACE: &str = "SplitForSpace";
-    /// Partitions that are used together are in several Raft groups, because one leader is too slow.
+    /// Partitions that are used together are in several Raft groups, because one leader is too
+    /// slow.
     pub const SPLIT_FOR_LOAD: &str = "SplitForLoad";
     /// Raft groups are being split or merged.
     pub const RAFT_GROUPS_CHANGING: &str = "RaftGroupsChanging";

@@ -46,8 +46,8 @@ pub struct ExternalAccess {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_balancer_source_ranges: Option<Vec<String>>,
 
-    /// The controller of the load balancer; that of the cloud by default. Kubernetes does not let it
-    /// change while the type is `LoadBalancer`.
+    /// The controller of the load balancer; that of the cloud by default. Kubernetes does not let
+    /// it change while the type is `LoadBalancer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub load_balancer_class: Option<String>,

@@ -1,4 +1,5 @@
-//! Generates the CustomResourceDefinitions and their admission policies, as a manifest and as a template of the Helm chart.
+//! Generates the CustomResourceDefinitions and their admission policies, as a manifest and as a
+//! template of the Helm chart.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON,
@@ -20,7 +21,8 @@ const CHART_METADATA: &str = "  labels:
   {{- end }}
 ";
 
-/// The admission policies of `spec.deletionProtection`. They are installed and kept with the definitions.
+/// The admission policies of `spec.deletionProtection`. They are installed and kept with the
+/// definitions.
 const POLICIES: &str = include_str!("deletion-protection.yaml");
 
 /// The CustomResourceDefinition of each type.
@@ -39,7 +41,8 @@ pub fn definitions() -> [CustomResourceDefinition; 6] {
     })
 }
 
-/// Gives a resource a status from the moment it exists. Without one, Helm and Flux take it for ready.
+/// Gives a resource a status from the moment it exists. Without one, Helm and Flux take it for
+/// ready.
 fn with_first_status(mut definition: CustomResourceDefinition) -> CustomResourceDefinition {
     let schemas = definition.spec.versions.iter_mut().filter_map(|it| it.schema.as_mut());
     let roots = schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut());

@@ -76,7 +76,8 @@ pub struct FlinQueueSpec {
     #[schemars(range(min = 0, max = SECONDS_MAX))]
     pub deduplication_seconds: i32,
 
-    /// The delay in seconds after the first delivery of a message has failed. It doubles with each further one.
+    /// The delay in seconds after the first delivery of a message has failed. It doubles with each
+    /// further one.
     #[serde(default)]
     #[schemars(range(min = 0, max = SECONDS_MAX))]
     pub retry_delay_seconds: i32,

@@ -113,8 +113,8 @@ pub struct Service {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_balancer_source_ranges: Option<Vec<String>>,
 
-    /// The controller of the load balancer; that of the cloud by default. Kubernetes does not let it
-    /// change while the type is `LoadBalancer`.
+    /// The controller of the load balancer; that of the cloud by default. Kubernetes does not let
+    /// it change while the type is `LoadBalancer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub load_balancer_class: Option<String>,
@@ -127,8 +127,8 @@ pub struct Service {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dual_stack: bool,
 
-    /// Whether there is also a ClusterIP Service `<name>-leader`, which leads to the node that leads
-    /// most partitions. Its clients save the forwarding of their requests.
+    /// Whether there is also a ClusterIP Service `<name>-leader`, which leads to the node that
+    /// leads most partitions. Its clients save the forwarding of their requests.
     #[serde(default)]
     pub leader: bool,
 }
@@ -320,8 +320,8 @@ impl JsonSchema for PodTemplate {
 /// The maintenance of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Maintenance {
-    /// The name of its pod. The node leads no partition, gets no new clients, can be evicted, and is
-    /// not replaced while it is down.
+    /// The name of its pod. The node leads no partition, gets no new clients, can be evicted, and
+    /// is not replaced while it is down.
     #[schemars(length(min = 1, max = 63))]
     pub node: String,
 }

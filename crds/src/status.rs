@@ -40,14 +40,14 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 
-    /// The conditions Ready, Available, Progressing, Degraded and Rebalancing. NodesBlocked and Stalled
-    /// exist only while they are true.
+    /// The conditions Ready, Available, Progressing, Degraded and Rebalancing. NodesBlocked and
+    /// Stalled exist only while they are true.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
 
-    /// The bootstrap of the cluster. It is written before any object is created. If it is lost, it is
-    /// recovered from the bootstrap ConfigMap or the volume claims.
+    /// The bootstrap of the cluster. It is written before any object is created. If it is lost, it
+    /// is recovered from the bootstrap ConfigMap or the volume claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 
@@ -110,8 +110,8 @@ pub struct FlinClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub demotion: Option<Demotion>,
 
-    /// The last spec that the operator and Kubernetes accepted, as JSON. The cluster runs with it while
-    /// the current one is refused.
+    /// The last spec that the operator and Kubernetes accepted, as JSON. The cluster runs with it
+    /// while the current one is refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_valid_spec: Option<String>,
 }
@@ -401,7 +401,8 @@ pub struct RaftGroupsStatus {
     /// Their number.
     pub count: i32,
 
-    /// Why the nodes hold the data unevenly, or why keys that are used together are in several groups.
+    /// Why the nodes hold the data unevenly, or why keys that are used together are in several
+    /// groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uneven: Option<String>,
 

@@ -54,8 +54,8 @@ pub struct FlinUserSpec {
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     pub rules: Vec<String>,
 
-    /// The Secret that the operator creates, with `host`, `port`, `username`, `password`, `url` and,
-    /// with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed. If
+    /// The Secret that the operator creates, with `host`, `port`, `username`, `password`, `url`
+    /// and, with TLS, `ca.crt`. The default is the name of the FlinUser. It cannot be changed. If
     /// `password.secretKeyRef` has the same name, `-credentials` is appended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
@@ -91,8 +91,8 @@ pub struct PasswordRotation {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_key_ref: Option<PasswordSecretKey>,
 
-    /// Increase it to get a new password. A rotation waits until the one before has ended. It has no
-    /// effect with `secretKeyRef`.
+    /// Increase it to get a new password. A rotation waits until the one before has ended. It has
+    /// no effect with `secretKeyRef`.
     #[schemars(range(min = 0))]
     pub generation: i32,
 

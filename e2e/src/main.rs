@@ -27,7 +27,8 @@ struct Cli {
     place: Place,
     #[command(subcommand)]
     command: Command,
-    /// How long to stay after the work is done. A container's log may lose what it printed just before its exit.
+    /// How long to stay after the work is done. A container's log may lose what it printed just
+    /// before its exit.
     #[arg(long, env = "E2E_LINGER_SECONDS", default_value_t = 0)]
     linger_seconds: u64,
 }

@@ -36,8 +36,8 @@ use crate::http::Health;
 use crate::recovery::RecoveryCoordinator;
 use overview::Overview;
 
-/// How long `ConfirmFormed` waits for a healthy cluster, counted from the start of the call. Nodes report every second, and
-/// `flin-node dev` gives up a call after 3 s.
+/// How long `ConfirmFormed` waits for a healthy cluster, counted from the start of the call. Nodes
+/// report every second, and `flin-node dev` gives up a call after 3 s.
 const FORMING_TIMEOUT: Duration = Duration::from_millis(1_500);
 const FORMING_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -95,7 +95,8 @@ impl Administration for AdminHandler {
         self.check_led(&state)?;
         self.upgrade.finalize_new_cluster(&state).await?;
 
-        // The new feature level replaces the groups of the genesis, and the new groups need leaders and replicas too.
+        // The new feature level replaces the groups of the genesis, and the new groups need leaders
+        // and replicas too.
         self.wait_until(deadline, is_ready_to_serve).await;
         self.check_led(&*self.state()?)?;
         if lacks_replicas_of_live_nodes(&self.get_cluster().await?) {
@@ -174,8 +175,9 @@ impl Administration for AdminHandler {
 }
 
 impl AdminHandler {
-    /// Whether the cluster is a standby or demoted, in the words of [`Cluster::role`]. Only the partitions know that, so it reads the
-    /// record of one on this node. Without a readable one it is empty.
+    /// Whether the cluster is a standby or demoted, in the words of [`Cluster::role`]. Only the
+    /// partitions know that, so it reads the record of one on this node. Without a readable one it
+    /// is empty.
     async fn role(&self, state: &ClusterState) -> &'static str {
         let groups = state.groups_on(self.cluster_view.node());
         let hosted = groups.filter_map(|(group, _)| state.partitions_of(group).first().copied());
@@ -247,7 +249,8 @@ fn is_ready_to_serve(cluster: &Cluster) -> bool {
         && cluster.under_replicated == 0
 }
 
-/// Whether replicas are missing that will come by themselves. A node may have left since the level was raised.
+/// Whether replicas are missing that will come by themselves. A node may have left since the level
+/// was raised.
 fn lacks_replicas_of_live_nodes(cluster: &Cluster) -> bool {
     cluster.under_replicated > 0 && cluster.members.iter().all(|member| member.alive)
 }

@@ -1,8 +1,9 @@
-//! The bootstrap file: which cluster this node is a member of, and whether that cluster exists already.
+//! The bootstrap file: which cluster this node is a member of, and whether that cluster exists
+//! already.
 //!
-//! The operator (or `flin-node dev`) writes it. Every first member starts from the same file, so that all agree on the first
-//! configuration of every group before any of them has talked to another. A node that joins later asks the members in it
-//! first; they may be gone by then.
+//! The operator (or `flin-node dev`) writes it. Every first member starts from the same file, so
+//! that all agree on the first configuration of every group before any of them has talked to
+//! another. A node that joins later asks the members in it first; they may be gone by then.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -30,8 +31,8 @@ pub struct Bootstrap {
     pub genesis: Genesis,
     /// Whether it exists already.
     pub phase: Phase,
-    /// The id of the first member with the name of the reading node, if there is one. The node may have another id by now: the
-    /// one on its disk counts.
+    /// The id of the first member with the name of the reading node, if there is one. The node may
+    /// have another id by now: the one on its disk counts.
     pub node_id: Option<NodeId>,
 }
 

@@ -216,7 +216,8 @@ fn restart() -> io::Error {
     again.args(arguments).exec()
 }
 
-/// The runtime has one thread: the nodes stop when the thread that started them ends, so it must be the main thread.
+/// The runtime has one thread: the nodes stop when the thread that started them ends, so it must be
+/// the main thread.
 fn develop(flags: &ArgMatches) -> Result<(), Failure> {
     let options =
         DevOptions::from_arg_matches(flags).map_err(|error| Failure::new(EXIT_USAGE, &error))?;

@@ -47,7 +47,8 @@ pub fn routes(health: Arc<dyn Health>, registry: Arc<Registry>) -> Router {
         .route("/metrics", get(metrics).with_state(registry))
 }
 
-/// Adds headers that say which TLS files the node has loaded. The operator waits for them between the steps of a change.
+/// Adds headers that say which TLS files the node has loaded. The operator waits for them between
+/// the steps of a change.
 pub(crate) fn with_tls_status(routes: Router, tls: NodeTls, metrics: &TlsMetrics) -> Router {
     let plain_peers = metrics.port(PortKind::Peer.name()).plain;
     routes.layer(map_response(move |response: Response| {

@@ -1,8 +1,8 @@
 //! A Flin node: sockets, threads, disks and clocks around the pure crates.
 //!
-//! Clients connect over RESP (`resp`) or gRPC (`grpc`). [`flin_commands`] turns their requests into operations and transactions,
-//! and [`flin_groups`] executes and replicates these at the leader of their partition. `transport` is the protocol between nodes, `cluster` the
-//! membership.
+//! Clients connect over RESP (`resp`) or gRPC (`grpc`). [`flin_commands`] turns their requests into
+//! operations and transactions, and [`flin_groups`] executes and replicates these at the leader of
+//! their partition. `transport` is the protocol between nodes, `cluster` the membership.
 
 // A test that unwraps fails with the line it stands on, which is all that a test needs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]

@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 use tikv_jemallocator::Jemalloc;
 
-/// Gives memory back that was needed for a moment, which the C library's allocator does not (ADR 16).
+/// Gives memory back that was needed for a moment, which the C library's allocator does not (ADR
+/// 16).
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 

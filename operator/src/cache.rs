@@ -1,8 +1,9 @@
-//! The responses of the API server to the last pass over each cluster, kept until a watch reports a change or
-//! the operator writes.
+//! The responses of the API server to the last pass over each cluster, kept until a watch reports a
+//! change or the operator writes.
 //!
-//! Only what the controller watches is kept, and so never a Secret. It is kept as JSON, which is far smaller
-//! than parsed objects. Only a dry run reads from here, so nothing is written on stale objects (ADR 49).
+//! Only what the controller watches is kept, and so never a Secret. It is kept as JSON, which is
+//! far smaller than parsed objects. Only a dry run reads from here, so nothing is written on stale
+//! objects (ADR 49).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -35,7 +36,8 @@ pub struct ResponseCache(Arc<Mutex<HashMap<(String, String), Responses>>>);
 pub(crate) struct Responses(Arc<Mutex<HashMap<Uri, Bytes>>>);
 
 impl ResponseCache {
-    /// Forgets what an event of a watch outdates. A watch that starts again or fails may miss deletions.
+    /// Forgets what an event of a watch outdates. A watch that starts again or fails may miss
+    /// deletions.
     pub fn invalidate<K: ResourceExt>(&self, event: &Result<watcher::Event<K>, watcher::Error>) {
         let Ok(watcher::Event::Apply(object) | watcher::Event::Delete(object)) = event else {
             return lock(&self.0).clear();
@@ -47,7 +49,8 @@ impl ResponseCache {
         }
     }
 
-    /// Forgets a cluster. A response that is on its way is then added to [`Responses`] that no later pass gets.
+    /// Forgets a cluster. A response that is on its way is then added to [`Responses`] that no
+    /// later pass gets.
     pub(crate) fn forget(&self, namespace: &str, cluster: &str) {
         lock(&self.0).remove(&(namespace.to_owned(), cluster.to_owned()));
     }
@@ -57,7 +60,8 @@ impl ResponseCache {
         lock(&self.0).entry((namespace.to_owned(), cluster.to_owned())).or_default().clone()
     }
 
-    /// A client for a pass over a cluster. It sends every request, and keeps the responses until it writes.
+    /// A client for a pass over a cluster. It sends every request, and keeps the responses until it
+    /// writes.
     pub(crate) fn recording_client(&self, client: &Client, namespace: &str, name: &str) -> Client {
         self.forget(namespace, name);
         let responses = self.of(namespace, name);
@@ -104,7 +108,8 @@ impl Responses {
     }
 }
 
-/// A response without `managedFields`, if the watches report each change of it as one of this cluster.
+/// A response without `managedFields`, if the watches report each change of it as one of this
+/// cluster.
 fn watched(cluster: &str, uri: &Uri, body: &[u8]) -> Option<Bytes> {
     let mut json: Value = serde_json::from_slice(body).ok()?;
     let kind = json["kind"].as_str()?;

@@ -1,8 +1,8 @@
-//! Limits how many passes of a controller run at a time, and starts the others in the order in which
-//! they became due.
+//! Limits how many passes of a controller run at a time, and starts the others in the order in
+//! which they became due.
 //!
-//! The limit of kube-runtime starts waiting passes in the order of a hash table. When more are due than
-//! can run, the same objects are reconciled again and again, and the others never.
+//! The limit of kube-runtime starts waiting passes in the order of a hash table. When more are due
+//! than can run, the same objects are reconciled again and again, and the others never.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use kube::runtime::controller::Action;
 use kube::runtime::reflector::{ObjectRef, Store};
 use tokio::sync::Semaphore;
 
-/// Wraps `reconcile` for a controller that has no limit of its own. A pass gets the object as `store`
-/// has it when the pass starts.
+/// Wraps `reconcile` for a controller that has no limit of its own. A pass gets the object as
+/// `store` has it when the pass starts.
 pub(crate) fn limit<K, C, E, F>(
     passes_max: u16,
     store: Store<K>,

@@ -1,7 +1,9 @@
-//! What all controllers share, and the controller of FlinClusters: which changes trigger a reconcile pass.
+//! What all controllers share, and the controller of FlinClusters: which changes trigger a
+//! reconcile pass.
 //!
 //! The objects of a cluster are watched by their metadata alone: a change outdates the
-//! [cache](crate::cache), and the pass reads them. Secrets are not watched: that would need the right to list them.
+//! [cache](crate::cache), and the pass reads them. Secrets are not watched: that would need the
+//! right to list them.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -61,8 +63,8 @@ impl ControllerOptions {
         (store, resources.boxed())
     }
 
-    /// Runs the passes of a controller, and repeats failed ones with back-off. Yields namespace and name of each
-    /// object that was deleted, so that the caller can drop what it remembers of it.
+    /// Runs the passes of a controller, and repeats failed ones with back-off. Yields namespace and
+    /// name of each object that was deleted, so that the caller can drop what it remembers of it.
     pub(crate) fn run_passes<K, C, F>(
         &self,
         controller: Controller<K>,
@@ -89,7 +91,8 @@ impl ControllerOptions {
     }
 }
 
-/// Runs the controller until the future is dropped. Its watch also serves the search for users without a FlinUser.
+/// Runs the controller until the future is dropped. Its watch also serves the search for users
+/// without a FlinUser.
 pub async fn run(context: Arc<Context>, options: ControllerOptions) {
     let (store, clusters) = options.watch::<FlinCluster>(&context.client);
     context.metrics.report_clusters(options.namespace.clone(), store.clone());
@@ -116,7 +119,8 @@ pub async fn run(context: Arc<Context>, options: ControllerOptions) {
     }
 }
 
-/// Watches the metadata of objects with the label of a cluster. Each event reaches the cache before it triggers a pass.
+/// Watches the metadata of objects with the label of a cluster. Each event reaches the cache before
+/// it triggers a pass.
 fn watch_cached<K: Namespaced + Send + 'static>(
     context: &Context,
     options: &ControllerOptions,

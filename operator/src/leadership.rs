@@ -24,8 +24,8 @@ use tracing::{info, warn};
 use crate::error_chain::error_chain;
 use crate::metrics::Metrics;
 
-/// How long the lease is valid after its last renewal. Each new lease starts all watches again, so it
-/// has to outlast a slow API server. An operator that stops releases it at once.
+/// How long the lease is valid after its last renewal. Each new lease starts all watches again, so
+/// it has to outlast a slow API server. An operator that stops releases it at once.
 const LEASE_TIME: Duration = Duration::from_secs(40);
 /// How long the holder works after it has sent its last successful renewal.
 const RENEW_DEADLINE: Duration = Duration::from_secs(35);

@@ -75,8 +75,8 @@ impl PodConfig {
         }
     }
 
-    /// Takes a restart that somebody has requested on `set` since its `origin`. If `spec.podTemplate` has that
-    /// annotation, it is part of the revision already.
+    /// Takes a restart that somebody has requested on `set` since its `origin`. If
+    /// `spec.podTemplate` has that annotation, it is part of the revision already.
     pub fn take_restart_of(&mut self, set: &StatefulSet, origin: &Origin) {
         let is_own = json!(self.pod_template)["metadata"]["annotations"]
             .get(ANNOTATION_RESTARTED_AT)

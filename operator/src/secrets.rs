@@ -49,9 +49,9 @@ impl ManagedSecret {
         }
     }
 
-    /// As [`ManagedSecret::read`], for a Secret that the pass has read already. It is recognized by its labels,
-    /// because tools that restore a namespace drop owner references. Other tools copy labels, so one that only
-    /// other objects own is not ours.
+    /// As [`ManagedSecret::read`], for a Secret that the pass has read already. It is recognized by
+    /// its labels, because tools that restore a namespace drop owner references. Other tools copy
+    /// labels, so one that only other objects own is not ours.
     pub(crate) fn observed(
         client: &Client,
         metadata: ObjectMeta,

@@ -1,4 +1,5 @@
-//! Numbers and lists in a status. Replicas and bytes are formatted as the `flin` command formats them.
+//! Numbers and lists in a status. Replicas and bytes are formatted as the `flin` command formats
+//! them.
 
 use std::borrow::Borrow;
 

@@ -1,5 +1,5 @@
-//! The processor architectures that images are made for, and the tools for one that is not this machine's: Debian's cross
-//! compiler, its libraries, and QEMU.
+//! The processor architectures that images are made for, and the tools for one that is not this
+//! machine's: Debian's cross compiler, its libraries, and QEMU.
 
 use std::path::{Path, PathBuf};
 
@@ -104,7 +104,8 @@ impl Architecture {
     }
 }
 
-/// The files that `ldd` names, in its words: `libm.so.6 => /lib/libm.so.6 (0x..)`, `/lib64/ld.so (0x..)`.
+/// The files that `ldd` names, in its words: `libm.so.6 => /lib/libm.so.6 (0x..)`,
+/// `/lib64/ld.so (0x..)`.
 pub(crate) fn parse_ldd(ldd: &str) -> Vec<String> {
     let mut files: Vec<String> = ldd
         .lines()

@@ -1,7 +1,7 @@
 //! Container images as files that `docker load` and containerd read, made without a builder.
 //!
-//! An image here is one layer and a configuration. No base image is pulled and nothing in the archive
-//! depends on the time or the machine: equal content has equal identity.
+//! An image here is one layer and a configuration. No base image is pulled and nothing in the
+//! archive depends on the time or the machine: equal content has equal identity.
 
 use std::path::{Path, PathBuf};
 

@@ -93,7 +93,8 @@ pub(crate) fn lint(workspace: &Workspace, step: &Step) -> Result<()> {
     helm(workspace).args(["lint", "--strict", CHART]).logged(step.log())
 }
 
-/// What the chart renders to, for each file of values in the snapshot folder, and for none; and its README.
+/// What the chart renders to, for each file of values in the snapshot folder, and for none; and its
+/// README.
 fn renderings(workspace: &Workspace) -> Result<Vec<(PathBuf, String)>> {
     let folder = workspace.root.join(SNAPSHOTS);
     let mut cases = vec![("default".to_owned(), None)];

@@ -86,7 +86,8 @@ pub(crate) fn start(
     progress.step("cluster ready", |step| wait_ready(workspace, step))
 }
 
-/// Public where a registry is reachable, ours where not; `FLIN_NODE_IMAGE` (`public`, `own`) decides.
+/// Public where a registry is reachable, ours where not; `FLIN_NODE_IMAGE` (`public`, `own`)
+/// decides.
 fn choose(workspace: &Workspace, step: &Step) -> Result<NodeImageSource> {
     let choice = std::env::var("FLIN_NODE_IMAGE").unwrap_or_default();
     let source = match choice.as_str() {

@@ -16,7 +16,8 @@ use crate::workspace::{Key, Workspace, fill_once};
 /// The files of `console/dist`.
 const BUNDLE: [&str; 2] = ["main.js", "main.css"];
 
-/// Writes the files of the bundle that have changed. Touching the others would make cargo compile the node again.
+/// Writes the files of the bundle that have changed. Touching the others would make cargo compile
+/// the node again.
 pub(crate) fn build(workspace: &Workspace, step: &Step) -> Result<()> {
     for (path, content) in outdated(workspace, step)? {
         std::fs::write(&path, content).with_context(|| format!("write {}", path.display()))?;
@@ -24,7 +25,8 @@ pub(crate) fn build(workspace: &Workspace, step: &Step) -> Result<()> {
     Ok(())
 }
 
-/// Runs the type checker, the linter and the formatter, and fails if the committed bundle is not that of the sources.
+/// Runs the type checker, the linter and the formatter, and fails if the committed bundle is not
+/// that of the sources.
 pub(crate) fn check(workspace: &Workspace, step: &Step) -> Result<()> {
     script(workspace, step, "check")?.logged(step.log())?;
     let is_current = outdated(workspace, step)?.is_empty();
@@ -61,7 +63,8 @@ pub(crate) fn test(
     libtest::run_to_end(tests, step, read_tap)
 }
 
-/// Opens the site of the manual in Chromium, with the browser driver of the console. The tests save pictures in `screenshots`.
+/// Opens the site of the manual in Chromium, with the browser driver of the console. The tests save
+/// pictures in `screenshots`.
 pub(crate) fn test_manual(
     workspace: &Workspace,
     step: &Step,

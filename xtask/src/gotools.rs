@@ -12,7 +12,8 @@ use crate::shell::{Run, find, run};
 use crate::versions::Versions;
 use crate::workspace::Workspace;
 
-/// What every program is built with: each package is named when it is compiled, and nothing is kept for debuggers.
+/// What every program is built with: each package is named when it is compiled, and nothing is kept
+/// for debuggers.
 pub(crate) const GO_FLAGS: [&str; 3] = ["-v", "-trimpath", "-gcflags=all=-dwarf=false"];
 
 /// The same for programs that are installed, without their tables of symbols.
@@ -76,7 +77,8 @@ fn helm_module(workspace: &Workspace) -> Result<String> {
     Ok(format!("helm.sh/helm/v4/cmd/helm@v{}", Versions::read(workspace)?.helm))
 }
 
-/// Puts a script in helm's place that builds helm when it is first called: that takes minutes, and many never need it.
+/// Puts a script in helm's place that builds helm when it is first called: that takes minutes, and
+/// many never need it.
 pub(crate) fn offer_helm(workspace: &Workspace) -> Result<()> {
     // A link to a deleted installation may be in the way.
     let program = workspace.tool("helm");

@@ -1,8 +1,8 @@
 //! The container images of Flin, made from the programs built here: no base image is pulled.
 //!
-//! An image is a program, the shared libraries it links and the few files the C library reads; that of a node
-//! also has `flin`, for people who look inside. It has no shell and no other user than an unprivileged one. `images/` holds Dockerfiles that do the same for
-//! someone with a registry.
+//! An image is a program, the shared libraries it links and the few files the C library reads; that
+//! of a node also has `flin`, for people who look inside. It has no shell and no other user than an
+//! unprivileged one. `images/` holds Dockerfiles that do the same for someone with a registry.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

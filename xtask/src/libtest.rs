@@ -1,4 +1,5 @@
-//! Runs tests and counts their results, from the output of Rust's test harness or of our end-to-end scenarios.
+//! Runs tests and counts their results, from the output of Rust's test harness or of our end-to-end
+//! scenarios.
 //!
 //! The harness cannot skip a test that has begun. So a test that lacks a server or a permission
 //! panics with `SKIPPED: reason`, and is counted as skipped here. Such tests are also marked as
@@ -13,7 +14,8 @@ use anyhow::Result;
 use crate::progress::{Step, error_chain};
 use crate::shell::Run;
 
-/// A test program without output for this long hangs. It is killed, so that the other stages can run.
+/// A test program without output for this long hangs. It is killed, so that the other stages can
+/// run.
 const SILENCE: Duration = Duration::from_secs(600);
 
 /// The same for a program that gets only idle time. The stage `fuzz` leaves none for 20 minutes.
@@ -162,7 +164,8 @@ fn ignored(line: &str) -> Option<(&str, &str)> {
     Some((name, reason.strip_prefix(", ").unwrap_or("it is ignored without a reason")))
 }
 
-/// Adds a line like `ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.01s`.
+/// Adds a line like `ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in
+/// 0.01s`.
 fn add_result(tests: &mut Tests, result: &str) {
     tests.programs += 1;
     let counts = result.split_once(". ").map_or(result, |(_, counts)| counts);
@@ -193,7 +196,8 @@ pub(crate) fn unfinished(log: &str) -> Vec<&str> {
     slow.filter(|name| !ended(name)).collect()
 }
 
-/// What failed tests printed themselves, as the harness repeats it after the last of them. Empty when none failed.
+/// What failed tests printed themselves, as the harness repeats it after the last of them. Empty
+/// when none failed.
 pub(crate) fn failure_output(log: &str) -> String {
     let mut said = String::new();
     let mut within = false;
@@ -234,9 +238,11 @@ pub(crate) fn read_scenarios(log: &str) -> Tests {
     tests
 }
 
-/// Compiles and runs tests with cargo, and counts the results. Each test program gets the arguments `harness`.
+/// Compiles and runs tests with cargo, and counts the results. Each test program gets the arguments
+/// `harness`.
 ///
-/// The timeout without output does not apply to the compiler, which may print nothing for longer than any test.
+/// The timeout without output does not apply to the compiler, which may print nothing for longer
+/// than any test.
 pub(crate) fn run(tests: Run, harness: &[&str], step: &Step) -> Result<Tests> {
     run_to_end(compile(tests, harness, step)?, step, read)
 }
@@ -280,7 +286,8 @@ fn run_and_count(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tes
     }
 }
 
-/// Whether skipped tests explain the failure of cargo: no program has crashed or hung before it printed its results.
+/// Whether skipped tests explain the failure of cargo: no program has crashed or hung before it
+/// printed its results.
 fn only_skips_failed(log: &str) -> bool {
     let count = |start: &str| log.lines().filter(|line| line.trim().starts_with(start)).count();
     let failed_programs = count("error: test failed") + count("error: doctest failed");

@@ -35,7 +35,8 @@ pub(crate) fn workflows(workspace: &Workspace, step: &Step) -> Result<Tests> {
     with_linter(workspace, step, "actionlint", files_below(&workspace.root.join(WORKFLOWS))?)
 }
 
-/// Runs a linter from conda-forge. It counts as one test, which is skipped if the linter is missing.
+/// Runs a linter from conda-forge. It counts as one test, which is skipped if the linter is
+/// missing.
 fn with_linter(
     workspace: &Workspace,
     step: &Step,

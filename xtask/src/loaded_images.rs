@@ -1,7 +1,8 @@
-//! Records which images the nodes of the cluster have, and which pods may run an older one of the same name.
+//! Records which images the nodes of the cluster have, and which pods may run an older one of the
+//! same name.
 //!
-//! Images keep their names when their content changes, so Kubernetes does not see that pods are out of
-//! date. This remembers it across a run that was ended half way.
+//! Images keep their names when their content changes, so Kubernetes does not see that pods are out
+//! of date. This remembers it across a run that was ended half way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

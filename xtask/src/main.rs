@@ -87,7 +87,8 @@ enum Command {
     Sim(command::sim::Options),
     /// Check the rules that no compiler checks
     Tidy(command::tidy::Options),
-    /// Write the files that are generated: the console's bundle, the resource definition, the chart's snapshots
+    /// Write the files that are generated: the console's bundle, the resource definition, the
+    /// chart's snapshots
     Generate,
     /// Build the container images
     Images,
@@ -95,7 +96,8 @@ enum Command {
     Monitoring(server::ServerOptions),
     /// Write the chart, the images and their SBOMs as files to publish
     Package(command::package::Options),
-    /// After a release: keep samples of what it stores, test upgrades from it, and begin the next version
+    /// After a release: keep samples of what it stores, test upgrades from it, and begin the next
+    /// version
     RecordRelease(command::record_release::Options),
 }
 

@@ -1,8 +1,8 @@
 //! Isolates a cluster of our own node image: no traffic from it may leave the machine.
 //!
-//! Private networks that the machine has no route to become unreachable (its resolver excepted), traffic of containers
-//! is not forwarded, and pods have no default route (in the node image's entrypoint). With kind's public node image
-//! none of this is done.
+//! Private networks that the machine has no route to become unreachable (its resolver excepted),
+//! traffic of containers is not forwarded, and pods have no default route (in the node image's
+//! entrypoint). With kind's public node image none of this is done.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;

@@ -205,7 +205,8 @@ pub(crate) enum Purpose {
     Test,
 }
 
-/// Makes sure that everything for `purpose` is there: installs it as root, else says what to install.
+/// Makes sure that everything for `purpose` is there: installs it as root, else says what to
+/// install.
 pub(crate) fn ensure(step: &Step, purpose: Purpose) -> Result<()> {
     if !matches!(
         purpose,
@@ -298,9 +299,9 @@ fn go_version(said: &str) -> Option<(u32, u32)> {
     Some((major, minor.parse().ok()?))
 }
 
-/// The program of a Redis server, which does what the name says that it is started by. Debian keeps it in the tools,
-/// under a name by which it checks dumps; the package redis-server adds its own name and a service that would be
-/// started.
+/// The program of a Redis server, which does what the name says that it is started by. Debian keeps
+/// it in the tools, under a name by which it checks dumps; the package redis-server adds its own
+/// name and a service that would be started.
 pub(crate) fn redis_server() -> Option<PathBuf> {
     find("redis-server").or_else(|| find("redis-check-rdb"))
 }

@@ -19,7 +19,8 @@ pub(crate) fn join<A: Send, B>(
     })
 }
 
-/// Calls `act` for all jobs in their order, as many at a time as there are processors. Returns each job with its result, in that order.
+/// Calls `act` for all jobs in their order, as many at a time as there are processors. Returns each
+/// job with its result, in that order.
 pub(crate) fn on_each_core<J: Sync, T: Send>(
     jobs: &[J],
     act: impl Fn(&J) -> T + Sync,

@@ -1,4 +1,5 @@
-//! Test programs in other languages: installs their pinned dependencies into the cache, compiles them and runs them.
+//! Test programs in other languages: installs their pinned dependencies into the cache, compiles
+//! them and runs them.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! Records which tests have passed on a commit, so that the long tier can continue where it stopped.
+//! Records which tests have passed on a commit, so that the long tier can continue where it
+//! stopped.
 //!
 //! A *unit* is a stage, such as `clients`, or a piece of one, such as `scenarios/rollout`. The
 //! file `passed/<commit>-<profile>.json` in the cache has the units that have passed. It is

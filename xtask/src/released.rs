@@ -1,4 +1,5 @@
-//! The released versions and their programs, which tests run beside those of this version. They are built once and kept.
+//! The released versions and their programs, which tests run beside those of this version. They are
+//! built once and kept.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,8 @@ const LIST: &str = "releases.toml";
 /// The programs that tests of nodes need.
 pub(crate) const PROGRAMS: [&str; 2] = ["flin", "flin-node"];
 
-/// The variable that names the folder with a folder for each release. Nodes would refuse one that begins with `FLIN_`.
+/// The variable that names the folder with a folder for each release. Nodes would refuse one that
+/// begins with `FLIN_`.
 pub(crate) const VARIABLE: &str = "RELEASES_DIR";
 
 /// The profile of releases in tests, see [`profile_for_tests`].
@@ -102,8 +104,8 @@ pub(crate) fn ensure_last_optimized(workspace: &Workspace, step: &Step) -> Resul
     Ok(folder)
 }
 
-/// Extracts the chart of each release, and brings the node and the operator into the cluster: those of `all` releases, or of those
-/// that allow a rolling upgrade. Each takes minutes to build.
+/// Extracts the chart of each release, and brings the node and the operator into the cluster: those
+/// of `all` releases, or of those that allow a rolling upgrade. Each takes minutes to build.
 pub(crate) fn load_images(workspace: &Workspace, step: &Step, all: bool) -> Result<()> {
     let mut releases = list(workspace)?;
     for release in &releases {
@@ -210,7 +212,8 @@ impl Checkout {
         Ok(())
     }
 
-    /// `cargo test` of the integration tests with this name. It uses the crates that [`Checkout::build`] has compiled.
+    /// `cargo test` of the integration tests with this name. It uses the crates that
+    /// [`Checkout::build`] has compiled.
     pub(crate) fn cargo_test(&self, name: &str) -> Run {
         self.cargo_for_tests("test").args(["--test", name])
     }

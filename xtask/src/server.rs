@@ -1,4 +1,5 @@
-//! The servers that client libraries and frameworks connect to, on loopback: a Redis and a Redis Cluster, or Flin.
+//! The servers that client libraries and frameworks connect to, on loopback: a Redis and a Redis
+//! Cluster, or Flin.
 
 use std::fs;
 use std::net::TcpListener;
@@ -124,7 +125,8 @@ impl Server {
         (self.port, self.other_port) = (self.port + 10, self.other_port + 10);
     }
 
-    /// Kills the first node of Flin with `SIGKILL` while it leads partitions, and waits until all have a leader again.
+    /// Kills the first node of Flin with `SIGKILL` while it leads partitions, and waits until all
+    /// have a leader again.
     pub(crate) fn kill_leader(&self) -> Result<()> {
         let leader = self.cluster - 4;
         wait_until(self.cluster, &["cluster", "nodes"], leads_partitions, &self.log)?;

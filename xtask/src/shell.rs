@@ -96,7 +96,8 @@ impl Run {
         self
     }
 
-    /// Kills the program with all that it started, and fails, when it has added nothing to its log for so long.
+    /// Kills the program with all that it started, and fails, when it has added nothing to its log
+    /// for so long.
     pub(crate) fn silence(mut self, silence: Duration) -> Self {
         self.silence = Some(silence);
         self
@@ -211,7 +212,8 @@ impl Run {
         Ok(Ended { status, out: text(out), err: text(err) })
     }
 
-    /// Waits until the program ends, or is ended because it takes too long or is too long silent in `log`.
+    /// Waits until the program ends, or is ended because it takes too long or is too long silent in
+    /// `log`.
     fn wait(&self, child: &mut Child, log: Option<&Path>) -> Result<ExitStatus> {
         if self.timeout.is_none() && self.silence.is_none() {
             return child.wait().with_context(|| format!("wait for {self}"));

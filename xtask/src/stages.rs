@@ -1,4 +1,5 @@
-//! The results of a test run. A failed stage does not stop the next one; a table at the end has all results.
+//! The results of a test run. A failed stage does not stop the next one; a table at the end has all
+//! results.
 
 use std::fmt::Write as _;
 use std::process::ExitCode;

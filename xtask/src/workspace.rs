@@ -49,7 +49,8 @@ impl BuildMode {
 impl Workspace {
     /// Finds both folders and makes those of the cache that others rely on.
     pub(crate) fn open() -> Result<Self> {
-        // At run time: the build may be shared by several checkouts. Without cargo the one it was built in.
+        // At run time: the build may be shared by several checkouts. Without cargo the one it was
+        // built in.
         let package = std::env::var_os("CARGO_MANIFEST_DIR");
         let package = package.unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
         let root = Path::new(&package).parent().context("xtask has no parent folder")?.to_owned();
@@ -129,7 +130,8 @@ impl Workspace {
     }
 }
 
-/// Every file below `dir`, in a stable order, as absolute paths. Packages that npm has installed are left out.
+/// Every file below `dir`, in a stable order, as absolute paths. Packages that npm has installed
+/// are left out.
 pub(crate) fn files_below(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![dir.to_owned()];
@@ -179,7 +181,8 @@ impl Key {
     }
 }
 
-/// Fills a folder, from the start again if that was not completed before. Returns whether that took any work.
+/// Fills a folder, from the start again if that was not completed before. Returns whether that took
+/// any work.
 pub(crate) fn fill_once(folder: &Path, fill: impl FnOnce() -> Result<()>) -> Result<bool> {
     if is_filled(folder) {
         return Ok(false);

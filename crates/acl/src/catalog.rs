@@ -72,8 +72,8 @@ pub const CATEGORIES: [&str; 23] = [
     "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting", "queue", "topic",
 ];
 
-/// The categories of a command, or of a subcommand of `container`. They follow from its group and flags, with the exceptions
-/// that Redis makes.
+/// The categories of a command, or of a subcommand of `container`. They follow from its group and
+/// flags, with the exceptions that Redis makes.
 pub fn categories_of(command: &Command, container: Option<&Command>) -> Vec<&'static str> {
     let family = container.unwrap_or(command).name;
     if !command.subcommands.is_empty() && family != "command" {

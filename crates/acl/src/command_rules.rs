@@ -5,11 +5,13 @@ use bytes::Bytes;
 use crate::catalog::{self, CATEGORIES, CommandInfo};
 use crate::error::Problem;
 
-/// Includes what client libraries send when they connect. Scripts are allowed, because each of their commands is checked.
+/// Includes what client libraries send when they connect. Scripts are allowed, because each of
+/// their commands is checked.
 const READ_ROLE: &str = "-@all +@read +@connection +@transaction +@pubsub +@scripting +cluster +acl -@write -@admin \
     -publish -spublish -script|flush -script|kill -function|kill +info +time +role +config|get";
 
-/// What the write role adds. It leaves out what ignores patterns of keys, and functions, which other users run.
+/// What the write role adds. It leaves out what ignores patterns of keys, and functions, which
+/// other users run.
 const WRITE_ROLE: &str = "+@write +publish +spublish -flushall -flushdb -swapdb -function +function|list \
     +function|dump +function|stats +function|help";
 

@@ -1,4 +1,5 @@
-//! Why a rule is invalid, and why a request is not allowed. The words are those of Redis where it has some.
+//! Why a rule is invalid, and why a request is not allowed. The words are those of Redis where it
+//! has some.
 
 use bytes::Bytes;
 

@@ -101,7 +101,8 @@ fn uses(command: &CommandInfo, request: &[Bytes]) -> (KeyUse, KeyUse) {
     }
 }
 
-/// A write that is not listed needs both permissions, so that a new command is never allowed too much.
+/// A write that is not listed needs both permissions, so that a new command is never allowed too
+/// much.
 #[rustfmt::skip]
 fn use_of_all(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
     let has_option = |first, names| request.iter().skip(first).any(|word| one_of(names, word).is_some());

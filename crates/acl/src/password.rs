@@ -5,14 +5,15 @@ use subtle::ConstantTimeEq;
 
 use crate::error::Problem;
 
-/// The SHA-256 of a password, compared in constant time. A fast hash protects only long random passwords; a slow one would let
-/// anybody who can connect use up the processor.
+/// The SHA-256 of a password, compared in constant time. A fast hash protects only long random
+/// passwords; a slow one would let anybody who can connect use up the processor.
 #[derive(Clone, Copy, Debug, Eq, derive_more::Display, derive_more::From)]
 #[display("{}", hex::encode(_0))]
 pub struct PasswordHash([u8; 32]);
 
 impl PasswordHash {
-    /// Stands for a password that is kept elsewhere, such as in a file. No known password has this hash.
+    /// Stands for a password that is kept elsewhere, such as in a file. No known password has this
+    /// hash.
     pub const EXTERNAL: PasswordHash = PasswordHash([0; 32]);
 
     /// The hash of `password`.

@@ -211,7 +211,8 @@ impl KeyPattern {
     }
 }
 
-/// `jobs` for `jobs[12]`, but not for a number that no shard has, as in `jobs[2024]` or `jobs[012]`.
+/// `jobs` for `jobs[12]`, but not for a number that no shard has, as in `jobs[2024]` or
+/// `jobs[012]`.
 pub(crate) fn without_shard(key: &[u8]) -> Option<&[u8]> {
     let key = key.strip_suffix(b"]")?;
     let bracket = key.iter().rposition(|byte| *byte == b'[')?;

@@ -36,7 +36,8 @@ impl Default for User {
 }
 
 impl User {
-    /// This user after `rules`, the arguments of `ACL SETUSER`. A selector is one of them or spans several.
+    /// This user after `rules`, the arguments of `ACL SETUSER`. A selector is one of them or spans
+    /// several.
     ///
     /// # Errors
     /// The first rule that is invalid.
@@ -182,7 +183,8 @@ impl User {
         self.all_selectors().any(|selector| selector.reads_all_under(prefix))
     }
 
-    /// Whether it may learn the name `key`: some pattern matches it, or the queue or topic of which it is a shard.
+    /// Whether it may learn the name `key`: some pattern matches it, or the queue or topic of which
+    /// it is a shard.
     pub fn sees_key(&self, key: &[u8]) -> bool {
         let is_matched = |name| self.key_globs().any(|glob| glob == b"*" || matches(glob, name));
         is_matched(key) || without_shard(key).is_some_and(is_matched)
@@ -193,14 +195,15 @@ impl User {
         self.key_globs().any(|glob| matches_all_under(glob, prefix))
     }
 
-    /// Whether it may learn that keys begin with `prefix`: it sees them all, or one of its patterns begins with it.
+    /// Whether it may learn that keys begin with `prefix`: it sees them all, or one of its patterns
+    /// begins with it.
     pub fn sees_prefix(&self, prefix: &[u8]) -> bool {
         self.sees_all_under(prefix)
             || self.key_globs().any(|glob| literal_prefix(glob).starts_with(prefix))
     }
 
-    /// Where a walk in the order of names goes on from `from`, so that it skips only keys that this user does not
-    /// see. `None` if it sees no further key.
+    /// Where a walk in the order of names goes on from `from`, so that it skips only keys that this
+    /// user does not see. `None` if it sees no further key.
     pub fn next_visible<'a>(&'a self, from: &'a [u8]) -> Option<&'a [u8]> {
         let prefixes = self.key_globs().map(literal_prefix);
         let ahead = prefixes.filter(|prefix| *prefix > from || from.starts_with(prefix));

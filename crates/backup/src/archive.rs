@@ -15,10 +15,12 @@ use crate::repository::Repository;
 /// How the names of the backups begin that an archiver makes by itself.
 pub(crate) const NAME_PREFIX: &str = "gap-";
 
-/// Archives the log of one cluster. All its state is in the store, so a new one continues where the last one ended.
+/// Archives the log of one cluster. All its state is in the store, so a new one continues where the
+/// last one ended.
 ///
-/// Its passphrase is taken for the current one when it starts, so it answers a backup with another key by making one with its
-/// own. If such a backup appears later, the passphrase may have changed, and the archiver fails instead.
+/// Its passphrase is taken for the current one when it starts, so it answers a backup with another
+/// key by making one with its own. If such a backup appears later, the passphrase may have changed,
+/// and the archiver fails instead.
 pub struct Archiver<'a> {
     repository: &'a Repository,
     source: &'a dyn Source,
@@ -50,12 +52,12 @@ impl<'a> Archiver<'a> {
         }
     }
 
-    /// Makes the present time restorable, and returns it. If no log can be continued, it calls `on_gap` with the reason and makes
-    /// a full backup.
+    /// Makes the present time restorable, and returns it. If no log can be continued, it calls
+    /// `on_gap` with the reason and makes a full backup.
     ///
     /// # Errors
-    /// Those of the cluster and of the store. The next round continues, except after [`Error::Denied`] and
-    /// [`Error::KeyChanged`], which need a process with other secrets.
+    /// Those of the cluster and of the store. The next round continues, except after
+    /// [`Error::Denied`] and [`Error::KeyChanged`], which need a process with other secrets.
     pub fn round(&mut self, on_gap: impl FnOnce(&Error)) -> Result<u64> {
         let is_first_round = mem::take(&mut self.is_first_round);
         match self.continue_newest(is_first_round) {
@@ -96,7 +98,8 @@ impl<'a> Archiver<'a> {
         Ok(current.writer.checkpoint(self.source, &current.objects)?.max(current.backup.time_ms))
     }
 
-    /// Looks at all new backups, because one may have been finished while this archiver made a newer one.
+    /// Looks at all new backups, because one may have been finished while this archiver made a
+    /// newer one.
     fn check_keys(&self, backups: &[Manifest]) -> Result<()> {
         for backup in backups.iter().filter(|backup| !self.accepted.contains(&backup.id)) {
             match self.repository.open(backup) {

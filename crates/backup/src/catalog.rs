@@ -32,7 +32,8 @@ pub enum Until {
     /// That of the backup.
     #[default]
     Backup,
-    /// This one, in milliseconds since 1970. A whole second that nothing covers stands for the first backup made within it.
+    /// This one, in milliseconds since 1970. A whole second that nothing covers stands for the
+    /// first backup made within it.
     Time(u64),
     /// The end of the archived log.
     Latest,
@@ -123,8 +124,8 @@ impl Repository {
         let mut candidates = backups.iter().zip(ends);
         let latest = candidates.clone().max_by_key(|(_, end)| *end);
         let newest = candidates.next_back();
-        // A wrong clock may have dated the last round of a log. And an archiver with the old passphrase may finish a round after the
-        // first backup with a new one.
+        // A wrong clock may have dated the last round of a log. And an archiver with the old
+        // passphrase may finish a round after the first backup with a new one.
         let is_useless = latest != newest
             && latest.is_some_and(|(backup, end_ms)| {
                 is_from_future(end_ms, now_ms()) || self.has_other_key(backup)

@@ -14,14 +14,16 @@ pub trait Source: Sync {
     /// Where the logs are. Every write that was acknowledged before the call is included.
     fn positions(&self) -> Result<Positions>;
 
-    /// Calls `take` with the record of the partition's group, then with the pages of its rows, all of one moment.
+    /// Calls `take` with the record of the partition's group, then with the pages of its rows, all
+    /// of one moment.
     fn snapshot(
         &self,
         partition: PartitionId,
         take: &mut dyn FnMut(Bytes) -> Result<()>,
     ) -> Result<()>;
 
-    /// The commands of at least one entry after `after` and up to `until`, and the term of the last.
+    /// The commands of at least one entry after `after` and up to `until`, and the term of the
+    /// last.
     fn log(&self, partition: PartitionId, after: Position, until: u64)
     -> Result<(Vec<Bytes>, u64)>;
 
@@ -65,7 +67,8 @@ impl Positions {
 
 /// A cluster or an embedded database to restore into.
 pub trait Target: Sync {
-    /// Applies a [`Write::Restore`]: rows in the partitions of their keys, other steps in all. Returns the reply of each.
+    /// Applies a [`Write::Restore`]: rows in the partitions of their keys, other steps in all.
+    /// Returns the reply of each.
     fn restore(&self, write: Write) -> Result<Vec<Reply>>;
 
     /// The names of its users. An embedded database has none.
@@ -73,7 +76,8 @@ pub trait Target: Sync {
         Ok(Vec::new())
     }
 
-    /// Creates or replaces an unmanaged user. [`Error::Refused`] says why the target cannot have this one.
+    /// Creates or replaces an unmanaged user. [`Error::Refused`] says why the target cannot have
+    /// this one.
     fn put_user(&self, _: &User) -> Result<()> {
         Err(Error::Refused("the target has no users".into()))
     }

@@ -49,11 +49,12 @@ struct Content {
 }
 
 impl Repository {
-    /// Backs up a cluster. Without a name the backup gets one from its time. If the cluster has a backup of that name, it is
-    /// returned and nothing is written.
+    /// Backs up a cluster. Without a name the backup gets one from its time. If the cluster has a
+    /// backup of that name, it is returned and nothing is written.
     ///
     /// # Errors
-    /// Those of the cluster and of the store; [`Error::Key`] if the backup exists and has another key.
+    /// Those of the cluster and of the store; [`Error::Key`] if the backup exists and has another
+    /// key.
     pub fn create(&self, source: &dyn Source, name: Option<&str>) -> Result<Created> {
         let start = source.positions()?;
         self.write_backup(&start, name, |objects, log| {
@@ -63,7 +64,8 @@ impl Repository {
         })
     }
 
-    /// Backs up an embedded database, of which `view` is a snapshot at `time_ms`. No row is newer than `format`.
+    /// Backs up an embedded database, of which `view` is a snapshot at `time_ms`. No row is newer
+    /// than `format`.
     ///
     /// # Errors
     /// Those of the engine and of the store.

@@ -25,8 +25,9 @@ pub enum Error {
     /// The cluster cannot do it now.
     #[error("{0}")]
     Unavailable(String),
-    /// The cluster or the store refuses the credentials. This process will not get further; one with other credentials may, and so may a
-    /// later one, because a changed password takes a while to reach all nodes.
+    /// The cluster or the store refuses the credentials. This process will not get further; one
+    /// with other credentials may, and so may a later one, because a changed password takes a while
+    /// to reach all nodes.
     #[error("{0}")]
     Denied(String),
     /// The nodes have dropped log entries that were not copied yet, or have another history.
@@ -35,7 +36,8 @@ pub enum Error {
          partition was recovered or rolled back"
     )]
     Gap(PartitionId),
-    /// The log of a backup cannot be continued, because versions that can read its manifest could not read the new entries.
+    /// The log of a backup cannot be continued, because versions that can read its manifest could
+    /// not read the new entries.
     #[error("the cluster's feature level has risen to {0} since its last backup")]
     LevelRaised(FeatureLevel),
     /// [`crate::Progress::cancel`] was called.

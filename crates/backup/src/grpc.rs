@@ -37,7 +37,8 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 type Connection<I> = InterceptedService<Channel, I>;
 type Answer<T> = std::result::Result<T, Status>;
 
-/// A cluster as source and target. Its methods must not be called on the threads of an asynchronous runtime.
+/// A cluster as source and target. Its methods must not be called on the threads of an asynchronous
+/// runtime.
 pub struct GrpcCluster<I> {
     channel: Mutex<Connection<I>>,
     runtime: Handle,

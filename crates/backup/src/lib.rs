@@ -1,12 +1,14 @@
-//! Backups of clusters and embedded databases: their format, the stores that keep them, and restores to any point in time
-//! (docs/operate/backups.md, ADR-0042).
+//! Backups of clusters and embedded databases: their format, the stores that keep them, and
+//! restores to any point in time (docs/operate/backups.md, ADR-0042).
 //!
-//! A backup is a snapshot of each partition, and the log of all partitions from before the first snapshot until after the last.
-//! An [`Archiver`] continues that log. A restore cuts the log at one time, replays it on the snapshots, and sends the resulting
-//! rows to the partitions of its target. Users are in no log: each checkpoint of the log names a copy of them. A [`Follower`] keeps a
+//! A backup is a snapshot of each partition, and the log of all partitions from before the first
+//! snapshot until after the last. An [`Archiver`] continues that log. A restore cuts the log at one
+//! time, replays it on the snapshots, and sends the resulting rows to the partitions of its target.
+//! Users are in no log: each checkpoint of the log names a copy of them. A [`Follower`] keeps a
 //! standby cluster up to date with an archive.
 //!
-//! Everything is a method of [`Repository`], and blocks. The feature `remote` adds S3 and clusters over gRPC.
+//! Everything is a method of [`Repository`], and blocks. The feature `remote` adds S3 and clusters
+//! over gRPC.
 
 mod archive;
 mod catalog;

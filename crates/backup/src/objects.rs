@@ -28,7 +28,8 @@ pub(crate) struct Objects<'a> {
     pub stored_bytes: AtomicU64,
 }
 
-/// The name of a chunk of the log. Each writer's chunks are complete by themselves, so two at a time do no harm.
+/// The name of a chunk of the log. Each writer's chunks are complete by themselves, so two at a
+/// time do no harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ChunkName {
     pub sequence: u64,
@@ -61,8 +62,9 @@ pub(crate) struct LogSpan {
     pub chunks: Vec<ChunkName>,
 }
 
-/// The position and time of each checkpoint among `chunks`, without those that a wrong clock has dated ahead: the times jump forward
-/// to them, and back after them. Such a checkpoint lacks writes from before its date.
+/// The position and time of each checkpoint among `chunks`, without those that a wrong clock has
+/// dated ahead: the times jump forward to them, and back after them. Such a checkpoint lacks writes
+/// from before its date.
 pub(crate) fn checkpoints(chunks: &[ChunkName]) -> Vec<(usize, u64)> {
     let jumps = |from_ms: u64, to_ms: u64| to_ms.saturating_sub(from_ms) > CLOCK_SKEW_MS_MAX;
     let mut kept: Vec<(usize, u64)> = Vec::new();
@@ -160,7 +162,8 @@ impl<'a> Objects<'a> {
         Ok(LogSpan { after: manifest.snapshot_indexes(), known: Vec::new(), chunks })
     }
 
-    /// Calls `take` once with each entry of `span`, and `visit` with each checkpoint. Returns the last.
+    /// Calls `take` once with each entry of `span`, and `visit` with each checkpoint. Returns the
+    /// last.
     pub fn read_log(
         &self,
         span: &LogSpan,

@@ -1,12 +1,15 @@
 //! Deletes backups, each with its archived log.
 //!
-//! The rules of a [`Retention`] look at names and times, which say nothing about what a backup is worth. So whatever they say,
-//! these stay:
+//! The rules of a [`Retention`] look at names and times, which say nothing about what a backup is
+//! worth. So whatever they say, these stay:
 //!
 //! - the newest backup that is intact, and the newest that can be restored with the key at hand;
-//! - the same two among the backups that have keys, because those of an emptied cluster are intact too;
-//! - if none has keys, the one with the most entries in its archived log, which may be the only copy of the data;
-//! - the backup that has come furthest in the log, and the one that was just made, because clocks can be wrong.
+//! - the same two among the backups that have keys, because those of an emptied cluster are intact
+//!   too;
+//! - if none has keys, the one with the most entries in its archived log, which may be the only
+//!   copy of the data;
+//! - the backup that has come furthest in the log, and the one that was just made, because clocks
+//!   can be wrong.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -25,11 +28,13 @@ const ABANDONED_AFTER_MS: u64 = 3 * 24 * 3_600_000;
 /// Which backups stay: those that either rule keeps, and always the newest.
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
-    /// So many of the newest. Those that the archiver made between them stay too and do not count, or a bad day would displace a week.
+    /// So many of the newest. Those that the archiver made between them stay too and do not count,
+    /// or a bad day would displace a week.
     pub count: usize,
     /// Those that are needed to restore any time so far back from `now_ms`.
     pub window_ms: Option<u64>,
-    /// The present time, in milliseconds since 1970. Backups that are dated well after it stay and do not count.
+    /// The present time, in milliseconds since 1970. Backups that are dated well after it stay and
+    /// do not count.
     pub now_ms: u64,
 }
 
@@ -50,19 +55,20 @@ impl Retention {
 }
 
 impl Repository {
-    /// Deletes the backups of a cluster that `retention` does not keep, and what interrupted ones have left. Returns their names.
-    /// Before it deletes any, it reads the newest ones until it has found one that can be restored.
+    /// Deletes the backups of a cluster that `retention` does not keep, and what interrupted ones
+    /// have left. Returns their names. Before it deletes any, it reads the newest ones until it has
+    /// found one that can be restored.
     ///
     /// # Errors
-    /// Those of the store; the cluster has to be named if there are several; and nothing is deleted if all backups are damaged, or
-    /// none has the given key.
+    /// Those of the store; the cluster has to be named if there are several; and nothing is deleted
+    /// if all backups are damaged, or none has the given key.
     pub fn prune(&self, cluster_id: Option<String>, retention: Retention) -> Result<Vec<String>> {
         self.store.check_exists()?;
         self.apply_retention(cluster_id, retention, None)
     }
 
-    /// Prunes the cluster of a backup that was just made, which stays and need not be read. A backup that existed before is no
-    /// reason to delete another.
+    /// Prunes the cluster of a backup that was just made, which stays and need not be read. A
+    /// backup that existed before is no reason to delete another.
     ///
     /// # Errors
     /// Those of the store.

@@ -24,7 +24,8 @@ pub(crate) enum Integrity {
 }
 
 impl Repository {
-    /// Checks that every object of the newest selected backup, its archived log included, is there and can be decoded.
+    /// Checks that every object of the newest selected backup, its archived log included, is there
+    /// and can be decoded.
     ///
     /// # Errors
     /// [`Error::Damaged`] names the first that is not.

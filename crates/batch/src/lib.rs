@@ -1,7 +1,8 @@
 //! Batches: stream entries that the producer compresses together, once.
 //!
-//! A batch is the message `flin.v1.Batch` (`streams.proto`) in one LZ4 frame, so that every language can write and read
-//! it. The cluster stores and delivers it unchanged, and decompresses it only for readers that want single entries.
+//! A batch is the message `flin.v1.Batch` (`streams.proto`) in one LZ4 frame, so that every
+//! language can write and read it. The cluster stores and delivers it unchanged, and decompresses
+//! it only for readers that want single entries.
 
 use std::io::{Read as _, Write as _};
 use std::num::NonZeroU32;
@@ -16,7 +17,8 @@ pub const BATCH_ENTRIES_MAX: usize = 10_000;
 /// The longest key of an entry, in bytes.
 pub const KEY_BYTES_MAX: usize = 64 * 1024;
 
-/// The most bytes of a batch before compression. To read one entry, all of them have to be decompressed.
+/// The most bytes of a batch before compression. To read one entry, all of them have to be
+/// decompressed.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
 /// Entries that are compressed together; there is at least one.
@@ -26,11 +28,12 @@ pub struct Batch {
     frame: Bytes,
 }
 
-/// An entry of a batch. It is the same message as in `streams.proto`, without the dependencies of generated code; tests of
-/// the node check that both are equal.
+/// An entry of a batch. It is the same message as in `streams.proto`, without the dependencies of
+/// generated code; tests of the node check that both are equal.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Entry {
-    /// The key, by which a producer chooses the shard; at most [`KEY_BYTES_MAX`], and may be empty. A compacted topic keeps the last entry of each key.
+    /// The key, by which a producer chooses the shard; at most [`KEY_BYTES_MAX`], and may be empty.
+    /// A compacted topic keeps the last entry of each key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
     /// Its fields.
@@ -121,7 +124,8 @@ impl Batch {
         Ok(Batch { count, frame })
     }
 
-    /// A batch that was validated before, from its [`count`](Batch::count) and its [`frame`](Batch::frame).
+    /// A batch that was validated before, from its [`count`](Batch::count) and its
+    /// [`frame`](Batch::frame).
     pub fn known(count: NonZeroU32, frame: Bytes) -> Batch {
         Batch { count, frame }
     }
@@ -161,7 +165,8 @@ fn count(entries: &[Entry]) -> Result<NonZeroU32, BatchError> {
 /// [`BatchError::Frame`], [`BatchError::Content`] and [`BatchError::TooLarge`].
 pub fn unpack(frame: &Bytes) -> Result<Vec<Entry>, BatchError> {
     let mut content = Vec::new();
-    // The decoder accepts a frame that ends early with the input. One more byte shows whether it was complete.
+    // The decoder accepts a frame that ends early with the input. One more byte shows whether it
+    // was complete.
     let mut decoder = FrameDecoder::new(Buf::chain(&frame[..], &[0][..]).reader());
     // A small frame may hold gigabytes.
     let read = decoder.by_ref().take(BATCH_BYTES_MAX as u64 + 1).read_to_end(&mut content);

@@ -1,4 +1,5 @@
-//! A member of a group, which shares the entries of a topic with other members: run it several times at once.
+//! A member of a group, which shares the entries of a topic with other members: run it several
+//! times at once.
 
 use flin_client::{Client, Error, Result, Retention};
 use futures::StreamExt;

@@ -11,7 +11,8 @@ use crate::request::{Effect, Request};
 use crate::stream::{EntryId, with_fields};
 use crate::topic::{Once, Place, Topic, with_once};
 
-/// About how many bytes are compressed together. More would save little, and reading one entry decompresses the whole batch.
+/// About how many bytes are compressed together. More would save little, and reading one entry
+/// decompresses the whole batch.
 const BATCH_BYTES: usize = 256 * 1024;
 
 /// An entry with its index in the call.
@@ -21,12 +22,13 @@ type Numbered = (usize, Entry);
 type Placed = Vec<(usize, Option<Place>)>;
 
 impl Topic {
-    /// Adds entries, each a key and its fields, and returns their places. Those with the same key are in the same shard, in
-    /// order, and all without one are together in any shard. They are compressed by the client, and stored and read that way.
+    /// Adds entries, each a key and its fields, and returns their places. Those with the same key
+    /// are in the same shard, in order, and all without one are together in any shard. They are
+    /// compressed by the client, and stored and read that way.
     ///
     /// # Errors
-    /// After [`Error::Unknown`] some of the entries may be there, and trying again may add them twice;
-    /// [`publish_all_once`](Topic::publish_all_once) can be repeated.
+    /// After [`Error::Unknown`] some of the entries may be there, and trying again may add them
+    /// twice; [`publish_all_once`](Topic::publish_all_once) can be repeated.
     pub async fn publish_all<K: AsRef<[u8]>, N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         entries: impl IntoIterator<Item = (K, impl IntoIterator<Item = (N, V)>)>,
@@ -35,11 +37,12 @@ impl Topic {
         Ok(places.into_iter().flatten().collect())
     }
 
-    /// The same, but it can be repeated with the same entries after every error, and the client does so when an answer was lost.
-    /// `None` for an entry that was there already.
+    /// The same, but it can be repeated with the same entries after every error, and the client
+    /// does so when an answer was lost. `None` for an entry that was there already.
     ///
     /// # Errors
-    /// [`Error::Refused`] if one shard would get several entries that are more than 10,000 or, before compression, 1 MiB.
+    /// [`Error::Refused`] if one shard would get several entries that are more than 10,000 or,
+    /// before compression, 1 MiB.
     pub async fn publish_all_once<K: AsRef<[u8]>, N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         once: Once<'_>,
@@ -61,7 +64,8 @@ impl Publication<'_> {
     async fn publish(self, entries: Vec<Entry>) -> Result<Vec<Option<Place>>> {
         let Publication { topic, once } = self;
         if once.is_some() {
-            // If the topic was created again with other shards, one of them may know this publication with other entries.
+            // If the topic was created again with other shards, one of them may know this
+            // publication with other entries.
             topic.forget_shards();
         }
         match self.try_to_publish(&entries).await {

@@ -12,7 +12,8 @@ use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::request::{Effect, Request};
 
-/// A client of one cluster. Clones share its connections, so clone it for as many tasks as you like.
+/// A client of one cluster. Clones share its connections, so clone it for as many tasks as you
+/// like.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Client {{ .. }}")]
 pub struct Client {
@@ -20,24 +21,27 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to `redis://:password@host:6380`, port 6380 of any node or of the cluster's Service. Several hosts are
-    /// separated by commas, and share the password; another one is used when one is away.
+    /// Connects to `redis://:password@host:6380`, port 6380 of any node or of the cluster's
+    /// Service. Several hosts are separated by commas, and share the password; another one is used
+    /// when one is away.
     ///
-    /// `rediss://user:password@host:6380` connects with TLS and as that user. It trusts the CAs in the file that the
-    /// environment variable `FLIN_CA_FILE` names, or else those of the system.
+    /// `rediss://user:password@host:6380` connects with TLS and as that user. It trusts the CAs in
+    /// the file that the environment variable `FLIN_CA_FILE` names, or else those of the system.
     ///
-    /// The client asks there which node leads which keys, and sends requests directly to the leaders that it can reach.
+    /// The client asks there which node leads which keys, and sends requests directly to the
+    /// leaders that it can reach.
     ///
     /// # Errors
-    /// [`Error::Address`] and [`Error::NotLetIn`], and [`Error::TryLater`] if no node has answered for ten seconds.
+    /// [`Error::Address`] and [`Error::NotLetIn`], and [`Error::TryLater`] if no node has answered
+    /// for ten seconds.
     pub async fn connect(url: &str) -> Result<Client> {
         let ca_file = std::env::var_os("FLIN_CA_FILE");
         let ca_file = ca_file.filter(|path| !path.is_empty() && url.starts_with("rediss://"));
         Client::open(Address::parse_all(url, ca_file.as_ref().map(Path::new))?).await
     }
 
-    /// Connects to a `rediss://` URL, and trusts the CAs in `ca_file`. The file is read for each new connection, so the CA
-    /// can be replaced while the program runs.
+    /// Connects to a `rediss://` URL, and trusts the CAs in `ca_file`. The file is read for each
+    /// new connection, so the CA can be replaced while the program runs.
     ///
     /// # Errors
     /// As [`Client::connect`].
@@ -45,7 +49,8 @@ impl Client {
         Client::open(Address::parse_all(url, Some(ca_file.as_ref()))?).await
     }
 
-    /// Connects to the URL in the environment variable `FLIN_URL`, or else to `redis://127.0.0.1:6380`.
+    /// Connects to the URL in the environment variable `FLIN_URL`, or else to
+    /// `redis://127.0.0.1:6380`.
     ///
     /// # Errors
     /// As [`Client::connect`].

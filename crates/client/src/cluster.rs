@@ -1,7 +1,7 @@
 //! Routes requests to the leaders of their keys, and sends them again where that is safe.
 //!
-//! The crate `redis` has a cluster connection too. It repeats requests after a connection was lost, which may execute a write
-//! twice, so only its connections to single nodes are used here.
+//! The crate `redis` has a cluster connection too. It repeats requests after a connection was lost,
+//! which may execute a write twice, so only its connections to single nodes are used here.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
@@ -28,7 +28,8 @@ const RETRY_TIME: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// An answer that takes longer is a reason to look for another leader: a dead one is replaced sooner.
+/// An answer that takes longer is a reason to look for another leader: a dead one is replaced
+/// sooner.
 const SLOW_ANSWER_TIME: Duration = Duration::from_secs(2);
 /// How long `CLUSTER SLOTS` may take. Without a current map requests take one more hop.
 const SLOTS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -50,7 +51,8 @@ struct SlotMap {
     leaders: HashMap<Slot, Arc<Node>>,
 }
 
-/// The reply to `CLUSTER SLOTS`: first slot, last slot, and host, port, id and more of their leader.
+/// The reply to `CLUSTER SLOTS`: first slot, last slot, and host, port, id and more of their
+/// leader.
 type Ranges = Vec<(u16, u16, (String, u16, String, Value))>;
 
 impl Cluster {
@@ -64,7 +66,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a request, and retries it as long as that is safe. The span has the names of OpenTelemetry for database calls.
+    /// Sends a request, and retries it as long as that is safe. The span has the names of
+    /// OpenTelemetry for database calls.
     #[instrument(name = "flin", level = "debug", skip_all, fields(
         otel.name = request.name,
         otel.kind = "client",
@@ -127,7 +130,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a request. If the answer takes long, the node may hang and another one may lead its partitions.
+    /// Sends a request. If the answer takes long, the node may hang and another one may lead its
+    /// partitions.
     async fn send(&self, node: &Node, request: &Request) -> std::result::Result<Value, Failure> {
         let mut answer = pin!(node.send(request));
         if let Ok(answer) = timeout(SLOW_ANSWER_TIME + request.wait, &mut answer).await {
@@ -144,7 +148,8 @@ impl Cluster {
         }
     }
 
-    /// Refreshes the map of leaders, unless that is in progress. Without a map every request goes to a seed.
+    /// Refreshes the map of leaders, unless that is in progress. Without a map every request goes
+    /// to a seed.
     pub(crate) async fn refresh_slots(&self) {
         let Ok(_learning) = self.refreshing.try_lock() else { return };
         let slots = Request::new("CLUSTER", Effect::ReadOnly).arg("SLOTS");

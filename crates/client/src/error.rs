@@ -9,11 +9,13 @@ use redis::{ErrorKind, RedisError};
 /// The result of every request.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// What went wrong, split by what you can do about it. After every error but [`Error::Unknown`] nothing has changed.
+/// What went wrong, split by what you can do about it. After every error but [`Error::Unknown`]
+/// nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Not executed: try again later. No node could be reached, or none could do it, for ten seconds.
+    /// Not executed: try again later. No node could be reached, or none could do it, for ten
+    /// seconds.
     #[error("not done, try again later: {0}")]
     TryLater(String),
     /// A write was sent and its outcome is unknown: read before you try again.
@@ -34,8 +36,8 @@ pub enum Error {
     /// The address is malformed, is not port 6380 of a node, or its certificate is not trusted.
     #[error("cannot connect to this address: {0}")]
     Address(String),
-    /// A shard of a topic was given to another member of the group, which receives again what was not committed here. The
-    /// consumer can go on.
+    /// A shard of a topic was given to another member of the group, which receives again what was
+    /// not committed here. The consumer can go on.
     #[error(
         "{stream} has gone to another member of the group, which does again what was not committed"
     )]

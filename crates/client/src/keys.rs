@@ -100,7 +100,8 @@ impl Client {
         Ok(done.is_some())
     }
 
-    /// Deletes `key` if its value is `expected`, as when a lock is released; returns whether it was.
+    /// Deletes `key` if its value is `expected`, as when a lock is released; returns whether it
+    /// was.
     pub async fn compare_and_delete(
         &self,
         key: impl AsRef<[u8]>,
@@ -120,8 +121,8 @@ impl Client {
         self.ask(Request::of_key("INCRBY", key.as_ref(), Effect::NotIdempotent).arg(by)).await
     }
 
-    /// All keys that match a pattern, such as `session:*`. A key that exists during the whole scan is returned at least once, any
-    /// other may be.
+    /// All keys that match a pattern, such as `session:*`. A key that exists during the whole scan
+    /// is returned at least once, any other may be.
     pub fn scan(&self, pattern: impl AsRef<[u8]>) -> BoxStream<'static, Result<Bytes>> {
         let (client, pattern) = (self.clone(), Bytes::copy_from_slice(pattern.as_ref()));
         let steps = stream::try_unfold(Some(0), move |cursor: Option<u64>| {

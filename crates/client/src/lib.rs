@@ -17,24 +17,26 @@
 //! # }
 //! ```
 //!
-//! A [`Client`] is cheap to clone, keeps few connections, reconnects by itself, and sends requests to the leader of a key if it
-//! can reach it. The folder `examples` has a worker and a consumer group.
+//! A [`Client`] is cheap to clone, keeps few connections, reconnects by itself, and sends requests
+//! to the leader of a key if it can reach it. The folder `examples` has a worker and a consumer
+//! group.
 //!
 //! # Errors
 //!
-//! The client retries for ten seconds, but only requests that were not executed or can be repeated. So [`Error::TryLater`]
-//! means that nothing has changed. After [`Error::Unknown`] a write was sent and its answer is lost: read before you write
-//! again.
+//! The client retries for ten seconds, but only requests that were not executed or can be repeated.
+//! So [`Error::TryLater`] means that nothing has changed. After [`Error::Unknown`] a write was sent
+//! and its answer is lost: read before you write again.
 //!
 //! # Traces
 //!
-//! Every request is a [`tracing`] span of level `DEBUG` with OpenTelemetry's fields for the command and an error. To have them in
-//! your traces, use the layer of `tracing-opentelemetry` with `flin_client=debug` in its filter.
+//! Every request is a [`tracing`] span of level `DEBUG` with OpenTelemetry's fields for the command
+//! and an error. To have them in your traces, use the layer of `tracing-opentelemetry` with
+//! `flin_client=debug` in its filter.
 //!
 //! # Futures that are dropped
 //!
-//! Every future may be dropped at any time, by `select!` or a timeout. A request that was sent is executed all the same, so the
-//! outcome of a dropped write is unknown.
+//! Every future may be dropped at any time, by `select!` or a timeout. A request that was sent is
+//! executed all the same, so the outcome of a dropped write is unknown.
 
 mod address;
 mod batch;

@@ -17,8 +17,8 @@ use crate::request::Request;
 
 /// How long it may take to connect.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long an answer may take, beside the time of a blocking request. A node looks for a leader for 5 s and waits for a
-/// majority for 10 s.
+/// How long an answer may take, beside the time of a blocking request. A node looks for a leader
+/// for 5 s and waits for a majority for 10 s.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
 /// How long an unreachable node is not used while there are others.
 const UNREACHABLE_TIME: Duration = Duration::from_secs(30);
@@ -30,7 +30,8 @@ pub(crate) struct Node {
     pub(crate) address: Address,
     /// One connection for all requests that do not block.
     shared: tokio::sync::Mutex<Shared>,
-    /// Connections for blocking requests, one for each: it would delay others on the same connection.
+    /// Connections for blocking requests, one for each: it would delay others on the same
+    /// connection.
     idle: Mutex<Vec<Connection>>,
     unreachable_since: Mutex<Option<Instant>>,
 }
@@ -95,7 +96,8 @@ impl Node {
                 Ok(answer)
             }
             Err(error) => {
-                // After a timeout the connection may still work, but the next reply on it is for this request.
+                // After a timeout the connection may still work, but the next reply on it is for
+                // this request.
                 connection.is_lost.store(true, Ordering::Relaxed);
                 Err(Failure::NoAnswer(error))
             }
@@ -116,11 +118,13 @@ impl Node {
             return Ok(connection.clone());
         }
         match &shared.failure {
-            // A request that waited for a failed attempt of another one does not start a second attempt.
+            // A request that waited for a failed attempt of another one does not start a second
+            // attempt.
             Some((began, error)) if *began >= asked => return Err(error.clone()),
             _ => {}
         }
-        // It counts as unreachable until it is connected, so that other requests use another node meanwhile.
+        // It counts as unreachable until it is connected, so that other requests use another node
+        // meanwhile.
         *self.unreachable_since.lock().expect(POISON) = Some(Instant::now());
         let began = Instant::now();
         let connected = self.connect().await;

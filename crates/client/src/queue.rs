@@ -26,8 +26,9 @@ pub struct Push {
     pub delay: Duration,
     /// After this time the message is not kept any longer. Without it the queue's settings decide.
     pub ttl: Option<Duration>,
-    /// An id for deduplication: the queue ignores other messages with the same one for five minutes, unless its settings say
-    /// otherwise. So the client can send such a message again when an answer was lost.
+    /// An id for deduplication: the queue ignores other messages with the same one for five
+    /// minutes, unless its settings say otherwise. So the client can send such a message again when
+    /// an answer was lost.
     pub deduplication: Option<Bytes>,
     /// What is told beside the payload.
     pub headers: Vec<(Bytes, Bytes)>,
@@ -36,14 +37,15 @@ pub struct Push {
 /// How a message is taken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Take {
-    /// The length of the lease, during which no other consumer gets the message. Without it the queue's settings decide; the
-    /// default is 30 seconds.
+    /// The length of the lease, during which no other consumer gets the message. Without it the
+    /// queue's settings decide; the default is 30 seconds.
     pub lease: Option<Duration>,
     /// How long to wait for a message if there is none; [`Duration::MAX`] is for ever.
     pub wait: Duration,
 }
 
-/// A leased message. It is delivered again when the lease ends, unless [`Message::ack`] has removed it.
+/// A leased message. It is delivered again when the lease ends, unless [`Message::ack`] has removed
+/// it.
 #[derive(Clone, Debug)]
 pub struct Message {
     /// Its number in the queue.
@@ -86,8 +88,8 @@ pub struct QueueSettings {
     pub drop_oldest: bool,
     /// How long the words of [`Push::deduplication`] are remembered.
     pub deduplication: Duration,
-    /// Over how many partitions the queue is spread, if one cannot carry it. The order of messages is that of each shard. There can be
-    /// more later, but not fewer.
+    /// Over how many partitions the queue is spread, if one cannot carry it. The order of messages
+    /// is that of each shard. There can be more later, but not fewer.
     pub shards: u64,
 }
 
@@ -103,7 +105,8 @@ impl Queue {
         Request::of_key(name, &self.key, effect)
     }
 
-    /// The same queue, whose pushes go to the FIFO group `name`. Its messages are leased one at a time, in order.
+    /// The same queue, whose pushes go to the FIFO group `name`. Its messages are leased one at a
+    /// time, in order.
     #[must_use]
     pub fn group(&self, name: impl AsRef<[u8]>) -> Queue {
         Queue { group: Some(Bytes::copy_from_slice(name.as_ref())), ..self.clone() }
@@ -131,8 +134,8 @@ impl Queue {
 
     /// Leases the next message; `None` if none comes in time.
     ///
-    /// If this future is dropped or the connection is lost, a message may have been leased without being returned; it is
-    /// delivered again when that lease ends.
+    /// If this future is dropped or the connection is lost, a message may have been leased without
+    /// being returned; it is delivered again when that lease ends.
     pub async fn take(&self, take: Take) -> Result<Option<Message>> {
         let mut left = take.wait;
         loop {
@@ -165,12 +168,14 @@ impl Queue {
         Ok(self.client.ask::<Vec<Taken>>(request).await?.into_iter().map(message).collect())
     }
 
-    /// Removes a message that is ready, delayed or dead; false if there is none with this id, or it is leased.
+    /// Removes a message that is ready, delayed or dead; false if there is none with this id, or it
+    /// is leased.
     pub async fn remove(&self, id: u64) -> Result<bool> {
         self.client.ask(self.request("Q.REMOVE", Effect::NotIdempotent).arg(id)).await
     }
 
-    /// Lets a message wait for `first` after its first delivery has failed, and twice as long each further time, up to `longest`.
+    /// Lets a message wait for `first` after its first delivery has failed, and twice as long each
+    /// further time, up to `longest`.
     pub async fn set_retry_delay(&self, first: Duration, longest: Duration) -> Result<()> {
         let request =
             self.request("Q.CONFIG", Effect::Idempotent).arg(("retry-delay-ms", ms(first)));
@@ -227,8 +232,8 @@ impl Queue {
         self.redrive_some(1_000, "").await
     }
 
-    /// Makes at most `count` dead messages ready again whose reason contains `reason`, and returns how many. If many thousands are
-    /// dead, only the oldest are looked at.
+    /// Makes at most `count` dead messages ready again whose reason contains `reason`, and returns
+    /// how many. If many thousands are dead, only the oldest are looked at.
     pub async fn redrive_some(&self, count: u32, reason: impl AsRef<[u8]>) -> Result<u64> {
         let request = self.request("Q.REDRIVE", Effect::NotIdempotent).arg("COUNT").arg(count);
         self.client.ask(request.arg("REASON").arg(reason.as_ref())).await
@@ -245,7 +250,8 @@ impl Queue {
     }
 }
 
-/// Each of these returns false if the lease had ended: another consumer has the message, or will get it.
+/// Each of these returns false if the lease had ended: another consumer has the message, or will
+/// get it.
 impl Message {
     /// Removes the message, because it is done.
     pub async fn ack(&self) -> Result<bool> {
@@ -253,7 +259,8 @@ impl Message {
         self.queue.client.ask(request).await
     }
 
-    /// Gives the message back, to be delivered again after `delay`; zero: after the retry delay of the queue. After too many deliveries it is dead, with this reason.
+    /// Gives the message back, to be delivered again after `delay`; zero: after the retry delay of
+    /// the queue. After too many deliveries it is dead, with this reason.
     pub async fn nack(&self, delay: Duration, reason: &str) -> Result<bool> {
         let request =
             self.queue.request("Q.NACK", Effect::NotIdempotent).arg("DELAY").arg(ms(delay));

@@ -5,7 +5,8 @@ use std::time::Duration;
 use redis::cluster_routing::Slot;
 use redis::{Arg, Cmd, ToRedisArgs};
 
-/// The longest that one blocking request waits. Longer waits are several requests, so that a dead node is noticed.
+/// The longest that one blocking request waits. Longer waits are several requests, so that a dead
+/// node is noticed.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A command with its routing and its retry policy.
@@ -25,7 +26,8 @@ pub(crate) enum Effect {
     ReadOnly,
     /// Repeating it changes nothing, so it is sent again when an answer takes long.
     Idempotent,
-    /// Repeating it does no harm but has a cost, so it is sent again only when the connection is lost.
+    /// Repeating it does no harm but has a cost, so it is sent again only when the connection is
+    /// lost.
     Repeatable,
     NotIdempotent,
 }

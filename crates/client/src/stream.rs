@@ -119,8 +119,8 @@ impl Stream {
         self.client.ask(with_fields(request, fields)).await
     }
 
-    /// The entries after `after`, oldest first. The stream ends when no entry has come for `wait`: with zero after the last one
-    /// there is, with [`Duration::MAX`] never.
+    /// The entries after `after`, oldest first. The stream ends when no entry has come for `wait`:
+    /// with zero after the last one there is, with [`Duration::MAX`] never.
     pub fn read(&self, after: EntryId, wait: Duration) -> BoxStream<'static, Result<Entry>> {
         let stream = self.clone();
         let steps = stream::try_unfold(after, move |after| {
@@ -157,7 +157,8 @@ impl Stream {
         self.client.ask(Request::of_key("XLEN", &self.key, Effect::ReadOnly)).await
     }
 
-    /// Removes the oldest entries except for `keep`, and returns how many. At most 100,000 go at a time, unless fewer stay.
+    /// Removes the oldest entries except for `keep`, and returns how many. At most 100,000 go at a
+    /// time, unless fewer stay.
     pub async fn trim(&self, keep: u64) -> Result<u64> {
         let request = Request::of_key("XTRIM", &self.key, Effect::NotIdempotent);
         self.client.ask(request.arg("MAXLEN").arg(keep)).await

@@ -28,7 +28,8 @@ struct Streams {
     turn: AtomicU64,
 }
 
-/// How long the shards of a topic are cached. They only change when it is deleted and created again.
+/// How long the shards of a topic are cached. They only change when it is deleted and created
+/// again.
 const KNOWN_TIME: Duration = Duration::from_secs(10);
 
 /// About how much a topic keeps of each shard. Without limits it keeps everything.
@@ -75,7 +76,8 @@ impl Topic {
         Request::new(name, effect).arg(&self.name[..])
     }
 
-    /// Creates the topic with 1 to 256 shards, which cannot be changed. Returns false if it exists already with as many.
+    /// Creates the topic with 1 to 256 shards, which cannot be changed. Returns false if it exists
+    /// already with as many.
     pub async fn create(&self, shards: u32, retention: Retention) -> Result<bool> {
         let request = self.request("T.CREATE", Effect::NotIdempotent).arg(shards);
         let request = request.option("MAX-LENGTH", retention.max_length);
@@ -87,7 +89,8 @@ impl Topic {
         created
     }
 
-    /// Adds an entry. Entries with the same key are in the same shard, in order; an empty key means any shard.
+    /// Adds an entry. Entries with the same key are in the same shard, in order; an empty key means
+    /// any shard.
     pub async fn publish<N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         key: impl AsRef<[u8]>,
@@ -99,7 +102,8 @@ impl Topic {
         let request = Request::of_key("T.PUBLISH", shard, Effect::NotIdempotent).arg(key);
         let request = with_fields(request, fields);
         let (stream, id) = match self.client.ask(&request).await {
-            // Nothing was done: the topic may be another one by now, and knows where the entry belongs.
+            // Nothing was done: the topic may be another one by now, and knows where the entry
+            // belongs.
             Err(Error::Refused(_)) if *shard != self.name => {
                 self.forget_shards();
                 self.client.ask(request.about(&self.name)).await?
@@ -109,7 +113,8 @@ impl Topic {
         Ok(Place { stream, id })
     }
 
-    /// The same, but it can be repeated after every error, and the client does so when an answer was lost.
+    /// The same, but it can be repeated after every error, and the client does so when an answer
+    /// was lost.
     ///
     /// `None` if the entry was there already.
     pub async fn publish_once<N: AsRef<[u8]>, V: AsRef<[u8]>>(
@@ -132,8 +137,8 @@ impl Topic {
         deleted
     }
 
-    /// The stream for the entries of a key, which the client sends to its leader; the name of the topic if its shards are not
-    /// known, and any node forwards them.
+    /// The stream for the entries of a key, which the client sends to its leader; the name of the
+    /// topic if its shards are not known, and any node forwards them.
     pub(crate) fn shard_of<'a>(&'a self, shards: &'a [Bytes], key: &[u8], turn: u64) -> &'a Bytes {
         let number = if key.is_empty() { turn } else { xxh3_64(key) };
         let shard = number % shards.len().max(1) as u64;

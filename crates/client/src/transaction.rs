@@ -6,8 +6,9 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::request::{Effect, Request, ms};
 
-/// A script takes one request, whereas WATCH would need a connection of its own. Each key has an action and an argument. The
-/// first loop also finds keys of other types, before anything is written.
+/// A script takes one request, whereas WATCH would need a connection of its own. Each key has an
+/// action and an argument. The first loop also finds keys of other types, before anything is
+/// written.
 const SCRIPT: &str = "
 for i, key in ipairs(KEYS) do
   local action, value = ARGV[2 * i - 1], redis.call('GET', key)
@@ -78,7 +79,8 @@ impl Transaction {
     ///
     /// # Errors
     /// [`Error::WrongType`](crate::Error::WrongType) if a key holds anything but a value.
-    /// [`Error::Unknown`](crate::Error::Unknown) if the reply is lost, and if the user may do only some of the writes.
+    /// [`Error::Unknown`](crate::Error::Unknown) if the reply is lost, and if the user may do only
+    /// some of the writes.
     pub async fn commit(self) -> Result<bool> {
         let request = Request::new("EVAL", Effect::NotIdempotent).arg(SCRIPT).arg(self.keys.len());
         self.client.ask(request.arg(self.keys).arg(self.steps)).await

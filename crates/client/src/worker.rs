@@ -11,7 +11,8 @@ use tokio::time::sleep;
 use crate::error::{Error, Result};
 use crate::queue::{Message, Queue, Take};
 
-/// How long one request waits for messages. A worker that is stopped waits for its reply, so that no lease is left behind.
+/// How long one request waits for messages. A worker that is stopped waits for its reply, so that
+/// no lease is left behind.
 const WAIT: Duration = Duration::from_secs(1);
 /// The pause after a request that has failed.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -40,18 +41,22 @@ impl Worker {
         Worker { concurrency: jobs.max(1), ..self }
     }
 
-    /// After this time, at least a second, other workers get the jobs of one that has died. Jobs may take longer.
+    /// After this time, at least a second, other workers get the jobs of one that has died. Jobs
+    /// may take longer.
     pub fn lease(self, lease: Duration) -> Worker {
         Worker { lease: lease.max(Duration::from_secs(1)), ..self }
     }
 
-    /// Works until the process gets SIGTERM or SIGINT, and then finishes the jobs that it has begun.
+    /// Works until the process gets SIGTERM or SIGINT, and then finishes the jobs that it has
+    /// begun.
     ///
-    /// A message is acknowledged if its `job` returns `Ok`. After an error or a panic it is given back, and waits for the retry
-    /// delay of the queue. If its lease is lost, the job is dropped, because another worker may have the message.
+    /// A message is acknowledged if its `job` returns `Ok`. After an error or a panic it is given
+    /// back, and waits for the retry delay of the queue. If its lease is lost, the job is dropped,
+    /// because another worker may have the message.
     ///
     /// # Errors
-    /// Only those that waiting cannot mend, such as a wrong password. The worker outlives failovers.
+    /// Only those that waiting cannot mend, such as a wrong password. The worker outlives
+    /// failovers.
     pub async fn run<F, E>(self, job: impl Fn(Message) -> F) -> Result<()>
     where
         F: Future<Output = std::result::Result<(), E>> + Send + 'static,

@@ -18,7 +18,8 @@ pub struct Call {
     pub database: Database,
     /// As the client has sent them, the name first.
     pub arguments: Vec<Bytes>,
-    /// The shard of its queue or topic that its pipeline has chosen, and which counts as its key (ADR 65).
+    /// The shard of its queue or topic that its pipeline has chosen, and which counts as its key
+    /// (ADR 65).
     pub shard: Option<u32>,
 }
 

@@ -44,7 +44,8 @@ pub(crate) fn array_or_null_array(reply: Reply) -> Value {
     if reply == Reply::Nil { Value::NullArray } else { plain(reply) }
 }
 
-/// An array in which a missing array at the end of any level is a null array, as in entries that were deleted.
+/// An array in which a missing array at the end of any level is a null array, as in entries that
+/// were deleted.
 pub(crate) fn entries(reply: Reply) -> Value {
     let Reply::Array(mut replies) = reply else { return plain(reply) };
     let last = replies.pop().map(|last| match last {

@@ -7,7 +7,8 @@ use crate::operation::{Condition, Expiry, Write};
 use flin_storage::ids::{LogIndex, Term, Timestamp};
 use flin_storage::membership::Configuration;
 
-/// The first byte of an entry that is a bare command: below feature level 3, and in an embedded database.
+/// The first byte of an entry that is a bare command: below feature level 3, and in an embedded
+/// database.
 pub(crate) const VERSION: u8 = 1;
 /// The version, and two numbers: the timestamp, and how many writes follow.
 const HEAD_BYTES_MAX: usize = 21;
@@ -15,10 +16,12 @@ const HEAD_BYTES_MAX: usize = 21;
 const SET: &[u8] = &[1];
 const DELETE_ONE: &[u8] = &[5, 1];
 
-/// What one log entry has for a partition: the writes of any number of clients, applied in order at one point in time.
+/// What one log entry has for a partition: the writes of any number of clients, applied in order at
+/// one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// The leader's clock when it proposed the command. Apply ignores a timestamp that is earlier than one before it.
+    /// The leader's clock when it proposed the command. Apply ignores a timestamp that is earlier
+    /// than one before it.
     pub stamp: Timestamp,
     /// The writes, first to last.
     pub writes: Vec<Write>,
@@ -39,8 +42,8 @@ impl Command {
     /// a node also has entries with sections, which are [envelopes](crate::envelope::Envelope).
     ///
     /// # Errors
-    /// [`Malformed`] for an unknown version or operation and for damage. If the entry is committed, the node
-    /// stops: a newer build wrote it, and replicas would differ if it were skipped.
+    /// [`Malformed`] for an unknown version or operation and for damage. If the entry is committed,
+    /// the node stops: a newer build wrote it, and replicas would differ if it were skipped.
     pub fn decode(bytes: Bytes) -> Result<Command, Malformed> {
         let mut input = Decoder::new(bytes);
         input.version(VERSION)?;
@@ -49,7 +52,8 @@ impl Command {
     }
 }
 
-/// Encodes a [`Command`] of unconditional sets and deletes write by write, with one copy of each key and value.
+/// Encodes a [`Command`] of unconditional sets and deletes write by write, with one copy of each
+/// key and value.
 #[derive(Clone, Debug, Default)]
 pub struct CommandBuilder {
     /// Room for the head, and the writes.

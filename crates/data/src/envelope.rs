@@ -1,4 +1,5 @@
-//! The envelope of a log entry from feature level 3 on: a list of sections, one for each partition, or a step of a hand-over.
+//! The envelope of a log entry from feature level 3 on: a list of sections, one for each partition,
+//! or a step of a hand-over.
 //!
 //! ```text
 //! entry      level (1 byte) | stamp | number of sections | sections, by ascending partition
@@ -6,9 +7,10 @@
 //! section    partition | index | link | digest (8 bytes) | length of the writes in bytes | writes
 //! ```
 //!
-//! The first byte alone says how an entry is read and applied, because replicas learn the cluster's level at different indexes.
-//! Below level 3 it is 1, and the entry is a bare [`Command`](crate::command::Command). Each section can be applied without the
-//! others, as a restore does.
+//! The first byte alone says how an entry is read and applied, because replicas learn the cluster's
+//! level at different indexes. Below level 3 it is 1, and the entry is a bare
+//! [`Command`](crate::command::Command). Each section can be applied without the others, as a
+//! restore does.
 
 use bytes::Bytes;
 
@@ -43,7 +45,8 @@ pub struct Section {
     pub partition: PartitionId,
     /// The partition's [index](crate::keys::PartitionState::applied) after it.
     pub index: LogIndex,
-    /// The sections that a transaction has written together have the same link, which those of no other entry have. Else zero.
+    /// The sections that a transaction has written together have the same link, which those of no
+    /// other entry have. Else zero.
     pub link: u64,
     /// What the leader has computed.
     pub digest: Digest,
@@ -52,7 +55,8 @@ pub struct Section {
 }
 
 impl Envelope {
-    /// The level that an encoded entry names, which this version may not know. It is the first for an entry without sections.
+    /// The level that an encoded entry names, which this version may not know. It is the first for
+    /// an entry without sections.
     pub fn level_of(entry: &[u8]) -> FeatureLevel {
         entry.first().map_or(FeatureLevel::FIRST, |level| FeatureLevel((*level).into()))
     }
@@ -102,10 +106,12 @@ impl Envelope {
         out.into()
     }
 
-    /// The inverse of [`Envelope::encode`]. It does not look at the writes, which share the memory of `bytes`.
+    /// The inverse of [`Envelope::encode`]. It does not look at the writes, which share the memory
+    /// of `bytes`.
     ///
     /// # Errors
-    /// [`Malformed`] for a level without sections, for one that this version does not know, and for damage.
+    /// [`Malformed`] for a level without sections, for one that this version does not know, and for
+    /// damage.
     pub fn decode(bytes: Bytes) -> Result<Envelope, Malformed> {
         let mut input = Decoder::new(bytes);
         let known = FeatureLevel::THIRD..=FeatureLevel::NEWEST_OF_DATA;
@@ -144,7 +150,8 @@ impl Section {
     /// The writes, first to last.
     ///
     /// # Errors
-    /// [`Malformed`] for an unknown operation and for damage. Its offset counts from the first write.
+    /// [`Malformed`] for an unknown operation and for damage. Its offset counts from the first
+    /// write.
     pub fn writes(&self) -> Result<Vec<Write>, Malformed> {
         decode_to_end(self.writes.clone())
     }

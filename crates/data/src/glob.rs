@@ -1,15 +1,15 @@
 //! Patterns of keys as Redis matches them.
 
-/// Whether the whole of `text` matches `pattern`: `*` any bytes, `?` any byte, `[a-c]` and `[^a-c]` one of
-/// some, `\` takes the next byte as it is. A class that is not closed ends with the pattern.
+/// Whether the whole of `text` matches `pattern`: `*` any bytes, `?` any byte, `[a-c]` and `[^a-c]`
+/// one of some, `\` takes the next byte as it is. A class that is not closed ends with the pattern.
 ///
 /// The work is at most the product of the lengths: only the last `*` met is ever tried again.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     match_end(pattern, text).is_some()
 }
 
-/// Whether `pattern` is sure to match every text that begins with `prefix`: it matches `prefix` and ends with a
-/// wildcard `*`.
+/// Whether `pattern` is sure to match every text that begins with `prefix`: it matches `prefix` and
+/// ends with a wildcard `*`.
 pub fn matches_all_under(pattern: &[u8], prefix: &[u8]) -> bool {
     match_end(pattern, prefix) == Some(End::Star)
 }

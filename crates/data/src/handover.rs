@@ -1,4 +1,5 @@
-//! What a raft group stores about its partitions, and the log entries that change it. `flin_groups::handover` has the protocol.
+//! What a raft group stores about its partitions, and the log entries that change it.
+//! `flin_groups::handover` has the protocol.
 
 use std::collections::BTreeSet;
 
@@ -49,13 +50,15 @@ pub struct Outcome {
     pub is_taken: bool,
 }
 
-/// A log entry of a hand-over. A step that is repeated, or comes after a later one, changes nothing.
+/// A log entry of a hand-over. A step that is repeated, or comes after a later one, changes
+/// nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are those of `Frozen`")]
 pub enum HandoverStep {
     /// In the source: stops serving the partitions.
     Freeze { id: HandoverId, target: GroupId, partitions: BTreeSet<PartitionId> },
-    /// In the target: begins to serve them, if all its members are among the replicas that have `confirmed` the freeze.
+    /// In the target: begins to serve them, if all its members are among the replicas that have
+    /// `confirmed` the freeze.
     TakeOver { id: HandoverId, partitions: BTreeSet<PartitionId>, confirmed: BTreeSet<ReplicaId> },
     /// In the target: will never serve them.
     CallOff { id: HandoverId },

@@ -9,7 +9,8 @@ use indexmap::IndexMap;
 /// Its order is that of insertion, so nothing depends on the seed of its hash function.
 pub(crate) type KeyMap<V> = IndexMap<Bytes, V, SecretSeed>;
 
-/// Clients choose the keys, and must not know the seed. All maps share one, because a request makes several maps.
+/// Clients choose the keys, and must not know the seed. All maps share one, because a request makes
+/// several maps.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct SecretSeed;
 

@@ -1,9 +1,10 @@
 //! The data types of Flin, and the state machine of a partition, which every replica applies alike.
 //! Nothing here uses a clock, a disk, a network or random numbers of its own.
 //!
-//! A client's [`operation::Write`] becomes part of a [`command::Command`], which is a partition's share of an
-//! entry of the replicated log ([`envelope`]). [`apply`] turns committed commands into one engine batch and one reply per
-//! write, [`read`] serves [`operation::Read`] from the engine, and [`keys`] defines the layout of engine keys.
+//! A client's [`operation::Write`] becomes part of a [`command::Command`], which is a partition's
+//! share of an entry of the replicated log ([`envelope`]). [`apply`] turns committed commands into
+//! one engine batch and one reply per write, [`read`] serves [`operation::Read`] from the engine,
+//! and [`keys`] defines the layout of engine keys.
 //!
 //! Each data type has a folder: `string`, `members` (hashes and sets), `sorted_set`, `list`,
 //! `queue`, `stream` and `topic`. Its `operation` declares the reads and writes, and thereby their

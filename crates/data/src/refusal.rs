@@ -10,7 +10,8 @@ use crate::limits::{
 
 /// Why an operation is refused: every replica decides alike, and nothing is changed.
 ///
-/// The message is that of Redis without the error code, where Redis has one. The numbers are sent between nodes.
+/// The message is that of Redis without the error code, where Redis has one. The numbers are sent
+/// between nodes.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[repr(u8)]
@@ -107,7 +108,8 @@ pub enum Refusal {
     /// A session timeout is too short or too long.
     #[error("a session has from {} to {} milliseconds", SESSION_MS.start(), SESSION_MS.end())]
     SessionOutOfRange = 30,
-    /// The name has a hash tag, by which all shards of a topic or a queue would be in one partition.
+    /// The name has a hash tag, by which all shards of a topic or a queue would be in one
+    /// partition.
     #[error(
         "a name with a {{ cannot have shards, because all would be in one partition: use a name without it"
     )]
@@ -139,7 +141,8 @@ pub enum Refusal {
     /// A compressed batch has to be sent to one shard of a topic.
     #[error("a batch goes to one shard, and this topic has several: name the one, as in orders[0]")]
     BatchNeedsShard = 38,
-    /// A transaction has locked a key of this write, or of one before it. Nodes send the write again for some seconds.
+    /// A transaction has locked a key of this write, or of one before it. Nodes send the write
+    /// again for some seconds.
     #[error("a key is locked by a transaction that has not finished")]
     Locked = 39,
     /// The sum of two infinite scores has no value.

@@ -35,7 +35,8 @@ pub enum Reply {
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyPage {
-    /// The matching keys, or members and values in turn; a page can be empty even if more pages follow.
+    /// The matching keys, or members and values in turn; a page can be empty even if more pages
+    /// follow.
     pub keys: Vec<Bytes>,
     /// The position of the next page, below 2^48; `None`: this was the last page.
     pub next: Option<u64>,
@@ -103,7 +104,8 @@ pub enum UnexpectedReply {
     Form(&'static str),
 }
 
-/// The content of a reply whose form follows from its operation. Any other form is an [`UnexpectedReply`].
+/// The content of a reply whose form follows from its operation. Any other form is an
+/// [`UnexpectedReply`].
 impl Reply {
     /// The reply, unless it is a refusal.
     pub fn accepted(self) -> Result<Reply, Refusal> {

@@ -9,8 +9,8 @@ pub const SLOTS: u16 = 16_384;
 
 pub use flin_storage::ids::PARTITIONS_MAX;
 
-/// The hash slot of `key`: CRC16/XMODEM of the part inside the first `{braces}` when that is not empty,
-/// else of the whole key, modulo [`SLOTS`] (Redis Cluster specification, "hash tags").
+/// The hash slot of `key`: CRC16/XMODEM of the part inside the first `{braces}` when that is not
+/// empty, else of the whole key, modulo [`SLOTS`] (Redis Cluster specification, "hash tags").
 pub fn slot_of(key: &[u8]) -> u16 {
     slot_of_part(hash_tag(key).unwrap_or(key))
 }

@@ -1,9 +1,10 @@
 //! Limits the memory that requests and replies of clients take on a node.
 //!
-//! Every port reserves from one [`ClientMemory`], whose limit is a part of the setting `memory_bytes`. A request is
-//! counted until it is answered, a reply until the client has received it. What does not fit is refused before it is
-//! executed, so that a client can safely retry. A client that makes the node wait while it holds memory is disconnected
-//! after a while ([`progress_timeout`]): otherwise a few stalled clients would use up the limit.
+//! Every port reserves from one [`ClientMemory`], whose limit is a part of the setting
+//! `memory_bytes`. A request is counted until it is answered, a reply until the client has received
+//! it. What does not fit is refused before it is executed, so that a client can safely retry. A
+//! client that makes the node wait while it holds memory is disconnected after a while
+//! ([`progress_timeout`]): otherwise a few stalled clients would use up the limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -11,8 +12,8 @@ use std::time::Duration;
 
 use flin_groups::snapshot::ProgressTimeout;
 
-/// Requests and replies of at most this many bytes are small. The last quarter of the limit is kept for them: small
-/// requests are served while other clients move large values.
+/// Requests and replies of at most this many bytes are small. The last quarter of the limit is kept
+/// for them: small requests are served while other clients move large values.
 const SMALL_BYTES: u64 = 64 << 10;
 
 /// A pipeline may hold so many bytes of replies to writes however short memory is.
@@ -21,8 +22,8 @@ const REPLIES_BYTES_MIN: u64 = 1 << 20;
 /// A client that sends or receives a large value more slowly than this is disconnected in time.
 const LEAST_BYTES_PER_SECOND: u64 = 64 << 10;
 
-/// How long a client may hold memory without making progress: for `stall` when nothing moves at all, longer the more
-/// it sends or receives.
+/// How long a client may hold memory without making progress: for `stall` when nothing moves at
+/// all, longer the more it sends or receives.
 pub fn progress_timeout(stall: Duration) -> ProgressTimeout {
     ProgressTimeout::new(stall, LEAST_BYTES_PER_SECOND)
 }
@@ -56,12 +57,14 @@ impl ClientMemory {
         self.reservation_above(0)
     }
 
-    /// An empty reservation that counts only once it is larger than `free_bytes`, which every connection may use.
+    /// An empty reservation that counts only once it is larger than `free_bytes`, which every
+    /// connection may use.
     pub fn reservation_above(self: &Arc<Self>, free_bytes: u64) -> MemoryReservation {
         MemoryReservation { memory: self.clone(), free_bytes, bytes: AtomicU64::new(0) }
     }
 
-    /// Reserves memory that only makes a client faster; `None` if requests and replies would have more than a quarter of the limit.
+    /// Reserves memory that only makes a client faster; `None` if requests and replies would have
+    /// more than a quarter of the limit.
     pub fn reserve_spare(self: &Arc<Self>, bytes: u64) -> Option<MemoryReservation> {
         let reservation = self.reservation();
         reservation.resize(bytes);
@@ -69,8 +72,8 @@ impl ClientMemory {
         (in_use <= self.bytes_max / 4).then_some(reservation)
     }
 
-    /// Reserves memory for the lifetime of a connection; `None` if connections would have more than half of the limit.
-    /// Requests in progress keep nobody from connecting.
+    /// Reserves memory for the lifetime of a connection; `None` if connections would have more than
+    /// half of the limit. Requests in progress keep nobody from connecting.
     pub fn reserve_connection(self: &Arc<Self>, bytes: u64) -> Option<ConnectionMemory> {
         let grown = |all: u64| Some(all + bytes).filter(|next| *next <= self.bytes_max / 2);
         self.connections.fetch_update(Relaxed, Relaxed, grown).ok()?;
@@ -139,8 +142,9 @@ impl MemoryReservation {
         if bytes > self.free_bytes { bytes } else { 0 }
     }
 
-    /// Resizes it to `bytes`, if the limit allows. Shrinking always succeeds, and so does growing the only reservation
-    /// there is: a request larger than the limit would otherwise be refused for ever.
+    /// Resizes it to `bytes`, if the limit allows. Shrinking always succeeds, and so does growing
+    /// the only reservation there is: a request larger than the limit would otherwise be refused
+    /// for ever.
     ///
     /// # Errors
     /// [`Exhausted`], and the reservation keeps its size.

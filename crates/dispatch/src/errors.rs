@@ -1,7 +1,8 @@
 //! Errors in RESP: the one place where a [`RequestError`] gets its error code.
 //!
-//! MOVED, TRYAGAIN and CLUSTERDOWN are only returned if the command was surely not executed, because clients send it again
-//! on their own. UNKNOWNOUTCOME is returned if a write may still take effect.
+//! MOVED, TRYAGAIN and CLUSTERDOWN are only returned if the command was surely not executed,
+//! because clients send it again on their own. UNKNOWNOUTCOME is returned if a write may still take
+//! effect.
 
 use flin_commands::Mode;
 use flin_commands::errors::constant;
@@ -11,8 +12,8 @@ use flin_resp::Value;
 
 use crate::client_memory::Exhausted;
 
-/// The error reply to a failed request: `slot` is the hash slot of its first key, if it has one, and `write` whether it would
-/// have changed something.
+/// The error reply to a failed request: `slot` is the hash slot of its first key, if it has one,
+/// and `write` whether it would have changed something.
 pub fn failed(
     error: &RequestError,
     write: bool,

@@ -1,5 +1,5 @@
-//! Brings the requests of clients to their data, without sockets or sessions. RESP, gRPC, the console
-//! and the simulation all use it.
+//! Brings the requests of clients to their data, without sockets or sessions. RESP, gRPC, the
+//! console and the simulation all use it.
 //!
 //! A [`pipeline`] has the requests that arrived together. It divides them by Raft group into
 //! [parts](part), and the leaders of these groups run the functions of [`flin_commands`].

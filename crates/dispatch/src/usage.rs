@@ -1,4 +1,5 @@
-//! What a node notes about the use of keys: hits and misses for INFO, and idle times for OBJECT IDLETIME.
+//! What a node notes about the use of keys: hits and misses for INFO, and idle times for OBJECT
+//! IDLETIME.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
@@ -40,8 +41,8 @@ impl KeyUsage {
         Lookups { hits: self.hits.load(Relaxed), misses: self.misses.load(Relaxed) }
     }
 
-    /// Notes that the keys of these `buckets` are used. Each is a miss of the processor's cache, and
-    /// those of one call overlap.
+    /// Notes that the keys of these `buckets` are used. Each is a miss of the processor's cache,
+    /// and those of one call overlap.
     pub(crate) fn touch(&self, buckets: impl IntoIterator<Item = Bucket>, now_s: u32) {
         buckets.into_iter().for_each(|bucket| self.used_s[bucket.0].store(now_s, Relaxed));
     }

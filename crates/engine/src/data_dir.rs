@@ -1,4 +1,5 @@
-//! A node's data directory. It belongs to one node of one cluster, and one process at a time uses it.
+//! A node's data directory. It belongs to one node of one cluster, and one process at a time uses
+//! it.
 //!
 //! ```text
 //! identity       the cluster and the node that the data belongs to, as text
@@ -43,11 +44,13 @@ pub use pinned::with_real_paths;
 use set_aside::SET_ASIDE;
 
 const IDENTITY: &str = "identity";
-/// The file that exists while the node bootstraps its first groups. It may be older than the identity.
+/// The file that exists while the node bootstraps its first groups. It may be older than the
+/// identity.
 pub const BOOTSTRAP_MARKER_FILE: &str = "founding";
 /// The file with the last known state of the cluster.
 pub const CLUSTER_STATE_FILE: &str = "cluster.json";
-/// The file with what a node has to do first at its next start, after other nodes were lost for good.
+/// The file with what a node has to do first at its next start, after other nodes were lost for
+/// good.
 pub const RECOVERY_FILE: &str = "recovery.json";
 /// The file with the digests of the secrets that are still valid.
 pub const ROTATIONS_FILE: &str = "secrets.json";
@@ -60,7 +63,8 @@ const LOG: &str = "log";
 const STATE: &str = "state";
 const TITLE: &str = "flin data directory";
 
-/// Directories that file systems have in an empty volume: ext4, NetApp and Isilon, Btrfs and GPFS, and ZFS.
+/// Directories that file systems have in an empty volume: ext4, NetApp and Isilon, Btrfs and GPFS,
+/// and ZFS.
 const OF_FILE_SYSTEMS: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
 
 type Result<T> = std::result::Result<T, DataDirError>;
@@ -118,7 +122,8 @@ pub struct DataDir {
     emptied: bool,
 }
 
-/// What the directories of nodes and of embedded databases have in common: the lock, and the layout.
+/// What the directories of nodes and of embedded databases have in common: the lock, and the
+/// layout.
 #[derive(Debug)]
 pub struct LockedDir {
     path: PathBuf,
@@ -171,7 +176,8 @@ impl DataDir {
         Ok(DataDir { dir, identity, emptied })
     }
 
-    /// Locks the directory at `path` without reading its identity. It is only good for being [retired](Self::retire).
+    /// Locks the directory at `path` without reading its identity. It is only good for being
+    /// [retired](Self::retire).
     ///
     /// # Errors
     /// [`DataDirError::InUse`], or an error of the disk.
@@ -194,7 +200,8 @@ impl DataDir {
     }
 
     /// Gives the directory an identity, which is durable on return. To be called before any data is
-    /// written; calling it again with the same identity does nothing. `format` is the feature level of the cluster.
+    /// written; calling it again with the same identity does nothing. `format` is the feature level
+    /// of the cluster.
     ///
     /// # Errors
     /// [`DataDirError::OtherIdentity`] if the directory has another identity.
@@ -218,8 +225,8 @@ impl DataDir {
         Ok(())
     }
 
-    /// Marks the directory with a newer format, durably: from now on, versions that do not know it refuse the directory.
-    /// A newer mark stays. The directory has an identity.
+    /// Marks the directory with a newer format, durably: from now on, versions that do not know it
+    /// refuse the directory. A newer mark stays. The directory has an identity.
     pub fn raise_format(&self, format: FeatureLevel) -> Result<()> {
         match read_owner(&self.path)? {
             Some(Owner::Node(identity)) if identity.format < format => {
@@ -234,13 +241,15 @@ impl DataDir {
         self.emptied
     }
 
-    /// The nonce with which the node asked to join its cluster; `None` if it never asked, or is a member.
+    /// The nonce with which the node asked to join its cluster; `None` if it never asked, or is a
+    /// member.
     pub fn nonce(&self) -> Result<Option<String>> {
         let file = self.path.join(JOINING);
         if_exists(fs::read_to_string(&file)).map_err(failed("read", &file))
     }
 
-    /// Saves the nonce with which the node is about to ask to join its cluster. It is durable on return.
+    /// Saves the nonce with which the node is about to ask to join its cluster. It is durable on
+    /// return.
     pub fn save_nonce(&self, nonce: &str) -> Result<()> {
         write_atomically(&self.path, JOINING, nonce, "write the nonce in")
     }
@@ -443,7 +452,8 @@ fn failed(act: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DataDirEr
 pub enum Mark {
     /// A file is corrupt.
     Damaged,
-    /// The log lacks entries that the node has acknowledged, although it can be read. The node must not vote with it.
+    /// The log lacks entries that the node has acknowledged, although it can be read. The node must
+    /// not vote with it.
     LogLost,
     /// A replica has computed another result than its leader.
     Differs,

@@ -1,8 +1,10 @@
 //! Files that are mapped into memory, and whose failures are errors.
 //!
-//! The kernel reports a failed access to a mapping with `SIGBUS`: the disk is broken or full, or the file was truncated. So bytes are
-//! only ever copied in or out, and a thread notes the range that it copies. The signal handler replaces a failed page in that range
-//! with zeros, so that the copy ends, and marks the mapping as failed. All other signals go to the handler that was there before.
+//! The kernel reports a failed access to a mapping with `SIGBUS`: the disk is broken or full, or
+//! the file was truncated. So bytes are only ever copied in or out, and a thread notes the range
+//! that it copies. The signal handler replaces a failed page in that range with zeros, so that the
+//! copy ends, and marks the mapping as failed. All other signals go to the handler that was there
+//! before.
 
 #![expect(unsafe_code, reason = "mappings and signal handlers have no safe interface")]
 
@@ -36,8 +38,8 @@ pub struct Mapping {
     has_failed: AtomicBool,
 }
 
-// SAFETY: the memory belongs to no thread, and no reference to it is ever made. Only the log writes, under its lock, and never to
-// bytes that a pointer leads to.
+// SAFETY: the memory belongs to no thread, and no reference to it is ever made. Only the log
+// writes, under its lock, and never to bytes that a pointer leads to.
 unsafe impl Send for Mapping {}
 // SAFETY: as above.
 unsafe impl Sync for Mapping {}
@@ -81,7 +83,8 @@ impl Mapping {
     /// If they are beyond the end, or this or an earlier access has failed.
     pub fn read(&self, offset: usize, length: usize, out: &mut Vec<u8>) -> io::Result<()> {
         out.reserve(length);
-        // SAFETY: `access` has checked the source, and `out` has room for the bytes that are initialized here.
+        // SAFETY: `access` has checked the source, and `out` has room for the bytes that are
+        // initialized here.
         self.access(offset, length, |from| unsafe {
             ptr::copy_nonoverlapping(from, out.as_mut_ptr().add(out.len()), length);
             out.set_len(out.len() + length);
@@ -113,7 +116,8 @@ impl Mapping {
         self.advise(_offset, _length, libc::MADV_POPULATE_WRITE);
     }
 
-    /// Leaves all pages to the page cache. A sync would otherwise interrupt every processor for each page that it writes.
+    /// Leaves all pages to the page cache. A sync would otherwise interrupt every processor for
+    /// each page that it writes.
     pub fn release_pages(&self) {
         self.advise(0, self.length, libc::MADV_DONTNEED);
     }
@@ -122,7 +126,8 @@ impl Mapping {
         let (from, to) =
             (offset - offset % self.page_bytes, offset.saturating_add(length).min(self.length));
         if from < to {
-            // SAFETY: the range is within the mapping, and no advice that is given here changes a shared one.
+            // SAFETY: the range is within the mapping, and no advice that is given here changes a
+            // shared one.
             unsafe { libc::madvise(self.start.add(from).cast(), to - from, advice) };
         }
     }
@@ -151,7 +156,8 @@ impl Mapping {
         self.has_failed.store(true, SeqCst);
         let page = self.start.wrapping_add(offset - offset % self.page_bytes).cast();
         let flags = libc::MAP_FIXED | libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
-        // SAFETY: the page is within the mapping, and this is a plain system call, which a signal handler may make.
+        // SAFETY: the page is within the mapping, and this is a plain system call, which a signal
+        // handler may make.
         unsafe { libc::mmap(page, self.page_bytes, self.protection, flags, -1, 0) == page }
     }
 }
@@ -165,7 +171,8 @@ impl Drop for Mapping {
 
 /// Returns the previous handler.
 fn install_handler() -> libc::sigaction {
-    // SAFETY: zeros are the default action, and the handler has the signature that `SA_SIGINFO` asks for.
+    // SAFETY: zeros are the default action, and the handler has the signature that `SA_SIGINFO`
+    // asks for.
     unsafe {
         let [mut action, mut previous]: [libc::sigaction; 2] = mem::zeroed();
         action.sa_sigaction = on_sigbus as Handler as usize;
@@ -178,8 +185,8 @@ fn install_handler() -> libc::sigaction {
 type Handler = unsafe extern "C" fn(c_int, *mut libc::siginfo_t, *mut c_void);
 
 unsafe extern "C" fn on_sigbus(signal: c_int, info: *mut libc::siginfo_t, context: *mut c_void) {
-    // SAFETY: the kernel passes a valid `info`, `IN_USE` is borrowed by the interrupted call, and the flags of the previous
-    // handler tell its signature.
+    // SAFETY: the kernel passes a valid `info`, `IN_USE` is borrowed by the interrupted call, and
+    // the flags of the previous handler tell its signature.
     unsafe {
         if IN_USE.get().as_ref().is_some_and(|it| it.replace_page((*info).si_addr().addr())) {
             return;

@@ -1,7 +1,8 @@
 //! The scheduling priority of drains, flushes, compactions and snapshots.
 //!
-//! They work in bursts, and on all replicas at about the same time. At the priority of clients' threads, each burst makes requests
-//! queue up. Writes that have to wait for them leave the processor to them.
+//! They work in bursts, and on all replicas at about the same time. At the priority of clients'
+//! threads, each burst makes requests queue up. Writes that have to wait for them leave the
+//! processor to them.
 
 use std::panic::resume_unwind;
 use std::{io, thread};
@@ -10,8 +11,8 @@ use rocksdb::Env;
 
 use crate::rocks::RocksOptions;
 
-/// Such a thread gets a ninth of the processor time of a normal one. RocksDB itself offers only 19, which gives it a
-/// seventieth.
+/// Such a thread gets a ninth of the processor time of a normal one. RocksDB itself offers only 19,
+/// which gives it a seventieth.
 const NICE: i32 = 10;
 
 /// Calls `start` on a thread that gives way to others, as do the threads that it starts.
@@ -30,8 +31,9 @@ pub fn with_low_priority<T: Send>(start: impl FnOnce() -> T + Send) -> io::Resul
     })
 }
 
-/// Makes the threads of RocksDB give way to others, in all engines of this process. It has an effect only before the first one is
-/// opened. While all cores are busy compactions then take longer, and merge more files at once.
+/// Makes the threads of RocksDB give way to others, in all engines of this process. It has an
+/// effect only before the first one is opened. While all cores are busy compactions then take
+/// longer, and merge more files at once.
 pub fn lower_rocksdb_priority(options: &RocksOptions) {
     // After a failure the engine starts its threads itself.
     let _ = with_low_priority(|| {

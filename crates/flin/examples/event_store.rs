@@ -6,7 +6,8 @@ use std::thread;
 use anyhow::{Context, Result};
 use flin::Flin;
 
-/// Events by stream and number. Numbers have twenty digits, so that keys are in the order of the events.
+/// Events by stream and number. Numbers have twenty digits, so that keys are in the order of the
+/// events.
 #[derive(Clone)]
 struct Events(Flin);
 

@@ -1,4 +1,5 @@
-//! Sessions of a web server. Each expires half an hour after it was last used, and all survive a restart.
+//! Sessions of a web server. Each expires half an hour after it was last used, and all survive a
+//! restart.
 
 use std::time::Duration;
 

@@ -13,11 +13,13 @@ use crate::database::Database;
 use crate::error::{Error, Result};
 use crate::handle::Flin;
 
-/// The backups in a folder. `flin backup` lists, verifies and prunes them, and restores them into a cluster.
+/// The backups in a folder. `flin backup` lists, verifies and prunes them, and restores them into a
+/// cluster.
 pub struct Backups(Repository);
 
 impl Backups {
-    /// The backups in the folder `path`, which is created with the first. Each database needs a folder of its own.
+    /// The backups in the folder `path`, which is created with the first. Each database needs a
+    /// folder of its own.
     pub fn folder(path: impl AsRef<Path>) -> Backups {
         // The program may change its working directory before it makes a backup.
         let path = path.as_ref();
@@ -52,11 +54,13 @@ impl Flin {
         Ok(created.map_err(failure)?.name)
     }
 
-    /// Fills this empty database from the backup `name`, or from the newest; it may be that of a cluster. If it is interrupted,
-    /// the database refuses writes until it is repeated. Repeating a finished restore changes nothing.
+    /// Fills this empty database from the backup `name`, or from the newest; it may be that of a
+    /// cluster. If it is interrupted, the database refuses writes until it is repeated. Repeating a
+    /// finished restore changes nothing.
     ///
     /// # Errors
-    /// [`Error::Unusable`] if the database has other keys, or the backup is missing, damaged or has another passphrase.
+    /// [`Error::Unusable`] if the database has other keys, or the backup is missing, damaged or has
+    /// another passphrase.
     pub fn restore(&self, backups: &Backups, name: Option<&str>) -> Result<()> {
         self.database.reset_count_if_empty()?;
         let selection = Selection { cluster_id: None, name: name.map(str::to_owned) };
@@ -71,7 +75,8 @@ impl Flin {
 /// A database that is being restored, and its first error.
 struct DatabaseTarget<'a> {
     database: &'a Database,
-    /// The format of the backup, if it is newer than the third. A restore that is refused does not raise the directory to it.
+    /// The format of the backup, if it is newer than the third. A restore that is refused does not
+    /// raise the directory to it.
     format: OnceLock<FeatureLevel>,
     error: OnceLock<Error>,
 }

@@ -17,7 +17,8 @@ const TTL_MS_MAX: u128 = i64::MAX as u128 / 2;
 
 /// Writes that are done atomically: readers see all of them or none, and so it is after a crash.
 ///
-/// All keys and values of a batch together take at most [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX) bytes.
+/// All keys and values of a batch together take at most [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX)
+/// bytes.
 ///
 /// ```
 /// # fn main() -> flin::Result<()> {
@@ -69,7 +70,8 @@ impl Batch {
         self.put(key.as_ref(), Some(value.as_ref()), Expiry::None)
     }
 
-    /// Sets `key` to `value` with a time to live; see [`Flin::set_with_ttl`](crate::Flin::set_with_ttl).
+    /// Sets `key` to `value` with a time to live; see
+    /// [`Flin::set_with_ttl`](crate::Flin::set_with_ttl).
     pub fn set_with_ttl(
         &mut self,
         key: impl AsRef<[u8]>,

@@ -29,7 +29,8 @@ pub enum Error {
     #[error(transparent)]
     TryLater(Cause),
     /// The directory has other files, or its database is damaged. Choose another directory, or
-    /// restore this one. The message says what was found. If it names a key, only that value is damaged.
+    /// restore this one. The message says what was found. If it names a key, only that value is
+    /// damaged.
     #[error(transparent)]
     Unusable(Cause),
     /// The disk failed. Drop every handle and open the database again: all acknowledged writes are

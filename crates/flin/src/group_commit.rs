@@ -13,7 +13,8 @@ use flin_data::operation::Reply;
 
 use crate::error::{Error, Result};
 
-/// A group is complete once the writes after the first take this many bytes. A single write can be longer.
+/// A group is complete once the writes after the first take this many bytes. A single write can be
+/// longer.
 const GROUP_BYTES: usize = 1 << 20;
 
 /// The queue of writing threads. It is never longer than the number of threads.
@@ -46,9 +47,9 @@ impl<W> GroupCommit<W> {
         GroupCommit { queue: Mutex::new(Queue { has_leader: false, followers: VecDeque::new() }) }
     }
 
-    /// Commits a `write` of so many `bytes` in a group with those of other threads, and returns its reply. `commit` is
-    /// called if this thread becomes the leader: with the writes of the group in order, to return a
-    /// reply for each.
+    /// Commits a `write` of so many `bytes` in a group with those of other threads, and returns its
+    /// reply. `commit` is called if this thread becomes the leader: with the writes of the group in
+    /// order, to return a reply for each.
     pub fn write(
         &self,
         bytes: usize,
@@ -122,7 +123,8 @@ impl<W> GroupCommit<W> {
     }
 }
 
-/// Makes the first waiting thread the leader when it is dropped, also if the current leader panicked.
+/// Makes the first waiting thread the leader when it is dropped, also if the current leader
+/// panicked.
 struct NextLeader<'a, W>(&'a GroupCommit<W>);
 
 impl<W> Drop for NextLeader<'_, W> {

@@ -78,8 +78,8 @@ impl Flin {
         })
     }
 
-    /// Returns the number of keys. The database keeps count, but may have to sync and check the latest writes first,
-    /// and after many overwrites in a large database scan all keys.
+    /// Returns the number of keys. The database keeps count, but may have to sync and check the
+    /// latest writes first, and after many overwrites in a large database scan all keys.
     pub fn count(&self) -> Result<u64> {
         Ok(number(&self.database.count()?).unsigned_abs())
     }
@@ -125,7 +125,8 @@ impl Flin {
         Ok(number(&self.put(key.as_ref(), None, None, Condition::Always)?) == 1)
     }
 
-    /// Deletes `key` and returns its value. If several threads take the same key, only one gets the value.
+    /// Deletes `key` and returns its value. If several threads take the same key, only one gets the
+    /// value.
     pub fn take(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
         Ok(parse(self.put(key.as_ref(), None, None, Condition::String)?))
     }

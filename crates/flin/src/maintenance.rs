@@ -1,4 +1,5 @@
-//! The background threads of a database. Each has one job, so that a long collection or flush holds up no sync.
+//! The background threads of a database. Each has one job, so that a long collection or flush holds
+//! up no sync.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +16,8 @@ use crate::error::{Error, Result};
 /// The time between two runs of a job.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The time between two syncs while the log grows quickly. A writer that fills a segment has to sync what is left of it.
+/// The time between two syncs while the log grows quickly. A writer that fills a segment has to
+/// sync what is left of it.
 const BUSY_INTERVAL: Duration = Duration::from_millis(2);
 /// So many bytes between two syncs are quick.
 const BUSY_BYTES: u32 = 512 << 10;
@@ -67,7 +69,8 @@ impl Maintenance {
         Ok(maintenance)
     }
 
-    /// Repeats `job`, which returns the time until its next run. The last run is when the database is being closed.
+    /// Repeats `job`, which returns the time until its next run. The last run is when the database
+    /// is being closed.
     fn repeat(
         &mut self,
         name: &str,

@@ -21,7 +21,8 @@ use crate::maintenance::LOG_BYTES_MAX;
 use crate::options::{Durability, Options};
 use crate::value_log::ValueLog;
 
-/// The size of the rows that the table hands to RocksDB at once. They are in memory up to four times.
+/// The size of the rows that the table hands to RocksDB at once. They are in memory up to four
+/// times.
 const DIRTY_BYTES: usize = 24 << 20;
 const WRITE_BUFFER_BYTES: usize = 8 << 20;
 /// Unlike the caches, the filter takes its memory at once.
@@ -64,12 +65,14 @@ impl Options {
 fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependencies<RealDisk>> {
     let directory = open_directory(path)?;
     let log_options = LogOptions {
-        // With relaxed durability the end of a segment is the only time at which writers wait for the disk.
+        // With relaxed durability the end of a segment is the only time at which writers wait for
+        // the disk.
         segment_bytes: if options.durability == Durability::Fsync { 16 << 20 } else { 24 << 20 },
         budget_bytes: LOG_BYTES_MAX,
         // Entries are read only when the database is opened.
         cache_bytes: 0,
-        // Preallocated segments make syncs cheaper, but with relaxed durability no write waits for a sync.
+        // Preallocated segments make syncs cheaper, but with relaxed durability no write waits for
+        // a sync.
         prefill: options.durability == Durability::Fsync,
     };
     let values = ValueLog::open(RealDisk, &directory.log_dir(), log_options);
@@ -85,8 +88,8 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
         }
         database::create(&*values.log).map_err(Error::of_opening)?;
     }
-    // Records, blocks of RocksDB and the filter get a little more than half. The allocator takes the rest, because each thread that
-    // has filled a cache keeps some of its memory.
+    // Records, blocks of RocksDB and the filter get a little more than half. The allocator takes
+    // the rest, because each thread that has filled a cache keeps some of its memory.
     let eighth = options.cache_bytes / 8;
     let (cache_bytes, filter_bytes) = (3 * eighth, FILTER_BYTES_MAX.min(eighth / 2));
     let rocks_options = RocksOptions {

@@ -10,7 +10,8 @@ use flin_data::operation::{KEY_BYTES_MAX, Read, Reply};
 use crate::error::Result;
 use crate::handle::Flin;
 
-/// Pairs in the first page. It is short for callers that need only a few; each next page is twice as long.
+/// Pairs in the first page. It is short for callers that need only a few; each next page is twice
+/// as long.
 const PAGE_PAIRS: u32 = 16;
 
 /// Pairs in the longest page.

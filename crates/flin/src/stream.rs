@@ -97,7 +97,8 @@ impl Stream {
         self.read(StreamRead::Length).map(parse)
     }
 
-    /// Removes all but the newest `length` entries, and returns how many. At most 100,000 go at a time, unless fewer stay.
+    /// Removes all but the newest `length` entries, and returns how many. At most 100,000 go at a
+    /// time, unless fewer stay.
     pub fn trim(&self, length: u64) -> Result<u64> {
         let trim = Trim { keep: TrimStrategy::Length(length), roughly: false, most: 0 };
         self.write(StreamWrite::Trim(trim)).map(parse)

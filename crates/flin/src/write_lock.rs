@@ -3,7 +3,8 @@
 use std::sync::{LockResult, Mutex, MutexGuard};
 use std::thread;
 
-/// Between writes of this size the lock would lie idle while the next thread wakes up. After a shorter one its holder is back sooner.
+/// Between writes of this size the lock would lie idle while the next thread wakes up. After a
+/// shorter one its holder is back sooner.
 const LONG_WRITE_BYTES: usize = 16 << 10;
 /// About a millisecond, if no other thread wants the processor.
 const POLLS_MAX: u32 = 1_000;

@@ -1,8 +1,9 @@
 //! A wall clock that follows the majority of the nodes when the machine's own is far off.
 //!
-//! The time of a partition never goes back. So one write with a clock that is a day ahead would end all times to live at once, and
-//! then let nothing expire for a day. It is too late to compare clocks after that write. Instead a node keeps the majority's time
-//! as a distance from its boot clock, which never jumps, and checks its wall clock against that at every reading:
+//! The time of a partition never goes back. So one write with a clock that is a day ahead would end
+//! all times to live at once, and then let nothing expire for a day. It is too late to compare
+//! clocks after that write. Instead a node keeps the majority's time as a distance from its boot
+//! clock, which never jumps, and checks its wall clock against that at every reading:
 //!
 //! ```text
 //! boot time of a clock = what it shows - this machine's boot clock
@@ -10,8 +11,9 @@
 //! now                  = the wall clock if it is within the tolerance of the agreed time, else the agreed time
 //! ```
 //!
-//! Peers send their wall clocks with their reports, never the agreed time, or a wrong one would keep itself alive. A report is
-//! late by an unknown time, so the latest boot time of the last seconds counts, as NTP takes the sample with the least delay.
+//! Peers send their wall clocks with their reports, never the agreed time, or a wrong one would
+//! keep itself alive. A report is late by an unknown time, so the latest boot time of the last
+//! seconds counts, as NTP takes the sample with the least delay.
 //!
 //! With an even number of clocks, such as two of three, there may be no majority. The last agreed
 //! time then decides. A node that has none takes the earlier side, because a time that is ahead
@@ -29,13 +31,16 @@ use flin_storage::mutex::lock;
 
 use crate::clock::{Clock, ClockComparison, Sleep};
 
-/// How far a wall clock may be from the majority. The first report on a connection is up to a second old.
+/// How far a wall clock may be from the majority. The first report on a connection is up to a
+/// second old.
 pub const TOLERANCE_MS: u64 = 2_000;
-/// How far the time of a partition may be ahead. Two leaders that follow each other can be twice the tolerance apart.
+/// How far the time of a partition may be ahead. Two leaders that follow each other can be twice
+/// the tolerance apart.
 pub const PARTITION_TOLERANCE_MS: u64 = CLOCK_TOLERANCE_MS;
 const _: () = assert!(PARTITION_TOLERANCE_MS > 2 * TOLERANCE_MS);
 
-/// A clock counts as skewed once it has been off for so long. If all clocks are set at once, the reports say so before.
+/// A clock counts as skewed once it has been off for so long. If all clocks are set at once, the
+/// reports say so before.
 const SKEWED_AFTER_MS: u64 = 2_000;
 /// For so long a peer's clock that seems to have gone back is taken for late reports.
 const LATE_REPORTS_MS: u64 = 3_000;
@@ -145,7 +150,8 @@ impl Clock for AgreedClock {
 }
 
 impl PeerClocks {
-    /// The median of the boot times, with the `own` one. Without a majority it is as near to the `last` one as they allow.
+    /// The median of the boot times, with the `own` one. Without a majority it is as near to the
+    /// `last` one as they allow.
     fn agree(&mut self, own: i64, last: Option<i64>, now_ms: u64) -> Option<i64> {
         self.clocks.retain(|_, clock| now_ms <= clock.heard_ms + PEER_SILENCE_MS);
         if self.clocks.is_empty() {

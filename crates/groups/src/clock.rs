@@ -27,7 +27,8 @@ pub trait Clock: Send + Sync + 'static {
         self.now()
     }
 
-    /// Compares the machine's wall clock with those of the other nodes. It is called at every tick. By default there are none.
+    /// Compares the machine's wall clock with those of the other nodes. It is called at every tick.
+    /// By default there are none.
     fn compare(&self) -> ClockComparison {
         ClockComparison { offset_ms: 0, is_skewed: false }
     }
@@ -43,9 +44,9 @@ pub trait Clock: Send + Sync + 'static {
     /// The same in microseconds, to measure durations.
     fn monotonic_us(&self) -> u64;
 
-    /// Microseconds since an arbitrary moment, including the time in which the machine was suspended (Linux:
-    /// `CLOCK_BOOTTIME`). By default the same as [`Clock::monotonic_us`], for clocks of machines that are never
-    /// suspended.
+    /// Microseconds since an arbitrary moment, including the time in which the machine was
+    /// suspended (Linux: `CLOCK_BOOTTIME`). By default the same as [`Clock::monotonic_us`], for
+    /// clocks of machines that are never suspended.
     fn boot_us(&self) -> u64 {
         self.monotonic_us()
     }

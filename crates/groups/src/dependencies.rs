@@ -38,10 +38,11 @@ pub struct Dependencies {
     pub lease_reads: bool,
     /// Whether the data was copied from a node of another cluster, which has gone on since.
     pub is_copy: bool,
-    /// The most bytes of large values that may be in memory between the engine and the clients that read them.
+    /// The most bytes of large values that may be in memory between the engine and the clients that
+    /// read them.
     pub answer_bytes_max: u64,
-    /// The most bytes of large writes that are executed and not committed yet: each is in memory several times
-    /// meanwhile. A Raft round takes at most four times as many.
+    /// The most bytes of large writes that are executed and not committed yet: each is in memory
+    /// several times meanwhile. A Raft round takes at most four times as many.
     pub write_bytes_max: u64,
     /// The bytes of entries that may wait for the executor before the node takes no new ones.
     pub apply_bytes_max: u64,
@@ -53,7 +54,8 @@ pub struct Dependencies {
     pub log_index_bytes_max: u64,
     /// The limit and the policy of a cache.
     pub eviction: Option<EvictionPolicy>,
-    /// Runs what would hold up an event loop: reads that may wait for a disk, and slow turns of executors.
+    /// Runs what would hold up an event loop: reads that may wait for a disk, and slow turns of
+    /// executors.
     pub blocking: Blocking,
     /// The seed of the election timeouts.
     pub seed: u64,
@@ -75,7 +77,8 @@ pub trait Outbox: Send {
 pub struct Timing {
     /// The length of a tick.
     pub tick: Duration,
-    /// A follower that hears no leader for this many ticks, and at most for twice as many, campaigns.
+    /// A follower that hears no leader for this many ticks, and at most for twice as many,
+    /// campaigns.
     pub election_ticks: u32,
     /// The ticks between two heartbeats of a leader.
     pub heartbeat_ticks: u32,

@@ -8,7 +8,8 @@ use flin_storage::engine::{DiskBytes, Engine, KeyRange, Reader, Result};
 pub struct DiskUsage {
     /// Their rows, and what they share with all other ranges.
     pub disk: DiskBytes,
-    /// Their live data. A partition whose data is not counted yet adds its rows and the shared bytes.
+    /// Their live data. A partition whose data is not counted yet adds its rows and the shared
+    /// bytes.
     pub live_bytes: u64,
 }
 
@@ -27,8 +28,9 @@ impl DiskUsage {
         Ok(DiskUsage { disk, live_bytes: live })
     }
 
-    /// What the ranges take by themselves: their rows, and of the shared bytes as much as they have of all live data. The files also
-    /// have deleted rows, and the live data are counted before their compression, so the smaller of the two is nearer.
+    /// What the ranges take by themselves: their rows, and of the shared bytes as much as they have
+    /// of all live data. The files also have deleted rows, and the live data are counted before
+    /// their compression, so the smaller of the two is nearer.
     pub(crate) fn own_bytes(self, all_live_bytes: impl FnOnce() -> u64) -> u64 {
         let (DiskBytes { rows, shared }, live) = (self.disk, self.live_bytes);
         let part = match shared {
@@ -39,7 +41,8 @@ impl DiskUsage {
     }
 }
 
-/// The live data in the range of a partition, and 0 in any other. `None` while they are not counted.
+/// The live data in the range of a partition, and 0 in any other. `None` while they are not
+/// counted.
 pub(crate) fn live_bytes(view: &dyn Reader, range: &KeyRange) -> Result<Option<u64>> {
     let Some(partition) = partition_of_row(&range.0) else { return Ok(Some(0)) };
     Ok(PartitionState::load(view, partition)?.map_or(Some(0), |state| state.data_bytes()))

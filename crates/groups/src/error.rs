@@ -8,7 +8,8 @@ use flin_storage::log::LogError;
 /// The result of work whose failure stops the node.
 pub(crate) type Result<T, E = Fatal> = std::result::Result<T, E>;
 
-/// A failure that stops the node: it can no longer keep what it has acknowledged, or cannot know whether it does.
+/// A failure that stops the node: it can no longer keep what it has acknowledged, or cannot know
+/// whether it does.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what the fields are")]
 pub enum Fatal {

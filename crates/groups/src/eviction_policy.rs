@@ -56,8 +56,9 @@ impl EvictionPolicy {
 
     /// The budget of a group with so many `partitions`, beside the `others`.
     ///
-    /// Groups that cannot evict keep what they have. The rest is divided by the number of partitions, and a group may use what smaller
-    /// ones leave. The result stays the same while larger groups shrink, so leaders agree although their reports are late.
+    /// Groups that cannot evict keep what they have. The rest is divided by the number of
+    /// partitions, and a group may use what smaller ones leave. The result stays the same while
+    /// larger groups shrink, so leaders agree although their reports are late.
     pub(crate) fn budget(&self, partitions: u64, others: Vec<GroupSize>) -> Budget {
         let (fixed, mut others): (Vec<_>, Vec<_>) =
             others.into_iter().partition(|other| other.cannot_evict || self.order.is_none());

@@ -1,7 +1,8 @@
 //! The installer: a thread that replaces whole partitions in the engine, which can take seconds.
 //!
-//! Neither the raft worker nor an executor waits for it. The worker [suspends](crate::raft::suspension) the group, its executor
-//! drops the state machine, and only then does the installer get the job. So nothing reads or writes the partitions meanwhile.
+//! Neither the raft worker nor an executor waits for it. The worker
+//! [suspends](crate::raft::suspension) the group, its executor drops the state machine, and only
+//! then does the installer get the job. So nothing reads or writes the partitions meanwhile.
 //!
 //! | job | the partitions then have |
 //! |---|---|
@@ -143,8 +144,9 @@ impl Installer {
         Ok(state)
     }
 
-    /// The group keeps its partitions with their records, so no other replica can bring them back in an earlier state. Frozen
-    /// ones stay whole, because another replica may be about to take them over.
+    /// The group keeps its partitions with their records, so no other replica can bring them back
+    /// in an earlier state. Frozen ones stay whole, because another replica may be about to take
+    /// them over.
     fn discard(&self, group: GroupId, needed: (LogIndex, Term)) -> Result<GroupState> {
         let needed_snapshot = Some(needed).filter(|_| !is_active(Bug::ForgetDiscard));
         let state = GroupState { needed_snapshot, ..self.load(group)? };

@@ -1,5 +1,5 @@
-//! The requests of one client for one Raft group, as this crate sees them: functions that it runs in
-//! their order.
+//! The requests of one client for one Raft group, as this crate sees them: functions that it runs
+//! in their order.
 
 use std::sync::{Arc, Mutex};
 

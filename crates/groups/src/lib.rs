@@ -1,13 +1,15 @@
 //! All raft groups of a node: the meta group, and those that own partitions.
 //!
-//! The **raft worker** ([`raft::worker`]) is a thread that owns the replicas and the log. Each **executor** ([`executor`]) is a
-//! thread that owns the state machines of some groups. A write takes this way:
+//! The **raft worker** ([`raft::worker`]) is a thread that owns the replicas and the log. Each
+//! **executor** ([`executor`]) is a thread that owns the state machines of some groups. A write
+//! takes this way:
 //!
 //! ```text
 //! router -> executor: run it -> worker: propose, replicate, persist -> executor: engine, reply
 //! ```
 //!
-//! A read that holds a lease is answered on the thread of its connection ([`read::lease`]), any other by the executor.
+//! A read that holds a lease is answered on the thread of its connection ([`read::lease`]), any
+//! other by the executor.
 //!
 //! What must never happen, and which module prevents it:
 //!

@@ -30,7 +30,8 @@ use crate::wait::queue::WaitQueues;
 /// Inputs that may wait for the worker; beyond it requests are refused and raft messages dropped.
 pub const INPUTS_MAX: usize = 16_384;
 
-/// How long a staged page gives way to other writes: far less than the locks of its transaction last.
+/// How long a staged page gives way to other writes: far less than the locks of its transaction
+/// last.
 const PAGE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// One thing for the worker to do.
@@ -44,12 +45,14 @@ pub enum Input {
     ReadReplica { partition: PartitionId, reads: Vec<Read>, answer: ReplySender },
     /// A change of the meta state.
     Change { change: Change, answer: oneshot::Sender<Result<(), RequestError>> },
-    /// An executor has done something that the worker should hear of now, and not only with whatever comes next.
+    /// An executor has done something that the worker should hear of now, and not only with
+    /// whatever comes next.
     Progress,
-    /// The content of a snapshot is staged; raft decides whether it is wanted. After `done` the stage can be discarded.
+    /// The content of a snapshot is staged; raft decides whether it is wanted. After `done` the
+    /// stage can be discarded.
     Staged { message: Message, content: SnapshotContent, done: oneshot::Sender<()> },
-    /// The disk has room for the snapshot of this message only without the replica's own data. `done` is dropped if the replica
-    /// must keep them.
+    /// The disk has room for the snapshot of this message only without the replica's own data.
+    /// `done` is dropped if the replica must keep them.
     MakeRoom { message: Message, done: oneshot::Sender<()> },
     /// A transfer has reached its follower, or has failed for a reason that people read.
     SnapshotSent { group: GroupId, transfer: TransferId, result: Result<(), String> },
@@ -69,8 +72,8 @@ pub enum Input {
     Stop,
 }
 
-/// Where the raft worker of a node is told what to do; it exists before the worker, so that those whom the worker
-/// needs can hold the handle.
+/// Where the raft worker of a node is told what to do; it exists before the worker, so that those
+/// whom the worker needs can hold the handle.
 pub struct Mailbox {
     /// The handle.
     pub groups: Groups,
@@ -78,7 +81,8 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
-    /// An empty mailbox with room for [`INPUTS_MAX`], of a node whose groups are spread over so many `executors`.
+    /// An empty mailbox with room for [`INPUTS_MAX`], of a node whose groups are spread over so
+    /// many `executors`.
     pub fn new(executors: usize) -> Self {
         let (sender, inputs) = sync_channel(INPUTS_MAX);
         let groups = Groups {
@@ -124,7 +128,8 @@ impl Groups {
         self.event_sink.get().map(|sink| &**sink).filter(|sink| sink.is_enabled())
     }
 
-    /// How fast this node can send snapshots now without slowing down its clients; 0 if there is no limit.
+    /// How fast this node can send snapshots now without slowing down its clients; 0 if there is no
+    /// limit.
     pub fn snapshot_bytes_per_second(&self) -> u64 {
         self.snapshot_bytes_per_second.load(Ordering::Relaxed)
     }
@@ -138,7 +143,8 @@ impl Groups {
         self.run(partition, Operations::Writes(writes)).await
     }
 
-    /// Waits while the engine is behind. Pages come faster than it drains them, and in the executor all writes would wait with them.
+    /// Waits while the engine is behind. Pages come faster than it drains them, and in the executor
+    /// all writes would wait with them.
     async fn await_engine(&self) {
         let Some(reader) = self.partitions.reader() else { return };
         let caught_up = poll_fn(|context| reader.engine.poll_caught_up(context));
@@ -165,7 +171,8 @@ impl Groups {
         result.await.unwrap_or_else(|_| Err(stopped(are_writes)))
     }
 
-    /// Answers a run of reads, linearizably, if this node leads the partition: at once where its lease allows that.
+    /// Answers a run of reads, linearizably, if this node leads the partition: at once where its
+    /// lease allows that.
     pub async fn read(&self, partition: PartitionId, reads: Vec<Read>) -> BatchResult {
         match &reads[..] {
             [Read::Await { key, what, ms: ms @ 1.. }] => {
@@ -177,7 +184,8 @@ impl Groups {
         }
     }
 
-    /// Answers once there is an entry after the requested one, or when the request has waited long enough.
+    /// Answers once there is an entry after the requested one, or when the request has waited long
+    /// enough.
     async fn changes(&self, partition: PartitionId, request: ChangesRequest) -> BatchResult {
         let clock = self.partitions.clock()?;
         let feed = self.change_feeds.request(partition, clock.monotonic_ms());
@@ -229,8 +237,8 @@ impl Groups {
         outcome.await.unwrap_or_else(|_| Err(stopped(true)))
     }
 
-    /// Whether this node leads `group` and is intact, and a majority that does not include the nodes
-    /// `without` has every entry that was committed before the call.
+    /// Whether this node leads `group` and is intact, and a majority that does not include the
+    /// nodes `without` has every entry that was committed before the call.
     ///
     /// A proof takes a little longer than an election timeout, and a failure at most three.
     pub async fn prove_quorum(&self, group: GroupId, without: BTreeSet<NodeId>) -> bool {
@@ -238,13 +246,14 @@ impl Groups {
         self.tell(Input::ProveQuorum { group, without, proven }) && outcome.await.is_ok()
     }
 
-    /// Says something that needs no answer. A full mailbox loses it, which raft and its callers survive;
-    /// returns whether it was taken.
+    /// Says something that needs no answer. A full mailbox loses it, which raft and its callers
+    /// survive; returns whether it was taken.
     pub fn tell(&self, input: Input) -> bool {
         self.ask(input).is_ok()
     }
 
-    /// Says something that must not be lost, off the reactor; returns false once the worker is gone.
+    /// Says something that must not be lost, off the reactor; returns false once the worker is
+    /// gone.
     pub fn tell_blocking(&self, input: Input) -> bool {
         self.inputs.send(input).inspect(|()| self.has_inputs.notify_one()).is_ok()
     }

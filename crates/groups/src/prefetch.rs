@@ -63,7 +63,8 @@ impl Prefetch {
         keys
     }
 
-    /// Lets `engine` fetch the records from memory. Returns about how many of the [preloaded](Prefetch::preloaded) ones are on the disk.
+    /// Lets `engine` fetch the records from memory. Returns about how many of the
+    /// [preloaded](Prefetch::preloaded) ones are on the disk.
     pub(crate) fn run(&self, engine: &dyn Engine) -> usize {
         engine.prefetch(&mut self.keys()).min(PRELOADED_MAX)
     }

@@ -1,4 +1,5 @@
-//! All raft groups of a node: restored from its disk, and then run by threads, or step by step in a simulation.
+//! All raft groups of a node: restored from its disk, and then run by threads, or step by step in a
+//! simulation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +27,8 @@ use crate::read::disk::Disk;
 use crate::read::local::LocalReader;
 use crate::routing::in_flight::InFlightBytes;
 
-/// The most inputs that one turn of the worker takes, so that a flood of them does not delay what must be persisted.
+/// The most inputs that one turn of the worker takes, so that a flood of them does not delay what
+/// must be persisted.
 const INPUTS_PER_TURN: usize = 4_096;
 
 /// What runs the raft groups of a node. The others end after `raft`.
@@ -153,8 +155,8 @@ fn executors(
     queues.iter().map(executor).collect()
 }
 
-/// The event loop of the raft worker. Its thread calls [`RaftLoop::turn`] and [`RaftLoop::idle`] in turns, and can serve sockets
-/// during the latter.
+/// The event loop of the raft worker. Its thread calls [`RaftLoop::turn`] and [`RaftLoop::idle`] in
+/// turns, and can serve sockets during the latter.
 pub struct RaftLoop {
     worker: Worker,
     inputs: Receiver<Input>,
@@ -214,8 +216,8 @@ impl Stepper {
         self.raft.has_inputs()
     }
 
-    /// When the next turn is due if no input comes before, in milliseconds of the monotonic clock; 0 means at
-    /// once.
+    /// When the next turn is due if no input comes before, in milliseconds of the monotonic clock;
+    /// 0 means at once.
     pub fn due_ms(&self) -> u64 {
         self.raft.worker.due_ms()
     }

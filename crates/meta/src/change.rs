@@ -43,8 +43,9 @@ pub enum Change {
         /// Its failure zone; empty if unknown.
         zone: String,
     },
-    /// Makes a node with an empty disk a member. Its id is found by the nonce; repeating it is no error. A
-    /// member of the same name with another nonce becomes [`MemberState::Replaced`](super::MemberState::Replaced).
+    /// Makes a node with an empty disk a member. Its id is found by the nonce; repeating it is no
+    /// error. A member of the same name with another nonce becomes
+    /// [`MemberState::Replaced`](super::MemberState::Replaced).
     Join {
         /// A random UUID that the node wrote to its disk before it asked.
         nonce: String,
@@ -56,7 +57,8 @@ pub enum Change {
         client_address: String,
         /// Its failure zone; empty if unknown.
         zone: String,
-        /// The newest feature level that it knows. `None`, as in clusters of level 1: the first one.
+        /// The newest feature level that it knows. `None`, as in clusters of level 1: the first
+        /// one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         feature_level: Option<FeatureLevel>,
     },
@@ -77,8 +79,8 @@ pub enum Change {
     AcceptLoss {
         /// The members.
         gone: BTreeSet<NodeId>,
-        /// The groups without a replica on another node, and where each begins anew, empty. From feature
-        /// level 3 on it begins under a new id.
+        /// The groups without a replica on another node, and where each begins anew, empty. From
+        /// feature level 3 on it begins under a new id.
         empty: BTreeMap<GroupId, NodeId>,
     },
     /// Takes a member out that holds nothing. Repeating it is no error.
@@ -100,7 +102,8 @@ pub enum Change {
         /// The job.
         job: u64,
     },
-    /// Records how a move ended, as its group's configuration says. A job that is no more is no error.
+    /// Records how a move ended, as its group's configuration says. A job that is no more is no
+    /// error.
     FinishMove {
         /// The group.
         group: GroupId,
@@ -114,9 +117,10 @@ pub enum Change {
         #[serde(default)]
         as_of: Position,
     },
-    /// Records who votes in a group without a job, as its leader says: its configuration is the truth, and
-    /// differs from the placement only after a leader that had not heard of a job's end went on with it. What
-    /// was said before the placement is known already is no error and changes nothing.
+    /// Records who votes in a group without a job, as its leader says: its configuration is the
+    /// truth, and differs from the placement only after a leader that had not heard of a job's end
+    /// went on with it. What was said before the placement is known already is no error and changes
+    /// nothing.
     AdoptVoters {
         /// The group.
         group: GroupId,
@@ -126,7 +130,8 @@ pub enum Change {
         #[serde(default)]
         as_of: Position,
     },
-    /// Says who should lead groups. Rejected as a whole unless the state is still the one it was planned for.
+    /// Says who should lead groups. Rejected as a whole unless the state is still the one it was
+    /// planned for.
     PreferLeaders {
         /// The revision that it was planned for.
         based_on: u64,
@@ -143,16 +148,19 @@ pub enum Change {
         /// The settings.
         settings: RebalanceSettings,
     },
-    /// Raises the feature level. Rejected if there is a member that is not prepared. Repeating it is no error.
+    /// Raises the feature level. Rejected if there is a member that is not prepared. Repeating it
+    /// is no error.
     ///
-    /// A cluster that reaches level 3 before it is formed gets new groups in place of those of the genesis.
+    /// A cluster that reaches level 3 before it is formed gets new groups in place of those of the
+    /// genesis.
     SetFeatureLevel {
         /// The new level.
         level: FeatureLevel,
         /// The members that know the level and have marked their data directories with it.
         prepared: BTreeSet<NodeId>,
     },
-    /// Creates, replaces or deletes a user. Rejected if another change came first. Repeating it is no error.
+    /// Creates, replaces or deletes a user. Rejected if another change came first. Repeating it is
+    /// no error.
     SetUser {
         /// Its name.
         name: String,
@@ -161,15 +169,16 @@ pub enum Change {
         /// What it becomes; `None` deletes it.
         user: Option<StoredUser>,
     },
-    /// Begins hand-overs. Rejected as a whole unless the state is still the one they were planned for.
+    /// Begins hand-overs. Rejected as a whole unless the state is still the one they were planned
+    /// for.
     StartHandovers {
         /// The revision that they were planned for.
         based_on: u64,
         /// At most one per group.
         handovers: Vec<PlannedHandover>,
     },
-    /// Records how a hand-over ended, and dissolves a group that is left without partitions. A hand-over that
-    /// has ended already is no error.
+    /// Records how a hand-over ended, and dissolves a group that is left without partitions. A
+    /// hand-over that has ended already is no error.
     FinishHandover {
         /// The hand-over.
         id: HandoverId,
@@ -181,14 +190,16 @@ pub enum Change {
         /// From 1 to the number of partitions; `None`: the number follows the nodes.
         count: Option<u16>,
     },
-    /// Begins or ends the draining of some members. All others stay as they are, whoever has changed them meanwhile.
+    /// Begins or ends the draining of some members. All others stay as they are, whoever has
+    /// changed them meanwhile.
     UpdateDraining {
         /// The members to empty.
         drain: BTreeSet<NodeId>,
         /// The members that serve again.
         undo: BTreeSet<NodeId>,
     },
-    /// Changes some of the settings for moves. All others stay as they are, whoever has changed them meanwhile.
+    /// Changes some of the settings for moves. All others stay as they are, whoever has changed
+    /// them meanwhile.
     UpdateRebalance {
         /// The settings to change.
         update: RebalanceUpdate,
@@ -300,8 +311,8 @@ impl Change {
     /// The inverse of [`Change::encode`].
     ///
     /// # Errors
-    /// [`Malformed`] for an unknown version, change or field, which stops the node: a newer build wrote
-    /// it.
+    /// [`Malformed`] for an unknown version, change or field, which stops the node: a newer build
+    /// wrote it.
     pub fn decode(bytes: &[u8]) -> Result<Change, Malformed> {
         let malformed = |what, offset| Malformed { what, offset };
         match bytes.split_first() {

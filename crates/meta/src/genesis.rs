@@ -1,4 +1,5 @@
-//! The genesis: the initial members and settings of a cluster. Every member reads the same one from the bootstrap file.
+//! The genesis: the initial members and settings of a cluster. Every member reads the same one from
+//! the bootstrap file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,8 +111,8 @@ impl Genesis {
         check_members(&self.members)
     }
 
-    /// The initial state of the cluster, at revision 1. The same genesis results in the same state on
-    /// every node, whatever its version.
+    /// The initial state of the cluster, at revision 1. The same genesis results in the same state
+    /// on every node, whatever its version.
     ///
     /// # Errors
     /// As [`Genesis::validate`].

@@ -19,8 +19,9 @@ pub(super) const NO_GROUP: GroupId = GroupId(u16::MAX);
 
 /// All groups except the meta group. Each partition belongs to exactly one of them.
 ///
-/// While all groups are those of the genesis, the JSON is a list with the replicas of each partition, as version 0.2.0
-/// reads it. Only changes of feature level 3 end that, and the JSON then is a map of groups.
+/// While all groups are those of the genesis, the JSON is a list with the replicas of each
+/// partition, as version 0.2.0 reads it. Only changes of feature level 3 end that, and the JSON
+/// then is a map of groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataGroups {
     by_id: BTreeMap<GroupId, Group>,

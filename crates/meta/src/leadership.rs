@@ -83,7 +83,8 @@ impl<'a> Loads<'a> {
         Loads { sets, weights, leads, led }
     }
 
-    /// Sets and the index of the new leader in each, from the most loaded member that has such a chain.
+    /// Sets and the index of the new leader in each, from the most loaded member that has such a
+    /// chain.
     fn better_chain(&self) -> Option<Vec<(usize, usize)>> {
         let least = *self.leads.iter().min()?;
         let mut starts: Vec<_> =
@@ -92,7 +93,8 @@ impl<'a> Loads<'a> {
         starts.into_iter().find_map(|start| self.chain_from(start))
     }
 
-    /// Searches breadth first, and goes on from each member once. A chain may end at its start, as an exchange.
+    /// Searches breadth first, and goes on from each member once. A chain may end at its start, as
+    /// an exchange.
     fn chain_from(&self, start: usize) -> Option<Vec<(usize, usize)>> {
         let mut links: Vec<Link> = Vec::new();
         let mut reached = vec![false; self.leads.len()];
@@ -121,7 +123,8 @@ impl<'a> Loads<'a> {
         None
     }
 
-    /// The indexes of a set's other members. Their order does not depend on earlier changes of its leader.
+    /// The indexes of a set's other members. Their order does not depend on earlier changes of its
+    /// leader.
     fn followers(&self, set: usize) -> Vec<usize> {
         let members = &self.sets[set];
         let mut followers: Vec<_> = (1..members.len()).collect();
@@ -152,9 +155,10 @@ fn chain(last: Link, links: &[Link]) -> impl Iterator<Item = Link> {
 
 /// The search for sets whose weights are all 1.
 impl Loads<'_> {
-    /// Sets whose leadership is passed on, and the index of the new leader in each. The chain goes from a member that leads too
-    /// many sets to one that leads too few; if there is none, one of the two may also have its share. If the sets do not allow
-    /// that either, it goes from any member to one that leads at least two sets fewer.
+    /// Sets whose leadership is passed on, and the index of the new leader in each. The chain goes
+    /// from a member that leads too many sets to one that leads too few; if there is none, one of
+    /// the two may also have its share. If the sets do not allow that either, it goes from any
+    /// member to one that leads at least two sets fewer.
     fn unweighted_chain(&self) -> Option<Vec<(usize, usize)>> {
         let leads = |member: usize| self.leads[member];
         let (most, least) = (*self.leads.iter().max()?, *self.leads.iter().min()?);

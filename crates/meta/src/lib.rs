@@ -1,9 +1,9 @@
 //! The state machine of the meta group: the members of the cluster and the placement of replicas.
 //!
-//! A cluster begins with one [`Change::Form`] and serves clients after [`Change::ConfirmFormed`]. Every
-//! change is deterministic and atomic: it is applied completely, or [`Rejected`] without an effect.
-//! [`plan_moves`] plans moves of replicas, and splits and merges of groups, from the state alone.
-//! [`adapt`] decides from measurements what that state records about the workload.
+//! A cluster begins with one [`Change::Form`] and serves clients after [`Change::ConfirmFormed`].
+//! Every change is deterministic and atomic: it is applied completely, or [`Rejected`] without an
+//! effect. [`plan_moves`] plans moves of replicas, and splits and merges of groups, from the state
+//! alone. [`adapt`] decides from measurements what that state records about the workload.
 
 mod adapt;
 mod advice;

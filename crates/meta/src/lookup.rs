@@ -31,7 +31,8 @@ pub struct Birth {
 }
 
 impl ClusterState {
-    /// Whether what belongs to `level` may be used: every node can read it, and no node that cannot will start.
+    /// Whether what belongs to `level` may be used: every node can read it, and no node that cannot
+    /// will start.
     pub fn allows(&self, level: FeatureLevel) -> bool {
         self.feature_level >= level || is_active(Bug::IgnoreFeatureLevel)
     }
@@ -87,13 +88,14 @@ impl ClusterState {
         self.replicas_of(group).iter().map(|placement| placement.node).collect()
     }
 
-    /// The owner of a partition as of the last finished hand-over, in constant time. For a partition that the cluster
-    /// does not have, it is an id that no group has.
+    /// The owner of a partition as of the last finished hand-over, in constant time. For a
+    /// partition that the cluster does not have, it is an id that no group has.
     pub fn group_of(&self, partition: PartitionId) -> GroupId {
         self.placement.owner(partition).unwrap_or(NO_GROUP)
     }
 
-    /// The partitions of a group as of its last finished hand-over; empty for the meta group and for one that does not exist.
+    /// The partitions of a group as of its last finished hand-over; empty for the meta group and
+    /// for one that does not exist.
     pub fn partitions_of(&self, group: GroupId) -> &BTreeSet<PartitionId> {
         static NONE: BTreeSet<PartitionId> = BTreeSet::new();
         self.placement.get(group).map_or(&NONE, Group::partitions)
@@ -117,7 +119,8 @@ impl ClusterState {
         open.find(|(_, handover)| handover.source == group || handover.target == group)
     }
 
-    /// Whether the target of an open hand-over has partitions already. Otherwise the hand-over is a split.
+    /// Whether the target of an open hand-over has partitions already. Otherwise the hand-over is a
+    /// split.
     pub fn is_merge(&self, handover: &Handover) -> bool {
         !self.partitions_of(handover.target).is_empty()
     }
@@ -132,7 +135,8 @@ impl ClusterState {
         usize::from(NO_GROUP.0 - self.next_group_id.0)
     }
 
-    /// How many replicas one replica of `group` counts for in numbers that users see: one per partition, and at least one.
+    /// How many replicas one replica of `group` counts for in numbers that users see: one per
+    /// partition, and at least one.
     pub(super) fn weight(&self, group: GroupId) -> usize {
         self.partitions_of(group).len().max(1)
     }
@@ -173,8 +177,8 @@ impl ClusterState {
         Partitioner::new(self.partitions).with_families(self.key_families.clone())
     }
 
-    /// Whether the placement of `group` was reported at a later position of its log than `as_of`. An older report about its
-    /// members is out of date.
+    /// Whether the placement of `group` was reported at a later position of its log than `as_of`.
+    /// An older report about its members is out of date.
     pub fn is_overtaken(&self, group: GroupId, as_of: Position) -> bool {
         self.known.get(&group).is_some_and(|known| as_of < *known)
     }
@@ -194,10 +198,12 @@ impl ClusterState {
         Configuration::of_voters(self.replicas_of(group).iter().map(|p| (p.replica, p.node)))
     }
 
-    /// What a new replica of `group` begins with, if it is one of the group's first replicas and the group still has exactly
-    /// those. A group of the genesis has no birth once it has taken part in a finished hand-over.
+    /// What a new replica of `group` begins with, if it is one of the group's first replicas and
+    /// the group still has exactly those. A group of the genesis has no birth once it has taken
+    /// part in a finished hand-over.
     ///
-    /// `None`: the replica begins empty, without a vote, and waits for a snapshot from the group's leader.
+    /// `None`: the replica begins empty, without a vote, and waits for a snapshot from the group's
+    /// leader.
     pub fn birth(&self, group: GroupId, replica: ReplicaId) -> Option<Birth> {
         let (first, partitions) = match self.placement.get(group).map(|group| &group.origin) {
             Some(Origin::Regrouped) => return None,
@@ -214,7 +220,8 @@ impl ClusterState {
         })
     }
 
-    /// The ids of the replicas of `group` in the genesis, which gives equally many to each group, in order.
+    /// The ids of the replicas of `group` in the genesis, which gives equally many to each group,
+    /// in order.
     fn genesis_replicas(&self, group: GroupId) -> BTreeSet<ReplicaId> {
         let minted = self.first_later_replica.0.saturating_sub(1);
         let each = minted / (u64::from(self.partitions) + 1);
@@ -248,15 +255,15 @@ impl ClusterState {
         self.node_of(group, replica).is_some()
     }
 
-    /// How many replicas of partitions a node holds, gets or loses. A replica of the meta group, or of a group without
-    /// partitions, counts as one. A member without any can be removed.
+    /// How many replicas of partitions a node holds, gets or loses. A replica of the meta group, or
+    /// of a group without partitions, counts as one. A member without any can be removed.
     pub fn holds(&self, node: NodeId) -> u32 {
         let held: usize = self.groups_on(node).map(|(group, _)| self.weight(group)).sum();
         u32::try_from(held).unwrap_or(u32::MAX)
     }
 
-    /// The groups of which `node` hosts a replica, in order, the meta group first. They include those that a running
-    /// job adds or removes.
+    /// The groups of which `node` hosts a replica, in order, the meta group first. They include
+    /// those that a running job adds or removes.
     pub fn groups_on(&self, node: NodeId) -> impl Iterator<Item = (GroupId, ReplicaId)> + '_ {
         self.groups().filter_map(move |group| {
             let here = self.named(group).find(|placement| placement.node == node)?;
@@ -270,16 +277,16 @@ impl ClusterState {
         self.replicas_of(group).iter().copied().chain(added)
     }
 
-    /// Whether a majority of a group's replicas is on members that are not lost or replaced. Without a majority the group cannot
-    /// commit anything, not even a move of its own replicas.
+    /// Whether a majority of a group's replicas is on members that are not lost or replaced.
+    /// Without a majority the group cannot commit anything, not even a move of its own replicas.
     pub(super) fn can_decide(&self, group: GroupId) -> bool {
         let gone = |placement: &&Placement| self.is_gone(placement.node);
         let replicas = self.replicas_of(group);
         replicas.iter().filter(gone).count() * 2 < replicas.len()
     }
 
-    /// The jobs that count against the limits. Those of groups without a majority may never end, and must not prevent the repair of
-    /// others.
+    /// The jobs that count against the limits. Those of groups without a majority may never end,
+    /// and must not prevent the repair of others.
     pub(super) fn running_jobs(&self) -> impl Iterator<Item = &Job> {
         self.jobs.iter().filter(|(group, _)| self.can_decide(**group)).map(|(_, job)| job)
     }

@@ -1,5 +1,5 @@
-//! A set of partitions in JSON: a text of ranges, such as `"0-12,20"`. Every change sends the whole state to every
-//! node, so a group of a thousand partitions should take a few bytes.
+//! A set of partitions in JSON: a text of ranges, such as `"0-12,20"`. Every change sends the whole
+//! state to every node, so a group of a thousand partitions should take a few bytes.
 
 use std::collections::BTreeSet;
 

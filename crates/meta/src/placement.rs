@@ -1,9 +1,9 @@
 //! The placement of a new cluster's replicas, a pure function of its first members.
 //!
-//! In order of importance: the replicas of a partition are on different nodes; nodes hold equally many
-//! replicas and lead equally many partitions, each within one; replicas are in different zones as far as
-//! possible; and partitions that share one node share few others, so that the load of a failed node is
-//! spread over all others.
+//! In order of importance: the replicas of a partition are on different nodes; nodes hold equally
+//! many replicas and lead equally many partitions, each within one; replicas are in different zones
+//! as far as possible; and partitions that share one node share few others, so that the load of a
+//! failed node is spread over all others.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use crate::leadership;
 use flin_shares::zone_numbers;
 use flin_storage::ids::NodeId;
 
-/// For each partition the nodes that hold it, its preferred leader first. `nodes` are the members with their zones; there are
-/// at least as many as `replicas`.
+/// For each partition the nodes that hold it, its preferred leader first. `nodes` are the members
+/// with their zones; there are at least as many as `replicas`.
 pub(super) fn place(nodes: &[(NodeId, &str)], partitions: u16, replicas: u8) -> Vec<Vec<NodeId>> {
     let zones: Vec<_> = nodes.iter().map(|(_, zone)| *zone).collect();
     let zones = zone_numbers(&zones);
@@ -24,7 +24,8 @@ pub(super) fn place(nodes: &[(NodeId, &str)], partitions: u16, replicas: u8) -> 
     sets.into_iter().map(|set| set.into_iter().map(node).collect()).collect()
 }
 
-/// Chooses `replicas` members for each partition, always those with the fewest replicas, so that all differ by at most one.
+/// Chooses `replicas` members for each partition, always those with the fewest replicas, so that
+/// all differ by at most one.
 fn choose_replicas(zones: &[usize], partitions: usize, replicas: usize) -> Vec<Vec<usize>> {
     let members = zones.len();
     let mut held = vec![0_usize; members];
@@ -58,8 +59,8 @@ fn choose_replicas(zones: &[usize], partitions: usize, replicas: usize) -> Vec<V
     sets
 }
 
-/// Exchanges replicas between partitions while that separates more of them by zone. The number of replicas of each member stays the
-/// same.
+/// Exchanges replicas between partitions while that separates more of them by zone. The number of
+/// replicas of each member stays the same.
 fn separate_zones(zones: &[usize], sets: &mut [Vec<usize>]) {
     let all: BTreeSet<_> = zones.iter().collect();
     for at in 0..sets.len() {

@@ -1,9 +1,10 @@
-//! Recovery after the permanent loss of nodes: which groups still have a majority, and which replica continues
-//! a group that has none.
+//! Recovery after the permanent loss of nodes: which groups still have a majority, and which
+//! replica continues a group that has none.
 //!
-//! The surviving replica with the latest last entry (by term, then index) has every entry that any survivor knows as
-//! committed, because a leader of that term had them. So this replica continues the group alone. Entries that only the lost
-//! nodes had acknowledged are lost, which the administrator has to accept.
+//! The surviving replica with the latest last entry (by term, then index) has every entry that any
+//! survivor knows as committed, because a leader of that term had them. So this replica continues
+//! the group alone. Entries that only the lost nodes had acknowledged are lost, which the
+//! administrator has to accept.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +51,8 @@ pub enum Verdict {
     Empty,
 }
 
-/// Decides how to recover each group if the nodes in `lost` never come back. `sightings` has the replicas of all other members.
+/// Decides how to recover each group if the nodes in `lost` never come back. `sightings` has the
+/// replicas of all other members.
 pub fn judge(
     state: &ClusterState,
     lost: &BTreeSet<NodeId>,

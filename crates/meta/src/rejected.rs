@@ -1,6 +1,8 @@
-//! Why a change of the cluster did nothing: each reason with its numbers, and what to do where that is known.
+//! Why a change of the cluster did nothing: each reason with its numbers, and what to do where that
+//! is known.
 //!
-//! Members are written as `node 2`, which [`with_node_names`](super::ClusterState::with_node_names) replaces for users.
+//! Members are written as `node 2`, which [`with_node_names`](super::ClusterState::with_node_names)
+//! replaces for users.
 
 use crate::{BadGenesis, MEMBERS_MAX, MOVES_MAX, USERS_BYTES_MAX};
 use flin_data::partitioner::KeyFamilies;

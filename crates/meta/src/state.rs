@@ -17,8 +17,9 @@ use crate::workload::{ScaleUp, Workload};
 
 /// The state of the cluster at one revision: everything except the data of clients.
 ///
-/// Every replica stores it whole, so an older version drops the fields that it does not know. A new field is left out of the
-/// JSON until a change of its [feature level](flin_storage::feature_level) sets it.
+/// Every replica stores it whole, so an older version drops the fields that it does not know. A new
+/// field is left out of the JSON until a change of its [feature level](flin_storage::feature_level)
+/// sets it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterState {
@@ -42,10 +43,11 @@ pub struct ClusterState {
     pub placement: DataGroups,
     /// The replicas of the meta group.
     pub meta: Vec<Placement>,
-    /// The first replica id that is not from the genesis. A replica with a smaller id can begin with the
-    /// configuration of the genesis, a later one begins empty and waits for a snapshot.
+    /// The first replica id that is not from the genesis. A replica with a smaller id can begin
+    /// with the configuration of the genesis, a later one begins empty and waits for a snapshot.
     pub first_later_replica: ReplicaId,
-    /// The groups that were recreated below feature level 3 after the loss of all their replicas, with the first replica of each.
+    /// The groups that were recreated below feature level 3 after the loss of all their replicas,
+    /// with the first replica of each.
     #[serde(default)]
     pub begun_anew: BTreeMap<GroupId, ReplicaId>,
     /// The position of each group's log at which its leader has last reported its placement.
@@ -79,8 +81,8 @@ pub struct ClusterState {
     /// The hand-overs that have ended since the cluster began.
     #[serde(default, skip_serializing_if = "is_default")]
     pub regrouped: Regrouped,
-    /// The id under which an independent copy stores its backups, in place of `cluster_id`. With the
-    /// id of its original, it would continue the original's archive and prune its backups.
+    /// The id under which an independent copy stores its backups, in place of `cluster_id`. With
+    /// the id of its original, it would continue the original's archive and prune its backups.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backup_id: Option<ClusterId>,
     /// The patterns of keys that share a partition. They never change while the cluster has keys.
@@ -119,7 +121,8 @@ const SKIPPED_GROUP_IDS: u16 = 100;
 /// How many hand-over ids a forced recovery skips.
 const SKIPPED_HANDOVER_IDS: u64 = 1_000_000;
 
-/// A hand-over of partitions between two groups on the same nodes, until their logs have decided it.
+/// A hand-over of partitions between two groups on the same nodes, until their logs have decided
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
     /// The group that owns the partitions.
@@ -143,10 +146,12 @@ pub struct Regrouped {
     pub called_off: u64,
 }
 
-/// The most bytes of the names and rules of all users: every change sends the whole state to every node.
+/// The most bytes of the names and rules of all users: every change sends the whole state to every
+/// node.
 pub const USERS_BYTES_MAX: usize = 512 << 10;
 
-/// A user. The state machine does not interpret its rules, so replicas agree even if their versions know different commands.
+/// A user. The state machine does not interpret its rules, so replicas agree even if their versions
+/// know different commands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StoredUser {
@@ -185,7 +190,8 @@ pub enum MemberState {
     Draining,
     /// It has been unreachable for too long. Its replicas are being replaced, until it comes back.
     Lost,
-    /// It never comes back: another node with an empty disk took its name, or its loss was accepted.
+    /// It never comes back: another node with an empty disk took its name, or its loss was
+    /// accepted.
     Replaced,
 }
 
@@ -297,8 +303,9 @@ impl ClusterState {
         }
     }
 
-    /// Skips the ids of groups and hand-overs that entries lost in a forced recovery may have given. Skipped groups
-    /// count as dissolved. Below feature level 3 there are no such ids, and nothing changes.
+    /// Skips the ids of groups and hand-overs that entries lost in a forced recovery may have
+    /// given. Skipped groups count as dissolved. Below feature level 3 there are no such ids, and
+    /// nothing changes.
     pub fn skip_group_ids(&mut self) {
         if self.feature_level >= FeatureLevel::THIRD {
             self.next_group_id.0 = self.next_group_id.0.saturating_add(SKIPPED_GROUP_IDS);

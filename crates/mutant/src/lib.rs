@@ -4,8 +4,9 @@
 //! places where a bug would lose data, the code asks [`is_active`] whether to have one. Without the
 //! feature `deliberate`, which no released build has, that is a constant `false`, and the compiler
 //! removes the bug. With the feature a test activates one bug for its thread, and
-//! `testing/sim/tests/mutants.rs` shows for each of them how many seeds it takes to find it. Bugs that need a
-//! rare order of faults have scripted scenarios in `crates/groups/tests/it/rare_faults.rs` instead.
+//! `testing/sim/tests/mutants.rs` shows for each of them how many seeds it takes to find it. Bugs
+//! that need a rare order of faults have scripted scenarios in
+//! `crates/groups/tests/it/rare_faults.rs` instead.
 
 #![forbid(unsafe_code)]
 
@@ -74,7 +75,8 @@ pub enum Bug {
     WriteThroughLocks,
     /// A transaction can still prepare after somebody was told that it had not.
     InquireWithoutFence,
-    /// A transaction that has prepared before a flush in one partition can prepare after it in another.
+    /// A transaction that has prepared before a flush in one partition can prepare after it in
+    /// another.
     FlushWithoutFence,
     /// A partition drops the outcome of a transaction before all others have finished it.
     ForgetOutcomeEarly,
@@ -90,9 +92,11 @@ pub enum Bug {
     ExecuteThroughLocks,
     /// The messages and events of a transaction leave before it is committed.
     NotifyBeforeCommit,
-    /// The log keeps the writes of a transaction that the leader has undone, so followers compute another result.
+    /// The log keeps the writes of a transaction that the leader has undone, so followers compute
+    /// another result.
     LogUndoneWrites,
-    /// A transaction in one entry is not counted in its partitions, so a read of several of them sees half of it.
+    /// A transaction in one entry is not counted in its partitions, so a read of several of them
+    /// sees half of it.
     HideLinkedSections,
     /// A late freeze of a hand-over that is over takes effect.
     FreezeAgain,

@@ -1,4 +1,5 @@
-//! What is wrong with a cluster, in the same words for `flin cluster status`, `flin top` and the console.
+//! What is wrong with a cluster, in the same words for `flin cluster status`, `flin top` and the
+//! console.
 
 use crate::admin::member::State;
 use crate::admin::{Cluster, Member};

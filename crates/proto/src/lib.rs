@@ -1,5 +1,5 @@
-//! The gRPC services of Flin for clients ([`keys`]), administrators ([`admin`]) and other nodes ([`peer`]). Their contracts are
-//! the comments of `proto/*.proto`.
+//! The gRPC services of Flin for clients ([`keys`]), administrators ([`admin`]) and other nodes
+//! ([`peer`]). Their contracts are the comments of `proto/*.proto`.
 
 mod cluster;
 pub mod health;

@@ -1,4 +1,5 @@
-//! The RDB format of Redis up to 8.8 and Valkey up to 9.1: files, and the payloads of `DUMP` and `RESTORE`.
+//! The RDB format of Redis up to 8.8 and Valkey up to 9.1: files, and the payloads of `DUMP` and
+//! `RESTORE`.
 //!
 //! A value is a sequence of [`Element`]s, so that a large one is never in memory as a whole.
 //!

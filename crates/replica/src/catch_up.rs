@@ -1,8 +1,10 @@
-//! Limits the bytes of old entries that are on their way to followers, for all leaders of a node together.
+//! Limits the bytes of old entries that are on their way to followers, for all leaders of a node
+//! together.
 //!
-//! raft-rs limits messages for each follower of each group, and sends until that window is full. When a node comes
-//! back, all groups would read, copy and encode hundreds of megabytes at once. Here a message with entries that the
-//! leader has applied already counts against one window until it is answered. New entries are never held back.
+//! raft-rs limits messages for each follower of each group, and sends until that window is full.
+//! When a node comes back, all groups would read, copy and encode hundreds of megabytes at once.
+//! Here a message with entries that the leader has applied already counts against one window until
+//! it is answered. New entries are never held back.
 //!
 //! The caller may also limit the bytes that a leader sends from one tick to the next.
 
@@ -11,8 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use raft::eraftpb;
 
-/// A full window allows each group one message of this size, so that a follower that lacks little does not wait for
-/// others that lack much.
+/// A full window allows each group one message of this size, so that a follower that lacks little
+/// does not wait for others that lack much.
 const SMALL_MESSAGE_BYTES: u64 = 16 << 10;
 
 /// The window of a node. Clones share one count.
@@ -70,8 +72,8 @@ impl CatchUpMessages {
         self.idle_ticks <= ticks
     }
 
-    /// How large the next message may be; `None` if it has to wait. Raft tries again at the follower's next response, at
-    /// the latest that to a heartbeat.
+    /// How large the next message may be; `None` if it has to wait. Raft tries again at the
+    /// follower's next response, at the latest that to a heartbeat.
     pub fn allowed_bytes(&mut self) -> Option<u64> {
         self.idle_ticks = 0;
         // A rest would only be enough for a tiny message.
@@ -97,7 +99,8 @@ impl CatchUpMessages {
         self.in_flight.push(InFlight { previous, last, age_ticks: 0, bytes, window });
     }
 
-    /// Releases the messages that an append response answers. `matched` is what its sender had acknowledged before.
+    /// Releases the messages that an append response answers. `matched` is what its sender had
+    /// acknowledged before.
     pub fn answered(&mut self, response: &eraftpb::Message, matched: u64) {
         self.in_flight.retain(|message| match response.reject {
             true => message.previous != response.index,

@@ -1,10 +1,10 @@
 //! The encoding of configuration changes, the data of entries of kind
 //! [`flin_storage::log::EntryKind::Configuration`].
 //!
-//! raft-rs has to be able to read such an entry, so the data is raft's own message `ConfChangeV2` (Protocol
-//! Buffers). That cannot say everything, for example not which node a replica is on. So the whole change is in
-//! the context of that message, in an encoding of our own. The other fields follow from it; the decoder checks
-//! that they agree:
+//! raft-rs has to be able to read such an entry, so the data is raft's own message `ConfChangeV2`
+//! (Protocol Buffers). That cannot say everything, for example not which node a replica is on. So
+//! the whole change is in the context of that message, in an encoding of our own. The other fields
+//! follow from it; the decoder checks that they agree:
 //!
 //! ```text
 //! 0   version, 1
@@ -32,8 +32,8 @@ const LEAVE_JOINT: u8 = 4;
 /// Decodes the data of an entry of kind [`flin_storage::log::EntryKind::Configuration`].
 ///
 /// # Errors
-/// [`Malformed::Change`] for an unknown version or kind, and if raft would understand the entry differently.
-/// The node must not skip such an entry.
+/// [`Malformed::Change`] for an unknown version or kind, and if raft would understand the entry
+/// differently. The node must not skip such an entry.
 pub fn configuration_change(data: &[u8]) -> Result<ConfigurationChange, Malformed> {
     let raft = ConfChangeV2::decode(data).map_err(|error| Malformed::Change(error.to_string()))?;
     let change =
@@ -46,8 +46,8 @@ pub fn configuration_change(data: &[u8]) -> Result<ConfigurationChange, Malforme
 
 /// Encodes a change for raft.
 ///
-/// Only an exchange goes through a joint configuration. It is of the explicit kind, so raft never leaves that
-/// configuration by itself; the leader proposes it, as a change without changes.
+/// Only an exchange goes through a joint configuration. It is of the explicit kind, so raft never
+/// leaves that configuration by itself; the leader proposes it, as a change without changes.
 pub(crate) fn to_raft(change: &ConfigurationChange) -> ConfChangeV2 {
     let single = |kind: ConfChangeType, replica: &ReplicaId| ConfChangeSingle {
         change_type: kind as i32,

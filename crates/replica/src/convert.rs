@@ -74,8 +74,8 @@ pub(crate) fn is_state_of(state: eraftpb::ConfState, configuration: &Configurati
     sorted(state) == conf_state(configuration)
 }
 
-/// Checks the rules of joint configurations, without which raft-rs would panic, and that exactly the replicas
-/// of the configuration have a node.
+/// Checks the rules of joint configurations, without which raft-rs would panic, and that exactly
+/// the replicas of the configuration have a node.
 pub(crate) fn check_configuration(configuration: &Configuration) -> Result<(), &'static str> {
     let Configuration { voters, learners, voters_outgoing, learners_next, auto_leave, nodes } =
         configuration;

@@ -29,8 +29,9 @@ pub enum Error {
         /// The first index of the log.
         first: LogIndex,
     },
-    /// The log ends before the last index that is known as committed. It has lost entries, so the replica may
-    /// not vote. After an interrupted installation of a snapshot, [`crate::repair_log`] has to be called first.
+    /// The log ends before the last index that is known as committed. It has lost entries, so the
+    /// replica may not vote. After an interrupted installation of a snapshot, [`crate::repair_log`]
+    /// has to be called first.
     #[error("group {group}: the log ends at {last}, but {known} was committed")]
     LogBehindState { group: GroupId, known: LogIndex, last: LogIndex },
     /// The log could not be read. What raft has decided since is discarded.
@@ -67,8 +68,8 @@ pub enum StepError {
     /// The message is for another group.
     #[error("message for group {found}, this is group {own}")]
     WrongGroup { found: GroupId, own: GroupId },
-    /// The message is for another replica: the one on this node was replaced, or the sender has an old
-    /// configuration.
+    /// The message is for another replica: the one on this node was replaced, or the sender has an
+    /// old configuration.
     #[error("message for replica {found}, this is replica {own}")]
     WrongReplica { found: ReplicaId, own: ReplicaId },
     /// The sender is not in the configuration: it was removed, or this is a response to no request.
@@ -77,18 +78,19 @@ pub enum StepError {
     /// The message is not valid in this version.
     #[error(transparent)]
     Malformed(#[from] Malformed),
-    /// A kind that raft only uses locally. That includes proposals and leader transfers, since raft does not
-    /// forward them here.
+    /// A kind that raft only uses locally. That includes proposals and leader transfers, since raft
+    /// does not forward them here.
     #[error("messages of kind {0} are not accepted from peers")]
     LocalMessage(&'static str),
-    /// A vote request while a leader may have a lease (leader stickiness). The candidate tries again.
+    /// A vote request while a leader may have a lease (leader stickiness). The candidate tries
+    /// again.
     #[error("no vote while a leader was heard, or might have been before the start, a moment ago")]
     LeaderAlive,
     /// A read index request that this replica cannot answer now. The sender tries again.
     #[error("a read request cannot be answered: {0}")]
     ReadNotReady(&'static str),
-    /// The leader has committed entries that this replica acknowledged, and its log does not have them: the
-    /// disk has lost synced data. The replica must not go on, and the node stops.
+    /// The leader has committed entries that this replica acknowledged, and its log does not have
+    /// them: the disk has lost synced data. The replica must not go on, and the node stops.
     #[error("the leader committed {commit} here, but the log ends at {last}: entries were lost")]
     LostLog {
         /// The leader's commit index for this replica.

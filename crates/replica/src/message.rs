@@ -5,7 +5,8 @@
 //! 1  kind, raft's message type
 //! 2  the raft message (Protocol Buffers)
 //! ```
-//! A snapshot message has no data, only a head with index, term and configuration. The node transfers the data.
+//! A snapshot message has no data, only a head with index, term and configuration. The node
+//! transfers the data.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
@@ -19,8 +20,8 @@ use crate::error::Malformed;
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 2;
 
-/// A message from one replica of a group to another. The transport need not understand it, and may lose,
-/// duplicate, delay and reorder messages.
+/// A message from one replica of a group to another. The transport need not understand it, and may
+/// lose, duplicate, delay and reorder messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The group of both.
@@ -45,8 +46,8 @@ pub struct SnapshotHead {
 }
 
 impl Message {
-    /// Whether it is the message of a snapshot. The sender's node sends the group's state along with it. The
-    /// receiver's node stages that state before it steps the message.
+    /// Whether it is the message of a snapshot. The sender's node sends the group's state along
+    /// with it. The receiver's node stages that state before it steps the message.
     pub fn is_snapshot(&self) -> bool {
         self.bytes.get(1) == Some(&(MessageType::MsgSnapshot as u8))
     }
@@ -86,8 +87,8 @@ impl Message {
     }
 }
 
-/// Replaces the head of the snapshot message `announced` by that of the state which the node actually read.
-/// That may be newer than when raft created the message.
+/// Replaces the head of the snapshot message `announced` by that of the state which the node
+/// actually read. That may be newer than when raft created the message.
 ///
 /// # Errors
 /// [`Malformed`] if `announced` is another message, or its head is newer than `head`.
@@ -132,8 +133,8 @@ pub(crate) fn decode(message: &Message) -> Result<eraftpb::Message, Malformed> {
     Ok(inner)
 }
 
-/// Encodes a head as a raft snapshot. Raft's own field for the configuration stays empty, and is filled by the
-/// receiver ([`fill_conf_state`]).
+/// Encodes a head as a raft snapshot. Raft's own field for the configuration stays empty, and is
+/// filled by the receiver ([`fill_conf_state`]).
 pub(crate) fn write_head(head: &SnapshotHead) -> eraftpb::Snapshot {
     let data = serde_json::to_vec(&head.configuration).expect("sets of numbers become JSON");
     let metadata =
@@ -159,7 +160,8 @@ pub(crate) fn read_head(
     Ok(SnapshotHead { index: LogIndex(metadata.index), term: Term(metadata.term), configuration })
 }
 
-/// Fills raft's own field for the configuration from a checked head. Raft would panic on a wrong one.
+/// Fills raft's own field for the configuration from a checked head. Raft would panic on a wrong
+/// one.
 pub(crate) fn fill_conf_state(snapshot: &mut eraftpb::Snapshot, head: &SnapshotHead) {
     let metadata = snapshot.metadata.get_or_insert_with(Default::default);
     metadata.conf_state = Some(convert::conf_state(&head.configuration));

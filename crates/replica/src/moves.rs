@@ -1,5 +1,5 @@
-//! Decides how a group's leader carries out the move of a replica: the next configuration change, as a pure
-//! function.
+//! Decides how a group's leader carries out the move of a replica: the next configuration change,
+//! as a pure function.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,8 @@ pub enum MoveStep {
     Wait,
     /// Propose this configuration change.
     Propose(ConfigurationChange),
-    /// Transfer the leadership to another one of [`Configuration::voters`] that is not to be removed.
+    /// Transfer the leadership to another one of [`Configuration::voters`] that is not to be
+    /// removed.
     TransferLeader,
     /// The job is finished.
     Finished {
@@ -25,12 +26,12 @@ pub enum MoveStep {
     },
 }
 
-/// Returns the next step of a group's leader. `configuration` is the applied one, `own` the leader's id, and
-/// `job` the group's job in the meta state.
+/// Returns the next step of a group's leader. `configuration` is the applied one, `own` the
+/// leader's id, and `job` the group's job in the meta state.
 ///
-/// A new replica is added as a learner. Once it has caught up, it is exchanged for the old one in a joint
-/// configuration, which is then left. A joint configuration is also left without a job. A job can be undone
-/// until the new replica is a voter; after that it is completed.
+/// A new replica is added as a learner. Once it has caught up, it is exchanged for the old one in a
+/// joint configuration, which is then left. A joint configuration is also left without a job. A job
+/// can be undone until the new replica is a voter; after that it is completed.
 pub fn next_move_step(
     status: &Status,
     configuration: &Configuration,
@@ -53,11 +54,12 @@ pub fn next_move_step(
     }
 }
 
-/// Returns the next step of the leader of a group that has no job and no joint configuration: it removes learners whose
-/// job has ended. A leader adds one if it has not heard yet that the job was undone.
+/// Returns the next step of the leader of a group that has no job and no joint configuration: it
+/// removes learners whose job has ended. A leader adds one if it has not heard yet that the job was
+/// undone.
 ///
-/// `next_replica_id` is from the same meta state that has no job. A learner with that id or a later one belongs to a job
-/// that this leader has yet to hear of.
+/// `next_replica_id` is from the same meta state that has no job. A learner with that id or a later
+/// one belongs to a job that this leader has yet to hear of.
 pub fn next_cleanup_step(
     status: &Status,
     configuration: &Configuration,
@@ -73,7 +75,8 @@ fn keeps_leading(status: &Status) -> bool {
     status.role == Role::Leader && status.transferring_to.is_none()
 }
 
-/// Removes a learner with an id below `first_in_use`. Ids ascend and a group has one job at a time, so its job has ended.
+/// Removes a learner with an id below `first_in_use`. Ids ascend and a group has one job at a time,
+/// so its job has ended.
 fn remove_leftover_learner(
     configuration: &Configuration,
     first_in_use: ReplicaId,
@@ -136,8 +139,8 @@ impl Reconfiguration<'_> {
         if ready * 2 <= next.voters.len() {
             return MoveStep::Wait;
         }
-        // A single voter transfers the leadership in the joint configuration, since there is no other voter
-        // before.
+        // A single voter transfers the leadership in the joint configuration, since there is no
+        // other voter before.
         if leaves && another_stays { MoveStep::TransferLeader } else { MoveStep::Propose(change) }
     }
 

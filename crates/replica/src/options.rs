@@ -4,15 +4,15 @@ use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 
 use crate::catch_up::CatchUpWindow;
 
-/// The most read index requests that wait at a leader; more are refused. One request serves a whole batch of
-/// reads, so this is never reached in practice.
+/// The most read index requests that wait at a leader; more are refused. One request serves a whole
+/// batch of reads, so this is never reached in practice.
 pub const READS_PENDING_MAX: usize = 1024;
 
 /// A peer counts as caught up while it lacks at most this many committed entries.
 pub const CAUGHT_UP_LAG_MAX: u64 = 256;
 
-/// Messages with a greater term are refused as malformed. No cluster gets there by elections, and raft-rs does
-/// not check terms for overflow.
+/// Messages with a greater term are refused as malformed. No cluster gets there by elections, and
+/// raft-rs does not check terms for overflow.
 pub const TERM_MAX: Term = Term(1 << 56);
 
 /// Messages with greater indexes are refused for the same reason.
@@ -25,9 +25,9 @@ pub struct Options {
     pub group: GroupId,
     /// The replica's id.
     pub replica: ReplicaId,
-    /// The election timeout. A follower that hears no leader for `election_ticks..2 * election_ticks` ticks
-    /// campaigns, and a leader that hears no majority for `election_ticks` steps down. Greater than
-    /// `heartbeat_ticks`.
+    /// The election timeout. A follower that hears no leader for
+    /// `election_ticks..2 * election_ticks` ticks campaigns, and a leader that hears no majority
+    /// for `election_ticks` steps down. Greater than `heartbeat_ticks`.
     pub election_ticks: u32,
     /// The ticks between two heartbeats of a leader.
     pub heartbeat_ticks: u32,
@@ -38,22 +38,25 @@ pub struct Options {
     /// Limits the old entries in flight, together with the other replicas that have this window.
     pub catch_up_window: CatchUpWindow,
     /// The most bytes of proposals that are not committed yet; more are refused with
-    /// [`crate::ProposeError::Busy`], except if there is no other. Not less than `message_bytes_max`.
+    /// [`crate::ProposeError::Busy`], except if there is no other. Not less than
+    /// `message_bytes_max`.
     pub uncommitted_bytes_max: u64,
-    /// The most bytes of committed entries that are returned at once. A larger entry is returned alone.
+    /// The most bytes of committed entries that are returned at once. A larger entry is returned
+    /// alone.
     pub committed_page_bytes_max: u64,
-    /// Determines the election timeouts, and the contexts of read index requests. It must differ after a
-    /// restart of the replica: a node uses a new random number at each start, a simulation derives it from its
-    /// own seed and the number of the restart.
+    /// Determines the election timeouts, and the contexts of read index requests. It must differ
+    /// after a restart of the replica: a node uses a new random number at each start, a simulation
+    /// derives it from its own seed and the number of the restart.
     pub seed: u64,
-    /// Set if the state machine was discarded: what [`crate::Replica::lacked_snapshot`] had returned. The replica takes no entries
-    /// then, and asks for a snapshot until it has installed one.
+    /// Set if the state machine was discarded: what [`crate::Replica::lacked_snapshot`] had
+    /// returned. The replica takes no entries then, and asks for a snapshot until it has installed
+    /// one.
     pub needed_snapshot: Option<(LogIndex, Term)>,
 }
 
 impl Options {
-    /// The defaults: elections after 8 to 15 ticks, heartbeats every 2, 1 MiB messages, 256 in flight,
-    /// 64 MiB uncommitted, pages of 4 MiB.
+    /// The defaults: elections after 8 to 15 ticks, heartbeats every 2, 1 MiB messages, 256 in
+    /// flight, 64 MiB uncommitted, pages of 4 MiB.
     pub fn new(group: GroupId, replica: ReplicaId, seed: u64) -> Self {
         Options {
             group,

@@ -6,18 +6,19 @@ use flin_storage::log::{Entry, LogEdit};
 use crate::message::{Message, SnapshotHead};
 use crate::status::Role;
 
-/// What the caller has to do, in the order of the fields. The crate's documentation shows the whole loop.
+/// What the caller has to do, in the order of the fields. The crate's documentation shows the whole
+/// loop.
 #[derive(Debug)]
 pub struct Ready {
     /// The argument for [`crate::Replica::advance`].
     pub number: u64,
-    /// Set if the role or the leader has changed. Earlier read index requests may never be answered then.
-    /// Proposals that are not committed may still be, or not.
+    /// Set if the role or the leader has changed. Earlier read index requests may never be answered
+    /// then. Proposals that are not committed may still be, or not.
     pub role_changed: Option<RoleChange>,
     /// Messages to send now, before the log is written.
     pub messages: Vec<Message>,
-    /// A snapshot that replaces the whole state. Its data was staged before the message was stepped. Install it
-    /// in the engine, then write `edits`.
+    /// A snapshot that replaces the whole state. Its data was staged before the message was
+    /// stepped. Install it in the engine, then write `edits`.
     pub snapshot: Option<SnapshotHead>,
     /// What to write to the log, in order and as one record. Empty unless `must_sync`.
     pub edits: Vec<LogEdit>,
@@ -27,8 +28,8 @@ pub struct Ready {
     pub messages_after_sync: Vec<Message>,
     /// Committed entries to apply, in order. Always empty if there is a snapshot.
     pub committed: Vec<Entry>,
-    /// Answers to [`crate::Replica::read_index`]. There may be several to one request, if a message was
-    /// duplicated.
+    /// Answers to [`crate::Replica::read_index`]. There may be several to one request, if a message
+    /// was duplicated.
     pub reads: Vec<ReadState>,
 }
 
@@ -41,8 +42,8 @@ pub struct Advanced {
     pub committed: Vec<Entry>,
 }
 
-/// The answer to [`crate::Replica::read_index`]. Once `index` is applied, the state has everything that was
-/// committed when the read index was requested.
+/// The answer to [`crate::Replica::read_index`]. Once `index` is applied, the state has everything
+/// that was committed when the read index was requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadState {
     /// The context of the request.

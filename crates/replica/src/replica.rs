@@ -53,7 +53,8 @@ pub struct Replica {
     conf_changes: ConfChangeTracker,
     /// The data of configuration changes that the caller was given and has not reported as applied.
     unapplied: BTreeMap<LogIndex, Bytes>,
-    /// Messages that tell a configuration change as committed. They wait until that is durable here.
+    /// Messages that tell a configuration change as committed. They wait until that is durable
+    /// here.
     delayed_messages: Vec<Message>,
     /// The greatest id of a replica that was in a configuration since the start.
     newest_replica: ReplicaId,
@@ -66,12 +67,12 @@ struct PendingReady {
 }
 
 impl Replica {
-    /// Starts the replica from its log. `applied` and `configuration` are those of the durable state machine,
-    /// which has to fit the log (see [`crate::repair_log`]). Both are default for a replica that waits for its
-    /// first snapshot.
+    /// Starts the replica from its log. `applied` and `configuration` are those of the durable
+    /// state machine, which has to fit the log (see [`crate::repair_log`]). Both are default for a
+    /// replica that waits for its first snapshot.
     ///
-    /// From then on, the group in `log` is only changed by [`crate::Ready::edits`], and between two calls by
-    /// compaction up to what is applied and durable.
+    /// From then on, the group in `log` is only changed by [`crate::Ready::edits`], and between two
+    /// calls by compaction up to what is applied and durable.
     ///
     /// # Errors
     /// [`Error`]; the replica must then not take part in its group.
@@ -125,8 +126,8 @@ impl Replica {
     /// Takes a message from a peer.
     ///
     /// # Errors
-    /// Why the message was dropped. Only [`StepError::LostLog`] and [`StepError::Stopped`] tell of a failure of
-    /// this replica.
+    /// Why the message was dropped. Only [`StepError::LostLog`] and [`StepError::Stopped`] tell of
+    /// a failure of this replica.
     pub fn step(&mut self, message: Message) -> Result<(), StepError> {
         if !self.begin_call() {
             return Err(StepError::Stopped);
@@ -146,14 +147,15 @@ impl Replica {
                 return Ok(());
             }
         }
-        // After validation, raft-rs only refuses responses of replicas that are not in the configuration.
+        // After validation, raft-rs only refuses responses of replicas that are not in the
+        // configuration.
         let stepped = self.step_or_request(inner).map_err(|_| StepError::NotMember(message.from));
         self.reset_election_timeout();
         stepped
     }
 
-    /// Lets one tick pass. Call it at regular intervals, and once after a pause: a burst of ticks starts
-    /// elections.
+    /// Lets one tick pass. Call it at regular intervals, and once after a pause: a burst of ticks
+    /// starts elections.
     pub fn tick(&mut self) {
         if !self.begin_call() {
             return;
@@ -171,8 +173,8 @@ impl Replica {
         self.reset_election_timeout();
     }
 
-    /// Begins an election now if this replica is a voter and does not lead. Because of pre-vote it has no
-    /// effect while the others hear a leader.
+    /// Begins an election now if this replica is a voter and does not lead. Because of pre-vote it
+    /// has no effect while the others hear a leader.
     pub fn campaign(&mut self) {
         let can_campaign = self.begin_call() && self.raft.raft.promotable() && !self.leading();
         if !can_campaign || self.has_live_leader() || self.must_persist_before_election() {
@@ -195,7 +197,8 @@ impl Replica {
         self.propose_all(vec![data])
     }
 
-    /// As [`Replica::propose`] for one or more entries, which followers get in one message. Returns the index of the last.
+    /// As [`Replica::propose`] for one or more entries, which followers get in one message. Returns
+    /// the index of the last.
     ///
     /// # Errors
     /// [`ProposeError`]; then none of them is in the log.
@@ -221,13 +224,14 @@ impl Replica {
         Ok(self.last_index())
     }
 
-    /// Whether followers are told of each commit at once, and not only with the next append or heartbeat.
+    /// Whether followers are told of each commit at once, and not only with the next append or
+    /// heartbeat.
     pub fn set_eager_commit(&mut self, is_eager: bool) {
         self.raft.skip_bcast_commit(!is_eager);
     }
 
-    /// Has the next ready persist that the entries up to `index`, which are applied, are committed. Otherwise the commit index is
-    /// written only with something else.
+    /// Has the next ready persist that the entries up to `index`, which are applied, are committed.
+    /// Otherwise the commit index is written only with something else.
     pub fn persist_commit(&mut self, index: LogIndex) {
         self.required_commit = index;
     }
@@ -238,16 +242,18 @@ impl Replica {
         self.raft.store().catch_up.borrow().is_active(self.options.heartbeat_ticks + 1)
     }
 
-    /// Allows about so many bytes of applied entries to be sent until the next call; `None` is no limit.
+    /// Allows about so many bytes of applied entries to be sent until the next call; `None` is no
+    /// limit.
     pub fn limit_old_entries(&mut self, bytes: Option<u64>) {
         self.raft.mut_store().catch_up.get_mut().limit(bytes);
     }
 
-    /// Requests a read index: an index that is at least what was committed when this was called. The leader
-    /// confirms its leadership with a round of heartbeats; a follower forwards the request to it.
+    /// Requests a read index: an index that is at least what was committed when this was called.
+    /// The leader confirms its leadership with a round of heartbeats; a follower forwards the
+    /// request to it.
     ///
-    /// The answer comes as [`crate::Ready::reads`], or never. So use a timeout, and repeat the request after
-    /// [`crate::Ready::role_changed`]. One request can serve any number of reads.
+    /// The answer comes as [`crate::Ready::reads`], or never. So use a timeout, and repeat the
+    /// request after [`crate::Ready::role_changed`]. One request can serve any number of reads.
     ///
     /// # Errors
     /// [`ReadIndexError`]; `context` may then be used again.
@@ -269,9 +275,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Begins to transfer the leadership to `to`. Proposals are refused until that has succeeded, or
-    /// `election_ticks` have passed. Returns false if nothing begins: this replica does not lead, or `to` is no
-    /// other voter of the configuration that is in force or about to be.
+    /// Begins to transfer the leadership to `to`. Proposals are refused until that has succeeded,
+    /// or `election_ticks` have passed. Returns false if nothing begins: this replica does not
+    /// lead, or `to` is no other voter of the configuration that is in force or about to be.
     pub fn transfer_leader(&mut self, to: ReplicaId) -> bool {
         let leading = self.begin_call() && self.leading();
         let voter = self.configuration().voters.contains(&to);
@@ -292,8 +298,8 @@ impl Replica {
         }
     }
 
-    /// Reports whether a snapshot has reached `to` and was stepped there. Before this report the leader sends
-    /// nothing else to `to`.
+    /// Reports whether a snapshot has reached `to` and was stepped there. Before this report the
+    /// leader sends nothing else to `to`.
     pub fn report_snapshot(&mut self, to: ReplicaId, delivered: bool) {
         if self.begin_call() {
             let status = if delivered { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
@@ -302,7 +308,8 @@ impl Replica {
         }
     }
 
-    /// What the sender of `message` has acknowledged so far, if it responds to an append of this leader.
+    /// What the sender of `message` has acknowledged so far, if it responds to an append of this
+    /// leader.
     fn matched_by_responder(&self, message: &eraftpb::Message) -> Option<u64> {
         let raft = &self.raft.raft;
         let responds =
@@ -310,8 +317,9 @@ impl Replica {
         (responds && self.leading()).then(|| Some(raft.prs().get(message.from)?.matched))?
     }
 
-    /// Handles the rejection of a probe whose hint is below what the follower has acknowledged since, and returns whether
-    /// `response` is one. raft-rs 0.7 would go back to the hint, or send a snapshot (tikv/raft-rs#557).
+    /// Handles the rejection of a probe whose hint is below what the follower has acknowledged
+    /// since, and returns whether `response` is one. raft-rs 0.7 would go back to the hint, or send
+    /// a snapshot (tikv/raft-rs#557).
     fn handle_late_rejection(&mut self, response: &eraftpb::Message) -> bool {
         let Some(progress) = self.raft.raft.mut_prs().get_mut(response.from) else { return false };
         let is_late = response.reject
@@ -325,15 +333,16 @@ impl Replica {
         is_late
     }
 
-    /// Whether this replica is the only voter and has entries that are not persisted. It would win an election
-    /// at once, but raft-rs asserts that a new leader's log is persisted. With more voters it always is, since
-    /// vote requests wait for the sync.
+    /// Whether this replica is the only voter and has entries that are not persisted. It would win
+    /// an election at once, but raft-rs asserts that a new leader's log is persisted. With more
+    /// voters it always is, since vote requests wait for the sync.
     fn must_persist_before_election(&self) -> bool {
         let raft = &self.raft.raft;
         raft.prs().is_singleton() && !raft.raft_log.unstable_entries().is_empty()
     }
 
-    /// Has to follow every call in which raft-rs may have drawn a new timeout, see [`crate::timeout`].
+    /// Has to follow every call in which raft-rs may have drawn a new timeout, see
+    /// [`crate::timeout`].
     fn reset_election_timeout(&mut self) {
         let ticks = election_timeout(&self.options, self.raft.raft.term, self.elections);
         self.raft.raft.set_randomized_election_timeout(ticks);
@@ -359,8 +368,9 @@ impl Replica {
 
     /// Has to precede every call that may change raft. Returns false if the log has failed.
     ///
-    /// The caller compacts only what is applied, but may do so before it reports that. raft-rs panics if
-    /// entries are missing that it considers unapplied, so what is compacted counts as applied here.
+    /// The caller compacts only what is applied, but may do so before it reports that. raft-rs
+    /// panics if entries are missing that it considers unapplied, so what is compacted counts as
+    /// applied here.
     fn begin_call(&mut self) -> bool {
         self.assert_advanced();
         if self.stopped() {

@@ -12,15 +12,17 @@ use crate::convert;
 use crate::error::Error;
 use crate::options::Options;
 
-/// Repairs the log after a crash that interrupted the installation of a snapshot: the engine had the new state,
-/// the log did not.
+/// Repairs the log after a crash that interrupted the installation of a snapshot: the engine had
+/// the new state, the log did not.
 ///
-/// `applied` and `applied_term` are those of the durable state. Returns the edit that has to be written and
-/// synced before [`crate::Replica::restore`], or `None` if log and state fit. There is no other case in which
-/// the state is ahead of an intact log, since entries are durable before they are applied.
+/// `applied` and `applied_term` are those of the durable state. Returns the edit that has to be
+/// written and synced before [`crate::Replica::restore`], or `None` if log and state fit. There is
+/// no other case in which the state is ahead of an intact log, since entries are durable before
+/// they are applied.
 ///
 /// # Errors
-/// [`Error::StateBehindLog`] if entries between the state and the log are missing. That cannot be repaired.
+/// [`Error::StateBehindLog`] if entries between the state and the log are missing. That cannot be
+/// repaired.
 pub fn repair_log(
     log: &dyn Log,
     group: GroupId,
@@ -36,7 +38,8 @@ pub fn repair_log(
     Ok((!fits).then_some(LogEdit::Reset { group, index: applied, term: applied_term }))
 }
 
-/// Checks that log, state and configuration fit together, and returns the hard state that raft starts from.
+/// Checks that log, state and configuration fit together, and returns the hard state that raft
+/// starts from.
 pub(crate) fn hard_state(
     options: &Options,
     log: &dyn Log,
@@ -73,7 +76,8 @@ pub(crate) fn hard_state(
     Ok(state)
 }
 
-/// Finds the configuration changes after `applied` in the log, whose persisted commit index is `commit`.
+/// Finds the configuration changes after `applied` in the log, whose persisted commit index is
+/// `commit`.
 pub(crate) fn conf_changes(
     options: &Options,
     log: &dyn Log,

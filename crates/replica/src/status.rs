@@ -43,9 +43,9 @@ pub struct Status {
     pub last: LogIndex,
     /// The last index that the caller has reported as applied.
     pub applied_to: LogIndex,
-    /// Whether this leader may propose the next configuration change. It has applied the last one, and a
-    /// majority of the voters (in a joint configuration of both the old and the new ones) have durably recorded
-    /// that it is committed.
+    /// Whether this leader may propose the next configuration change. It has applied the last one,
+    /// and a majority of the voters (in a joint configuration of both the old and the new ones)
+    /// have durably recorded that it is committed.
     pub configuration_settled: bool,
     /// The replica to which the leadership is being transferred.
     pub transferring_to: Option<ReplicaId>,
@@ -64,8 +64,8 @@ pub struct PeerProgress {
     pub matched: LogIndex,
     /// Whether it has sent a message within the last `election_ticks`.
     pub active: bool,
-    /// Whether it lacks at most [`crate::CAUGHT_UP_LAG_MAX`] committed entries; if it is being probed, it has
-    /// to have the whole log.
+    /// Whether it lacks at most [`crate::CAUGHT_UP_LAG_MAX`] committed entries; if it is being
+    /// probed, it has to have the whole log.
     pub caught_up: bool,
     /// Whether it is being sent a snapshot. It gets nothing else before the result is reported.
     pub in_snapshot: bool,

@@ -1,7 +1,8 @@
 //! The storage that raft-rs reads from: one group of the shared log.
 //!
-//! raft-rs panics if its storage fails. So when the log fails, this returns something harmless and keeps the
-//! error. The replica checks for it before it returns anything that raft has decided since.
+//! raft-rs panics if its storage fails. So when the log fails, this returns something harmless and
+//! keeps the error. The replica checks for it before it returns anything that raft has decided
+//! since.
 
 use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
@@ -45,7 +46,8 @@ impl GroupLog {
         Ok(fitting(entries, bytes_max))
     }
 
-    /// The same for a follower that catches up. There are none if it has to wait for its turn, or for the disk.
+    /// The same for a follower that catches up. There are none if it has to wait for its turn, or
+    /// for the disk.
     fn old_page(&self, low: u64, high: u64, bytes_max: u64) -> Page {
         let mut catch_up = self.catch_up.borrow_mut();
         let Some(allowed) = catch_up.allowed_bytes() else { return Ok(Vec::new()) };
@@ -56,8 +58,9 @@ impl GroupLog {
         Ok(page)
     }
 
-    /// The entries `low..high` without their data. Before an election raft-rs 0.7 reads all unapplied entries at once,
-    /// only to look at their types (tikv/raft-rs#530). It gives a limit for every other read.
+    /// The entries `low..high` without their data. Before an election raft-rs 0.7 reads all
+    /// unapplied entries at once, only to look at their types (tikv/raft-rs#530). It gives a limit
+    /// for every other read.
     fn headers(&self, mut low: u64, high: u64) -> Page {
         let mut headers = Vec::new();
         while low < high {

@@ -1,9 +1,10 @@
 //! Deterministic election timeouts.
 //!
-//! raft-rs takes a random timeout from the thread's generator whenever it resets itself, and uses it at the
-//! next tick. For reproducible simulations the replica overwrites that timeout after every call in which it may
-//! have changed. The value is a function of seed, replica, term and the number of elections, and not the next
-//! one of a random sequence, because it cannot be seen from outside whether raft has reset itself.
+//! raft-rs takes a random timeout from the thread's generator whenever it resets itself, and uses
+//! it at the next tick. For reproducible simulations the replica overwrites that timeout after
+//! every call in which it may have changed. The value is a function of seed, replica, term and the
+//! number of elections, and not the next one of a random sequence, because it cannot be seen from
+//! outside whether raft has reset itself.
 
 use crate::options::Options;
 

@@ -1,5 +1,5 @@
-//! Validates messages of peers before raft-rs sees them. Without any of these checks raft-rs 0.7 would panic on
-//! such a message, or get into a state that it cannot leave.
+//! Validates messages of peers before raft-rs sees them. Without any of these checks raft-rs 0.7
+//! would panic on such a message, or get into a state that it cannot leave.
 
 use flin_storage::ids::{LogIndex, ReplicaId};
 use raft::eraftpb::{self, EntryType, MessageType};
@@ -169,8 +169,8 @@ fn check_append_response(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Res
     check_commit(inner, raft)
 }
 
-/// Committed entries are in the log of every later leader. The leader uses this index to see whether a
-/// configuration change is settled.
+/// Committed entries are in the log of every later leader. The leader uses this index to see
+/// whether a configuration change is settled.
 fn check_commit(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     if concerns_leader(inner, raft) && inner.commit > raft.raft_log.last_index() {
         return impossible("it knows as committed what the leader does not have");
@@ -178,8 +178,8 @@ fn check_commit(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), S
     Ok(())
 }
 
-/// A leader's heartbeat commits only what this replica has acknowledged. If the log does not have that, it has
-/// lost entries; raft would panic.
+/// A leader's heartbeat commits only what this replica has acknowledged. If the log does not have
+/// that, it has lost entries; raft would panic.
 fn check_heartbeat(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
     let (commit, last) = (LogIndex(inner.commit), LogIndex(raft.raft_log.last_index()));
     if inner.term >= raft.term && !concerns_leader(inner, raft) && commit > last {

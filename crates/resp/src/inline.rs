@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 /// The words of `line`; `None` when a quote is not closed, or is closed in the middle of a word.
 ///
-/// Inside double quotes `\n \r \t \b \a \xHH` and an escaped byte mean themselves; inside single quotes only
-/// `\'` is an escape.
+/// Inside double quotes `\n \r \t \b \a \xHH` and an escaped byte mean themselves; inside single
+/// quotes only `\'` is an escape.
 pub(crate) fn split(line: &[u8]) -> Option<Vec<Bytes>> {
     let mut words = Vec::new();
     let mut rest = line.trim_ascii_start();

@@ -1,8 +1,9 @@
-//! The Redis serialization protocol, RESP2 and RESP3: an incremental decoder of requests, an encoder and
-//! a decoder of replies. Pure: bytes in, bytes out.
+//! The Redis serialization protocol, RESP2 and RESP3: an incremental decoder of requests, an
+//! encoder and a decoder of replies. Pure: bytes in, bytes out.
 //!
 //! Requests are decoded without copying: each argument is a slice of the connection's read buffer.
-//! [`Limits`] bounds the memory that a peer can make us use; an error names the limit that was exceeded.
+//! [`Limits`] bounds the memory that a peer can make us use; an error names the limit that was
+//! exceeded.
 
 mod double;
 mod inline;

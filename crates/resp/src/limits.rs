@@ -3,15 +3,17 @@
 /// The longest payload of `DUMP` and `RESTORE`: 64 MiB of data, and their framing.
 pub const PAYLOAD_BYTES_MAX: usize = (64 << 20) + 64;
 
-/// The limits of one request. If it exceeds one of them, the connection is closed with an error that names
-/// the limit, because the next request cannot be found in the rest of the stream.
+/// The limits of one request. If it exceeds one of them, the connection is closed with an error
+/// that names the limit, because the next request cannot be found in the rest of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// All of a request: its bytes on the wire plus [`Limits::ARGUMENT_OVERHEAD_BYTES`] per argument.
+    /// All of a request: its bytes on the wire plus [`Limits::ARGUMENT_OVERHEAD_BYTES`] per
+    /// argument.
     pub request_bytes_max: usize,
     /// One argument.
     pub bulk_bytes_max: usize,
-    /// The payload of `RESTORE`, if it is longer than other arguments may be. It then does not count for the request.
+    /// The payload of `RESTORE`, if it is longer than other arguments may be. It then does not
+    /// count for the request.
     pub payload_bytes_max: usize,
     /// The arguments of one request, its name included.
     pub arguments_max: usize,
@@ -20,8 +22,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The memory that an argument takes besides its bytes. Without it, a request with many empty arguments could take
-    /// several times the memory of what was sent.
+    /// The memory that an argument takes besides its bytes. Without it, a request with many empty
+    /// arguments could take several times the memory of what was sent.
     pub const ARGUMENT_OVERHEAD_BYTES: usize = size_of::<bytes::Bytes>();
 
     /// The limits before authentication: enough for any `HELLO` or `AUTH`, but little memory

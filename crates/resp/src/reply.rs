@@ -37,7 +37,8 @@ macro_rules! whole {
     };
 }
 
-/// Decodes replies. A reply that is not whole yet is parsed again from its start when more has arrived.
+/// Decodes replies. A reply that is not whole yet is parsed again from its start when more has
+/// arrived.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReplyDecoder {
     limits: Limits,

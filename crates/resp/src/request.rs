@@ -74,7 +74,8 @@ enum State {
     Header(Arguments),
     /// Inside an argument of `len` bytes.
     Bulk(Arguments, usize),
-    /// Inside a skipped request, of which this many bytes and then this many arguments are still to come.
+    /// Inside a skipped request, of which this many bytes and then this many arguments are still to
+    /// come.
     Skipping { bytes: usize, arguments: usize },
     /// After an error, which is returned again and again.
     Failed(ProtocolError),
@@ -98,8 +99,9 @@ impl RequestDecoder {
         self.limits = limits;
     }
 
-    /// How many bytes the argument being received still lacks, given that `buffered` bytes are there:
-    /// a hint for the size of the next read. Never more than an argument may have, and its line end.
+    /// How many bytes the argument being received still lacks, given that `buffered` bytes are
+    /// there: a hint for the size of the next read. Never more than an argument may have, and its
+    /// line end.
     pub fn lacking_bytes(&self, buffered: usize) -> usize {
         match &self.state {
             State::Bulk(_, len) => (len + 2).saturating_sub(buffered),
@@ -107,7 +109,8 @@ impl RequestDecoder {
         }
     }
 
-    /// The memory that the current request takes once its current argument is complete; 0 between requests.
+    /// The memory that the current request takes once its current argument is complete; 0 between
+    /// requests.
     pub fn request_bytes(&self) -> usize {
         match &self.state {
             State::Header(_) | State::Bulk(..) => self.charged_bytes + self.payload_bytes,
@@ -116,7 +119,8 @@ impl RequestDecoder {
     }
 
     /// Discards the request that is being received, because memory is short.
-    /// [`RequestDecoder::decode`] then skips the rest of it. Returns false if no multi-bulk request is being received.
+    /// [`RequestDecoder::decode`] then skips the rest of it. Returns false if no multi-bulk request
+    /// is being received.
     pub fn skip(&mut self) -> bool {
         let (bytes, arguments) = match &self.state {
             State::Header(arguments) => (0, arguments.expected - arguments.done.len()),
@@ -127,8 +131,9 @@ impl RequestDecoder {
         true
     }
 
-    /// Takes the next whole request off the front of `input`: its arguments, the command's name first,
-    /// never empty. `None` when more input is needed; what was understood so far is remembered.
+    /// Takes the next whole request off the front of `input`: its arguments, the command's name
+    /// first, never empty. `None` when more input is needed; what was understood so far is
+    /// remembered.
     ///
     /// # Errors
     /// [`ProtocolError`], and the same one for ever after: the stream's framing is lost.
@@ -198,7 +203,8 @@ impl RequestDecoder {
         }
     }
 
-    /// Begins a multi-bulk request from its first line; one of no arguments is skipped, as Redis does.
+    /// Begins a multi-bulk request from its first line; one of no arguments is skipped, as Redis
+    /// does.
     fn begin(&mut self, header: &Header) -> Result<()> {
         let count = header.number.ok_or(ProtocolError::ArgumentCount)?;
         let Ok(expected @ 1..) = usize::try_from(count) else { return Ok(()) };
@@ -210,8 +216,8 @@ impl RequestDecoder {
         Ok(())
     }
 
-    /// The length of the next argument, once its header is there. It is checked against the limits before a byte
-    /// of the argument is awaited. A skipped request has no `earlier` arguments.
+    /// The length of the next argument, once its header is there. It is checked against the limits
+    /// before a byte of the argument is awaited. A skipped request has no `earlier` arguments.
     fn bulk_header(
         &mut self,
         input: &mut BytesMut,

@@ -16,8 +16,8 @@ pub enum Protocol {
     Resp3,
 }
 
-/// A reply. What RESP2 has no type for is encoded there as Redis does it: a map as a flat array, a set or
-/// push as an array, a boolean as 1 or 0, a double and a verbatim text as bulk strings.
+/// A reply. What RESP2 has no type for is encoded there as Redis does it: a map as a flat array, a
+/// set or push as an array, a boolean as 1 or 0, a double and a verbatim text as bulk strings.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// A short text without line breaks, such as `OK`.
@@ -103,8 +103,8 @@ impl Value {
             }
     }
 
-    /// Appends this reply to `out`. Line breaks inside simple strings and errors become spaces, so that
-    /// input of a client that is part of an error cannot forge a second reply.
+    /// Appends this reply to `out`. Line breaks inside simple strings and errors become spaces, so
+    /// that input of a client that is part of an error cannot forge a second reply.
     pub fn encode(&self, protocol: Protocol, out: &mut BytesMut) {
         let resp3 = protocol == Protocol::Resp3;
         match self {

@@ -5,7 +5,8 @@ use flin_resp::Value;
 
 /// Executes the commands of one run of a script.
 pub trait Host {
-    /// Executes `request`, which begins with the name of a command. The error of a command is a reply like any other.
+    /// Executes `request`, which begins with the name of a command. The error of a command is a
+    /// reply like any other.
     ///
     /// # Errors
     /// [`Aborted`] ends the script, which cannot catch that.

@@ -1,4 +1,5 @@
-//! Compiles and runs scripts. Each thread keeps an interpreter with what it has compiled, so callers bound memory by bounding threads.
+//! Compiles and runs scripts. Each thread keeps an interpreter with what it has compiled, so
+//! callers bound memory by bounding threads.
 
 use std::cell::Cell;
 

@@ -1,4 +1,5 @@
-//! The first line of a script or library, such as `#!lua flags=no-writes`. Errors are the texts of error replies.
+//! The first line of a script or library, such as `#!lua flags=no-writes`. Errors are the texts of
+//! error replies.
 
 use std::borrow::Cow;
 

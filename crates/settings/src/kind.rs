@@ -125,7 +125,8 @@ impl Kind {
 pub struct Size(pub u64);
 
 impl Size {
-    /// Reads a size such as `1048576`, `1Mi`, `1MiB` or `1MB`; `None` for any other text, and for more than 64 bits hold.
+    /// Reads a size such as `1048576`, `1Mi`, `1MiB` or `1MB`; `None` for any other text, and for
+    /// more than 64 bits hold.
     pub fn parse(text: &str) -> Option<Size> {
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
         let (count, unit) = (number(digits.trim_end())?, unit_bytes(&text[digits.len()..])?);

@@ -41,7 +41,8 @@ fn default_number(key: &str) -> u64 {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the variant explains its fields")]
 pub enum Refused {
-    /// The value of the setting `key` is not allowed. `reason` has the allowed ones, in the words of the node.
+    /// The value of the setting `key` is not allowed. `reason` has the allowed ones, in the words
+    /// of the node.
     #[error("{} = {value}: {reason}", field_name(.key))]
     Value { key: &'static str, value: String, reason: String },
     /// It breaks a rule between settings, in the words of the node.

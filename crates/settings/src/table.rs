@@ -142,8 +142,8 @@ settings! {
     /// The file with the password of the user `flin-operator`, which has all rights and
     /// which no ACL command can change. While the file does not exist, there is no such user.
     operator_password_file: Option<PathBuf> = Some("/etc/flin/secrets/operator-password"), Kind::OptionalPath;
-    /// The file with the password of the user `flin-metrics`, which may only read `/metrics` and run
-    /// `INFO`. While the file does not exist, there is no such user.
+    /// The file with the password of the user `flin-metrics`, which may only read `/metrics` and
+    /// run `INFO`. While the file does not exist, there is no such user.
     metrics_password_file: Option<PathBuf> = Some("/etc/flin/secrets/metrics-password"), Kind::OptionalPath;
     /// Whether `/metrics` asks for the credentials of a user who may run `INFO`.
     http_auth: bool = Some("false"), Kind::Flag;
@@ -177,8 +177,8 @@ settings! {
     /// far as possible.
     zone: Option<String> = Some(""), Kind::OptionalText;
     /// A JSON file that may appear and change while the node runs, with `clientAddress` and `zone`
-    /// by node name. The first replaces `advertised_client_address`; the second is used if `zone` is
-    /// not set.
+    /// by node name. The first replaces `advertised_client_address`; the second is used if `zone`
+    /// is not set.
     advertise_file: Option<PathBuf> = Some("/etc/flin/bootstrap/advertise.json"), Kind::OptionalPath;
 
     /// The log level, or a list of levels by module.
@@ -218,9 +218,9 @@ settings! {
     log_segment_bytes: u64 = Some("16MiB"), Kind::Bytes { min: MIB, max: GIB };
     /// The disk space for the raft log, at least four times `log_segment_bytes`. Above it the
     /// oldest quarter is removed. While the disk has room, the log grows to twice this size for a
-    /// follower that is down, and to eight times, or the size of the data, for one that catches
-    /// up. Followers that need removed entries get a snapshot. On a volume below 4GiB the default is
-    /// an eighth of the volume.
+    /// follower that is down, and to eight times, or the size of the data, for one that catches up.
+    /// Followers that need removed entries get a snapshot. On a volume below 4GiB the default is an
+    /// eighth of the volume.
     log_budget_bytes: u64 = Some("512MiB"), Kind::Bytes { min: 4 * MIB, max: TIB }, in_spec;
     /// The space of the data volume that is kept free. A node with less refuses writes that need
     /// space, and serves reads and deletes. If it is not set: a tenth of the volume, at least

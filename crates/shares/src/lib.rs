@@ -22,11 +22,11 @@ impl Shares {
         Shares::of(vec![partitions * replicas / nodes; nodes], partitions, replicas)
     }
 
-    /// The most equal shares with which no zone has more replicas of a partition than it must. `zones` has the zone of each node, a
-    /// number below that of the nodes.
+    /// The most equal shares with which no zone has more replicas of a partition than it must.
+    /// `zones` has the zone of each node, a number below that of the nodes.
     ///
-    /// With two nodes in each of two zones and one in a third, each zone holds every partition once: the first four nodes get half
-    /// of the partitions each, and the fifth gets all.
+    /// With two nodes in each of two zones and one in a third, each zone holds every partition
+    /// once: the first four nodes get half of the partitions each, and the fifth gets all.
     pub fn by_zones(zones: &[usize], partitions: usize, replicas: usize) -> Shares {
         Shares::on_top_of(&vec![0; zones.len()], zones, partitions, replicas)
     }
@@ -71,17 +71,19 @@ impl Shares {
         load.cast_signed() - self.each[node].cast_signed()
     }
 
-    /// The loads that are less than two replicas from the share. A single partition is not worth a group of its own,
-    /// unless the node holds only a few.
+    /// The loads that are less than two replicas from the share. A single partition is not worth a
+    /// group of its own, unless the node holds only a few.
     pub fn tolerated(&self, node: usize) -> RangeInclusive<usize> {
         let each = self.each[node];
         let slack = usize::from(each >= TOLERANT_FROM);
         each - slack..=each + usize::from(self.fuller > 0) + slack
     }
 
-    /// The fewest pairs of a partition's replicas that share a zone while all nodes have their share.
+    /// The fewest pairs of a partition's replicas that share a zone while all nodes have their
+    /// share.
     ///
-    /// At best a zone's replicas are spread evenly over the partitions, and each one then meets those of earlier rounds.
+    /// At best a zone's replicas are spread evenly over the partitions, and each one then meets
+    /// those of earlier rounds.
     pub fn least_crowded(&self, zones: &[usize]) -> usize {
         let meets = |replica: usize| replica / self.partitions;
         let mut held = vec![0; zones.len()];
@@ -97,7 +99,8 @@ impl Shares {
         crowded + further.iter().take(self.fuller).sum::<usize>()
     }
 
-    /// The loads within the shares that need the fewest moves from `loads`, and that change the fewest nodes.
+    /// The loads within the shares that need the fewest moves from `loads`, and that change the
+    /// fewest nodes.
     pub fn targets(&self, loads: &[usize]) -> Vec<usize> {
         let has_room = |node: &usize| self.each[*node] < self.partitions;
         let mut nodes: Vec<usize> = (0..loads.len()).filter(has_room).collect();
@@ -111,7 +114,8 @@ impl Shares {
     }
 }
 
-/// The zone of each node as a number below that of the nodes. A node without a zone counts as a zone of its own.
+/// The zone of each node as a number below that of the nodes. A node without a zone counts as a
+/// zone of its own.
 pub fn zone_numbers(zones: &[&str]) -> Vec<usize> {
     let number = |(at, zone): (usize, &&str)| {
         let first = zones.iter().position(|other| other == zone);

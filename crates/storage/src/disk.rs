@@ -43,7 +43,8 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// [`io::ErrorKind::UnexpectedEof`] if the file ends before.
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
 
-    /// Writes all of `bytes` at `offset`, with a single system call unless the kernel writes only a part.
+    /// Writes all of `bytes` at `offset`, with a single system call unless the kernel writes only a
+    /// part.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
     /// Returns when all written bytes are on stable storage (`fdatasync`). After an error it is
@@ -53,7 +54,8 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Allocates `len` bytes on the disk and makes the file that long. The new bytes are zeros.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
-    /// Advises that many short writes will come between two syncs, none beyond the present length. They may do without a system call.
+    /// Advises that many short writes will come between two syncs, none beyond the present length.
+    /// They may do without a system call.
     fn expect_unsynced_writes(&self) {}
 
     /// Advises the kernel to drop the file from the page cache. Its content stays the same.

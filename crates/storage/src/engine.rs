@@ -11,7 +11,8 @@ use bytes::Bytes;
 
 use crate::blocking::Blocking;
 
-/// The engine failed. The node stops then, because a state machine cannot return a deterministic result.
+/// The engine failed. The node stops then, because a state machine cannot return a deterministic
+/// result.
 #[derive(Debug, thiserror::Error)]
 #[error("{act}")]
 pub struct EngineError {
@@ -84,10 +85,12 @@ pub enum Edit {
     Put { key: Bytes, value: Bytes },
     /// Removes `key`; removing an absent key is no error.
     Delete { key: Bytes },
-    /// Removes every key with `from <= key < to`. A batch that removes records in this way removes their indexes too.
+    /// Removes every key with `from <= key < to`. A batch that removes records in this way removes
+    /// their indexes too.
     DeleteRange { from: Bytes, to: Bytes },
-    /// Sets or removes the record of a user key. The engine changes the indexes for `SCAN` and expiry to match.
-    /// `replaced` is what they have for the old record, so that the engine need not read it.
+    /// Sets or removes the record of a user key. The engine changes the indexes for `SCAN` and
+    /// expiry to match. `replaced` is what they have for the old record, so that the engine need
+    /// not read it.
     Record { key: Bytes, value: Option<Bytes>, replaced: IndexEntry },
 }
 
@@ -200,22 +203,25 @@ pub struct WriteBatch {
 pub struct DiskBytes {
     /// Its rows.
     pub rows: u64,
-    /// What all ranges have together, and this one perhaps a part of: large values, and writes that are not flushed.
+    /// What all ranges have together, and this one perhaps a part of: large values, and writes that
+    /// are not flushed.
     pub shared: u64,
 }
 
 /// The storage of all groups of a node. Shared by threads; every method may block on a disk.
 pub trait Engine: Reader + Send + Sync + 'static {
-    /// Makes a batch visible at once. It is not durable before the next [`Engine::flush`]; what survives
-    /// a crash is always a prefix of the batches written, never a part of one.
+    /// Makes a batch visible at once. It is not durable before the next [`Engine::flush`]; what
+    /// survives a crash is always a prefix of the batches written, never a part of one.
     fn write(&self, batch: WriteBatch) -> Result<()>;
 
-    /// As [`Engine::write`], for an event loop: it waits for a disk that is behind only within `blocking`.
+    /// As [`Engine::write`], for an event loop: it waits for a disk that is behind only within
+    /// `blocking`.
     fn write_on_loop(&self, batch: WriteBatch, _blocking: Blocking) -> Result<()> {
         self.write(batch)
     }
 
-    /// As [`Engine::write`], but does not wait while the disk is behind. It is for the few small batches that Raft waits for.
+    /// As [`Engine::write`], but does not wait while the disk is behind. It is for the few small
+    /// batches that Raft waits for.
     fn write_at_once(&self, batch: WriteBatch) -> Result<()> {
         self.write(batch)
     }
@@ -227,7 +233,8 @@ pub trait Engine: Reader + Send + Sync + 'static {
         self.write(WriteBatch { edits })
     }
 
-    /// How long the writer of so many bytes should pause, so that the engine keeps up. It is for a cache in front of the engine.
+    /// How long the writer of so many bytes should pause, so that the engine keeps up. It is for a
+    /// cache in front of the engine.
     fn write_pause(&self, _bytes: usize) -> Duration {
         Duration::ZERO
     }
@@ -243,7 +250,8 @@ pub trait Engine: Reader + Send + Sync + 'static {
     /// The value of `key` that would survive a power failure now.
     fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>>;
 
-    /// Announces reads of `keys`, so that their memory is fetched at the same time. Returns how many are known to be on the disk only.
+    /// Announces reads of `keys`, so that their memory is fetched at the same time. Returns how
+    /// many are known to be on the disk only.
     fn prefetch(&self, _keys: &mut dyn Iterator<Item = &[u8]>) -> usize {
         0
     }
@@ -258,53 +266,61 @@ pub trait Engine: Reader + Send + Sync + 'static {
         true
     }
 
-    /// Takes the memory that the indexes and filters of its files need, up to `bytes_max`, in place of an earlier loan. Returns how much.
+    /// Takes the memory that the indexes and filters of its files need, up to `bytes_max`, in place
+    /// of an earlier loan. Returns how much.
     fn borrow_cache(&self, _bytes_max: usize) -> usize {
         0
     }
 
-    /// Brings the short records at `keys` from the disk into the cache, so that [`Reader::peek`] is likely to know them.
+    /// Brings the short records at `keys` from the disk into the cache, so that [`Reader::peek`] is
+    /// likely to know them.
     fn preload(&self, _keys: &mut dyn Iterator<Item = &[u8]>) -> Result<()> {
         Ok(())
     }
 
-    /// Whether the record at `key` would have to be read from the disk, and is sure to have no expiry and no elements. A *blind
-    /// write* replaces it without that read, and counts the key as new. The engine counts later how often that was wrong.
+    /// Whether the record at `key` would have to be read from the disk, and is sure to have no
+    /// expiry and no elements. A *blind write* replaces it without that read, and counts the key as
+    /// new. The engine counts later how often that was wrong.
     fn allows_blind_write(&self, _key: &[u8]) -> bool {
         false
     }
 
-    /// When the record at `key` was last looked up, for a read or a write. Later is greater, and 0 is unknown. Scans do not count.
+    /// When the record at `key` was last looked up, for a read or a write. Later is greater, and 0
+    /// is unknown. Scans do not count.
     fn last_use(&self, _key: &[u8]) -> u64 {
         0
     }
 
-    /// Makes the [last use](Engine::last_use) of the record at `key` unknown, after a lookup that is not to count.
+    /// Makes the [last use](Engine::last_use) of the record at `key` unknown, after a lookup that
+    /// is not to count.
     fn forget_use(&self, _key: &[u8]) {}
 
     /// Calls `read` with a view that later writes do not change.
     fn with_snapshot(&self, read: ReadView<'_>) -> Result<()>;
 
-    /// As [`Engine::with_snapshot`], for a view that stays open for seconds or longer. It may take as long to open, and then holds
-    /// no recent writes in memory. A read of it may fail in a range that [`Engine::install`] has replaced meanwhile.
+    /// As [`Engine::with_snapshot`], for a view that stays open for seconds or longer. It may take
+    /// as long to open, and then holds no recent writes in memory. A read of it may fail in a range
+    /// that [`Engine::install`] has replaced meanwhile.
     fn with_lasting_snapshot(&self, read: ReadView<'_>) -> Result<()> {
         self.with_snapshot(read)
     }
 
-    /// As [`Engine::with_snapshot`], but never waits for a disk. Returns false if `read` needed something that is not in
-    /// memory; its results are invalid then.
+    /// As [`Engine::with_snapshot`], but never waits for a disk. Returns false if `read` needed
+    /// something that is not in memory; its results are invalid then.
     fn with_memory(&self, read: ReadView<'_>) -> Result<bool>;
 
-    /// Compacts the range `from <= key < to` to free the space of deleted keys. It can take long and needs some disk space
-    /// meanwhile; what cannot be compacted now is skipped.
+    /// Compacts the range `from <= key < to` to free the space of deleted keys. It can take long
+    /// and needs some disk space meanwhile; what cannot be compacted now is skipped.
     fn reclaim(&self, from: &[u8], to: &[u8]);
 
-    /// Whether installs have left space that only a [reclaim](Engine::reclaim) of all partitions frees. The caller then does that.
+    /// Whether installs have left space that only a [reclaim](Engine::reclaim) of all partitions
+    /// frees. The caller then does that.
     fn take_reclaim_request(&self) -> bool {
         false
     }
 
-    /// About how much of the disk a range takes, with rows that are deleted or overwritten and not compacted yet.
+    /// About how much of the disk a range takes, with rows that are deleted or overwritten and not
+    /// compacted yet.
     fn disk_bytes(&self, range: &KeyRange) -> DiskBytes;
 
     /// The memory of the rows that the next flush writes.
@@ -312,24 +328,28 @@ pub trait Engine: Reader + Send + Sync + 'static {
         0
     }
 
-    /// Reads about `bytes` of rows from the key `from` on, only so that their checksums are checked. Returns where to go on, or
-    /// `None` after the last row. A pass begins with an empty key.
+    /// Reads about `bytes` of rows from the key `from` on, only so that their checksums are
+    /// checked. Returns where to go on, or `None` after the last row. A pass begins with an empty
+    /// key.
     fn scrub(&self, _from: &[u8], _bytes: usize) -> Result<Option<Vec<u8>>> {
         Ok(None)
     }
 
-    /// Says how much of the disk is free, so that compactions do not copy more than there is room for.
+    /// Says how much of the disk is free, so that compactions do not copy more than there is room
+    /// for.
     fn set_free_space(&self, _bytes: u64) {}
 
-    /// Begins to write the content of a range to a file that is invisible until it is installed. An earlier
-    /// stage of the same name is discarded. The name is a file name: `[a-z0-9-]+`.
+    /// Begins to write the content of a range to a file that is invisible until it is installed. An
+    /// earlier stage of the same name is discarded. The name is a file name: `[a-z0-9-]+`.
     fn stage(&self, name: &str) -> Result<Box<dyn Stage + Send>>;
 
-    /// Replaces everything in `ranges`, which ascend and do not overlap, by the finished stage, and frees the space of the old rows.
-    /// It is durable and atomic: after a crash anywhere inside, opening the engine completes it.
+    /// Replaces everything in `ranges`, which ascend and do not overlap, by the finished stage, and
+    /// frees the space of the old rows. It is durable and atomic: after a crash anywhere inside,
+    /// opening the engine completes it.
     ///
-    /// It can take seconds, in which other ranges are used as always. Meanwhile `ranges` must not be written, single rows of them
-    /// may be absent, and scans of them are undefined. Views that are open may see the new rows. Calls must not overlap.
+    /// It can take seconds, in which other ranges are used as always. Meanwhile `ranges` must not
+    /// be written, single rows of them may be absent, and scans of them are undefined. Views that
+    /// are open may see the new rows. Calls must not overlap.
     fn install(&self, name: &str, ranges: &[KeyRange]) -> Result<()>;
 
     /// Deletes a stage, finished or not. A missing one is not an error.

@@ -1,9 +1,10 @@
 //! Feature levels: what nodes may write to disk and say to each other.
 //!
-//! During an upgrade nodes of two versions run side by side, and the older version may come back. So nothing that an
-//! older version cannot read is used before the cluster's feature level, which is a part of its
-//! state, has risen to that of the addition. It rises once every node runs a version that knows
-//! the level and has marked its data directory with it. From then on an older version refuses to start there.
+//! During an upgrade nodes of two versions run side by side, and the older version may come back.
+//! So nothing that an older version cannot read is used before the cluster's feature level, which
+//! is a part of its state, has risen to that of the addition. It rises once every node runs a
+//! version that knows the level and has marked its data directory with it. From then on an older
+//! version refuses to start there.
 //!
 //! [`LEVELS`] has a line for each level. A cluster below [`FeatureLevel::OLDEST_SERVED`] raises its
 //! level before it serves, and every member must know [`FeatureLevel::OLDEST_PEER`] (ADR 58).
@@ -19,7 +20,8 @@ pub struct Level {
     pub adds: &'static str,
 }
 
-/// All levels that this version knows, from level 1 on. A level never changes after it was released.
+/// All levels that this version knows, from level 1 on. A level never changes after it was
+/// released.
 pub const LEVELS: [Level; 5] = [
     Level { version: "0.1.0", adds: "everything in the first release" },
     Level {
@@ -50,11 +52,13 @@ impl FeatureLevel {
     pub const SECOND: FeatureLevel = FeatureLevel(2);
     /// The level of flushes as transactions, and of raft groups with many partitions.
     pub const THIRD: FeatureLevel = FeatureLevel(3);
-    /// The level of replicas that discard their outdated state for a snapshot, of indexed timers, and of FIFO groups.
+    /// The level of replicas that discard their outdated state for a snapshot, of indexed timers,
+    /// and of FIFO groups.
     pub const FOURTH: FeatureLevel = FeatureLevel(4);
     /// The level of key families and ties. It adds nothing to log entries or rows.
     pub const FIFTH: FeatureLevel = FeatureLevel(5);
-    /// The oldest level at which this version serves clients. It still applies the log entries of older ones.
+    /// The oldest level at which this version serves clients. It still applies the log entries of
+    /// older ones.
     pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::THIRD;
     /// The level that every other node must know, whichever level the cluster has. A rolling
     /// upgrade begins at the version that introduced it.
@@ -64,8 +68,8 @@ impl FeatureLevel {
     /// The newest level that has added something to log entries or rows.
     pub const NEWEST_OF_DATA: FeatureLevel = FeatureLevel::FOURTH;
 
-    /// The level of the log entries and rows of a cluster at this level, which is all that a reader of its backups needs. A
-    /// level that this version does not know stays as it is.
+    /// The level of the log entries and rows of a cluster at this level, which is all that a reader
+    /// of its backups needs. A level that this version does not know stays as it is.
     pub fn of_data(self) -> FeatureLevel {
         if self > FeatureLevel::NEWEST { self } else { self.min(FeatureLevel::NEWEST_OF_DATA) }
     }

@@ -19,13 +19,14 @@ macro_rules! number {
 }
 
 number! {
-    /// A node: one process with one data directory. The id is stored with the data and never reused;
-    /// a node with an empty disk gets a new one. Zero is not a valid id.
+    /// A node: one process with one data directory. The id is stored with the data and never
+    /// reused; a node with an empty disk gets a new one. Zero is not a valid id.
     NodeId(u64)
 }
 number! {
-    /// The replica of a raft group on a node. The meta group assigns a new id for each placement and never reuses one,
-    /// so that a message to a removed replica cannot reach its successor. Zero is not a valid id.
+    /// The replica of a raft group on a node. The meta group assigns a new id for each placement
+    /// and never reuses one, so that a message to a removed replica cannot reach its successor.
+    /// Zero is not a valid id.
     ReplicaId(u64)
 }
 number! {
@@ -37,7 +38,8 @@ number! {
     GroupId(u16)
 }
 number! {
-    /// One attempt to hand partitions from one raft group to another. The meta group assigns ascending ids, from 1 on.
+    /// One attempt to hand partitions from one raft group to another. The meta group assigns
+    /// ascending ids, from 1 on.
     HandoverId(u64)
 }
 number! {
@@ -50,12 +52,13 @@ number! {
     Term(u64)
 }
 number! {
-    /// A feature level (see [`crate::feature_level`]). It is also the format in the identity of a data directory.
+    /// A feature level (see [`crate::feature_level`]). It is also the format in the identity of a
+    /// data directory.
     FeatureLevel(u32)
 }
 number! {
-    /// Milliseconds since the Unix epoch. Inside a state machine it always comes from a command, never from
-    /// a local clock.
+    /// Milliseconds since the Unix epoch. Inside a state machine it always comes from a command,
+    /// never from a local clock.
     Timestamp(u64)
 }
 
@@ -63,14 +66,16 @@ impl GroupId {
     /// The group that stores the state of the cluster.
     pub const META: GroupId = GroupId(0);
 
-    /// The inverse of [`PartitionId::first_group`]; `None` for the meta group, and for groups that were created later.
+    /// The inverse of [`PartitionId::first_group`]; `None` for the meta group, and for groups that
+    /// were created later.
     pub fn first_partition(self) -> Option<PartitionId> {
         self.0.checked_sub(1).filter(|number| *number < PARTITIONS_MAX).map(PartitionId)
     }
 }
 
 impl PartitionId {
-    /// The raft group that owns this partition when a cluster begins, and for as long as its feature level is below 3.
+    /// The raft group that owns this partition when a cluster begins, and for as long as its
+    /// feature level is below 3.
     pub fn first_group(self) -> GroupId {
         GroupId(self.0 + 1)
     }
@@ -90,8 +95,8 @@ impl Timestamp {
     }
 }
 
-/// The id of a cluster: 128 random bits, written like a UUID. It is stored with the data, so that nodes
-/// of different clusters refuse each other.
+/// The id of a cluster: 128 random bits, written like a UUID. It is stored with the data, so that
+/// nodes of different clusters refuse each other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ClusterId(pub u128);

@@ -1,9 +1,9 @@
 //! What all layers of a node share: ids, and the traits of the two places where a node stores data.
 //!
-//! A [`log::Log`] holds the Raft entries of all groups, and an [`engine::Engine`] holds the state that results from them.
-//! `flin-engine` implements both. [`membership`] is the configuration of a group, which both of them store, and
-//! [`feature_level`] says which formats a node may write.
-//! A [`disk::Disk`] holds the files of the log.
+//! A [`log::Log`] holds the Raft entries of all groups, and an [`engine::Engine`] holds the state
+//! that results from them. `flin-engine` implements both. [`membership`] is the configuration of a
+//! group, which both of them store, and [`feature_level`] says which formats a node may write. A
+//! [`disk::Disk`] holds the files of the log.
 
 pub mod blocking;
 pub mod disk;

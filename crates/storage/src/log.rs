@@ -1,14 +1,14 @@
 //! The trait of the log that all groups of a node share.
 //!
-//! `flin-engine` implements [`Log`] over segment files; the disk underneath is a parameter, so that a
-//! simulation can lose what was not synced.
+//! `flin-engine` implements [`Log`] over segment files; the disk underneath is a parameter, so that
+//! a simulation can lose what was not synced.
 
 use bytes::Bytes;
 
 use crate::ids::{GroupId, LogIndex, ReplicaId, Term};
 
-/// A new group's log begins as if this index (and [`INITIAL_TERM`]) had been compacted away, so that a
-/// replica added later, which starts at zero, can only begin from a snapshot.
+/// A new group's log begins as if this index (and [`INITIAL_TERM`]) had been compacted away, so
+/// that a replica added later, which starts at zero, can only begin from a snapshot.
 pub const INITIAL_INDEX: LogIndex = LogIndex(5);
 
 /// The term of [`INITIAL_INDEX`].
@@ -17,7 +17,8 @@ pub const INITIAL_TERM: Term = Term(5);
 /// The kind of a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryKind {
-    /// A command of the state machine; empty data is the entry that a new leader begins its term with.
+    /// A command of the state machine; empty data is the entry that a new leader begins its term
+    /// with.
     Command,
     /// A change of the group's configuration, in the replica crate's own envelope.
     Configuration,
@@ -68,11 +69,11 @@ pub enum LogEdit {
     Append { group: GroupId, entries: Vec<Entry> },
     /// Replaces the hard state.
     HardState { group: GroupId, state: HardState },
-    /// Removes the entries up to and including `index`, which is in the log. The engine must have persisted
-    /// their effects.
+    /// Removes the entries up to and including `index`, which is in the log. The engine must have
+    /// persisted their effects.
     Compact { group: GroupId, index: LogIndex },
-    /// Removes every entry: the log is empty after `index`, which has `term`, as after a snapshot. The hard
-    /// state stays.
+    /// Removes every entry: the log is empty after `index`, which has `term`, as after a snapshot.
+    /// The hard state stays.
     Reset { group: GroupId, index: LogIndex, term: Term },
     /// Ends the hosting of `group` by `replica` and leaves a tombstone.
     Remove { group: GroupId, replica: ReplicaId },
@@ -85,7 +86,8 @@ pub type Result<T, E = LogError> = std::result::Result<T, E>;
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum LogError {
-    /// The entry at `index` was compacted, and `first` is the first one still there; the reader needs a snapshot.
+    /// The entry at `index` was compacted, and `first` is the first one still there; the reader
+    /// needs a snapshot.
     #[error("index {index} of group {group} is compacted, the log begins at {first}")]
     Compacted { group: GroupId, index: LogIndex, first: LogIndex },
     /// The entry at `index` is beyond the `last` one.
@@ -94,10 +96,12 @@ pub enum LogError {
     /// An edit that contradicts the log, a bug of the caller; nothing was written.
     #[error("refused log edit: {0}")]
     Refused(String),
-    /// Bytes that were durable cannot be read back; `place` has the file and offset. The node must not vote or serve with them.
+    /// Bytes that were durable cannot be read back; `place` has the file and offset. The node must
+    /// not vote or serve with them.
     #[error("corrupt log at {place}: {what}")]
     Corrupt { place: String, what: String },
-    /// The disk failed in the attempt to `act`. After a failed write or sync nothing more is accepted: restart the node.
+    /// The disk failed in the attempt to `act`. After a failed write or sync nothing more is
+    /// accepted: restart the node.
     #[error("{act}")]
     Disk { act: String, source: std::io::Error },
 }
@@ -109,11 +113,12 @@ pub fn compacted_bytes(limit_bytes: u64) -> u64 {
 
 /// The shared log of a node. One thread writes, any thread reads.
 pub trait Log: Send + Sync + 'static {
-    /// Writes `edits` as one record, applied in order. Readers see them at once; they are durable after
-    /// the next [`Log::sync`].
+    /// Writes `edits` as one record, applied in order. Readers see them at once; they are durable
+    /// after the next [`Log::sync`].
     fn write(&self, edits: &[LogEdit]) -> Result<()>;
 
-    /// Returns once everything written is on stable storage: one fdatasync, however many groups wrote.
+    /// Returns once everything written is on stable storage: one fdatasync, however many groups
+    /// wrote.
     fn sync(&self) -> Result<()>;
 
     /// Every group that was ever created here, with its last record.
@@ -140,8 +145,9 @@ pub trait Log: Send + Sync + 'static {
         bytes_max: u64,
     ) -> Result<Vec<Entry>>;
 
-    /// As [`Log::entries`], but ends before the first entry for which it would wait for the disk, so there may be none. That
-    /// entry and the next ones are read in the background, for a later call.
+    /// As [`Log::entries`], but ends before the first entry for which it would wait for the disk,
+    /// so there may be none. That entry and the next ones are read in the background, for a later
+    /// call.
     fn prefetched_entries(
         &self,
         group: GroupId,
@@ -153,15 +159,15 @@ pub trait Log: Send + Sync + 'static {
     /// Bytes of segment files on disk.
     fn size_bytes(&self) -> u64;
 
-    /// Deletes segments without live records, after the few live records of the oldest ones are copied to the
-    /// newest one, until the log is within its size limit or nothing more can be deleted. Call it after
-    /// [`LogEdit::Compact`]. Durable on return.
+    /// Deletes segments without live records, after the few live records of the oldest ones are
+    /// copied to the newest one, until the log is within its size limit or nothing more can be
+    /// deleted. Call it after [`LogEdit::Compact`]. Durable on return.
     fn reclaim(&self) -> Result<()>;
 
     /// As [`Log::reclaim`], with another size limit.
     fn reclaim_within(&self, bytes_max: u64) -> Result<()>;
 
-    /// What has to be compacted so that only the newest segments of at most `kept_bytes` are needed: the last entry of
-    /// each group that is in an older one.
+    /// What has to be compacted so that only the newest segments of at most `kept_bytes` are
+    /// needed: the last entry of each group that is in an older one.
     fn older_than(&self, kept_bytes: u64) -> Vec<(GroupId, LogIndex)>;
 }

@@ -35,11 +35,13 @@ pub struct Configuration {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum ConfigurationChange {
-    /// Adds a replica on `node` that receives the log and does not vote. Its id was never used before.
+    /// Adds a replica on `node` that receives the log and does not vote. Its id was never used
+    /// before.
     AddLearner { replica: ReplicaId, node: NodeId },
     /// Removes a replica that does not vote.
     RemoveLearner { replica: ReplicaId },
-    /// Enters a joint configuration, in which the learners in `promote` become voters. The voters in `remove` go at its end.
+    /// Enters a joint configuration, in which the learners in `promote` become voters. The voters
+    /// in `remove` go at its end.
     Exchange { promote: BTreeSet<ReplicaId>, remove: BTreeSet<ReplicaId> },
     /// Leaves the joint configuration.
     LeaveJoint,
@@ -80,7 +82,8 @@ impl Configuration {
         self.nodes.iter().find(|(_, n)| **n == node).map(|(replica, _)| *replica)
     }
 
-    /// Whether the configuration is joint: a majority of the old and of the new voters is necessary.
+    /// Whether the configuration is joint: a majority of the old and of the new voters is
+    /// necessary.
     pub fn is_joint(&self) -> bool {
         !self.voters_outgoing.is_empty()
     }
@@ -88,8 +91,8 @@ impl Configuration {
     /// The configuration after `change`.
     ///
     /// # Errors
-    /// [`ImpossibleChange`]. Such a change must not be proposed. If one is in the log nevertheless, every replica
-    /// ignores it.
+    /// [`ImpossibleChange`]. Such a change must not be proposed. If one is in the log nevertheless,
+    /// every replica ignores it.
     pub fn after(&self, change: &ConfigurationChange) -> Result<Configuration, ImpossibleChange> {
         let mut next = self.clone();
         let joint = self.is_joint();
@@ -229,7 +232,8 @@ mod tests {
         voters.iter().filter(|id| set >> id.0 & 1 == 1).count() * 2 > voters.len()
     }
 
-    /// Whether the replicas in `set` decide: a majority of the voters, and while joint of both sets.
+    /// Whether the replicas in `set` decide: a majority of the voters, and while joint of both
+    /// sets.
     fn decides(set: usize, now: &Configuration) -> bool {
         majority(set, &now.voters) && (!now.is_joint() || majority(set, &now.voters_outgoing))
     }

@@ -41,8 +41,8 @@ impl Direction {
     }
 }
 
-/// Visits the pairs that `scan_stored` visits, as `changes` leave them. A change without a value is a tombstone.
-/// Both are sorted in `direction`.
+/// Visits the pairs that `scan_stored` visits, as `changes` leave them. A change without a value is
+/// a tombstone. Both are sorted in `direction`.
 ///
 /// # Errors
 /// Those of `scan_stored`.

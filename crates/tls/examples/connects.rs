@@ -1,5 +1,5 @@
-//! Opens TLS connections to a RESP port at a fixed rate, each with a full handshake and one `PING`. Run beside `flin bench`, it
-//! shows what a wave of reconnecting clients costs the others.
+//! Opens TLS connections to a RESP port at a fixed rate, each with a full handshake and one `PING`.
+//! Run beside `flin bench`, it shows what a wave of reconnecting clients costs the others.
 //!
 //! `connects HOST:PORT CA_FILE PER_SECOND SECONDS`
 

@@ -18,7 +18,8 @@ const HANDSHAKES_PER_TURN: usize = 4;
 /// How long a refused client may take to read the alert.
 const LINGER_TIME: Duration = Duration::from_millis(200);
 
-/// Whether the first bytes of a connection are a TLS handshake. No request of RESP or HTTP begins like one.
+/// Whether the first bytes of a connection are a TLS handshake. No request of RESP or HTTP begins
+/// like one.
 pub fn is_handshake(bytes: &[u8]) -> bool {
     bytes.first() == Some(&0x16)
 }
@@ -71,8 +72,8 @@ impl Acceptor {
         }
     }
 
-    /// Sends `message` and closes. Input is discarded for a moment: closing with unread input resets the connection, and the
-    /// client might never see the message.
+    /// Sends `message` and closes. Input is discarded for a moment: closing with unread input
+    /// resets the connection, and the client might never see the message.
     pub async fn refuse(mut stream: Stream, message: &[u8]) {
         let close = async {
             stream.write_all(message).await?;

@@ -13,7 +13,8 @@ use crate::{Error, Pem};
 /// How far the clock of a client may be behind.
 const CLOCK_SKEW: Duration = Duration::from_secs(3_600);
 
-/// A CA with its private key. New keys are ECDSA P-256: every client knows it, and a handshake costs a tenth of one with P-384.
+/// A CA with its private key. New keys are ECDSA P-256: every client knows it, and a handshake
+/// costs a tenth of one with P-384.
 pub struct Authority {
     certificate: String,
     issuer: Issuer<'static, KeyPair>,
@@ -27,7 +28,8 @@ impl Authority {
     pub fn generate(name: &str, valid: Range<SystemTime>) -> Result<Authority, Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = params(name, Vec::new(), valid)?;
-        // Some clients try only the first CA with a subject, and a bundle has two while one replaces the other.
+        // Some clients try only the first CA with a subject, and a bundle has two while one
+        // replaces the other.
         let unique = hex::encode(&key.public_key_raw()[1..9]);
         params.distinguished_name.push(DnType::OrganizationalUnitName, unique);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -55,7 +57,8 @@ impl Authority {
         self.issuer.key().serialize_pem()
     }
 
-    /// A new key and a certificate for nodes with these host names and IP addresses. The trust bundle has this CA alone.
+    /// A new key and a certificate for nodes with these host names and IP addresses. The trust
+    /// bundle has this CA alone.
     ///
     /// # Errors
     /// [`Error::Issue`] if a name is not ASCII.

@@ -93,7 +93,8 @@ impl Connector {
         Connector { identity: Some(identity), ..self }
     }
 
-    /// Connects again without TLS if a handshake fails. Only for the time in which a cluster changes its mode.
+    /// Connects again without TLS if a handshake fails. Only for the time in which a cluster
+    /// changes its mode.
     #[must_use]
     pub fn or_plain(self) -> Connector {
         Connector { falls_back: true, ..self }
@@ -107,7 +108,8 @@ impl Connector {
         self.connect_for(address, None).await
     }
 
-    /// Begins TLS, if this connector has it, on a connection to `address` that the caller has opened.
+    /// Begins TLS, if this connector has it, on a connection to `address` that the caller has
+    /// opened.
     ///
     /// # Errors
     /// As [`Connector::connect`].
@@ -131,7 +133,8 @@ impl Connector {
         endpoint.connect_with_connector_lazy(self.clone().into_service())
     }
 
-    /// A TLS session with `address` for a caller that does its own input and output; `None` without TLS.
+    /// A TLS session with `address` for a caller that does its own input and output; `None` without
+    /// TLS.
     ///
     /// # Errors
     /// The CA file cannot be used, or the host is malformed.
@@ -197,8 +200,8 @@ impl Trust {
         config.alpn_protocols.extend(protocol.map(<[u8]>::to_vec));
         let mut tls = TlsConnector::from(Arc::new(config)).connect(name, Socket(tcp)).await?;
         if let Trust::Node(_) = self {
-            // In TLS 1.3 a client finishes before the server has checked its certificate. The server then sends either an
-            // alert or its HTTP/2 settings.
+            // In TLS 1.3 a client finishes before the server has checked its certificate. The
+            // server then sends either an alert or its HTTP/2 settings.
             tls.fill_buf().await?;
         }
         Ok(Stream::Tls(Box::new(tls.into())))

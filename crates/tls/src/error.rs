@@ -10,7 +10,8 @@ pub enum Error {
     /// The file at `path` cannot be read or written, and the system reported `cause`.
     #[error("cannot use {path}: {cause}")]
     File { path: PathBuf, cause: io::Error },
-    /// Something, usually a file, has the wrong content or is missing. `problem` also says what to do.
+    /// Something, usually a file, has the wrong content or is missing. `problem` also says what to
+    /// do.
     #[error("{name} {problem}")]
     Invalid { name: String, problem: String },
     /// A certificate cannot be issued.

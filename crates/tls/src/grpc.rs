@@ -6,15 +6,15 @@ use tonic::transport::Endpoint;
 
 use crate::Error;
 
-/// The largest HTTP/2 frame that nodes and their clients accept. With the default of 16 KiB a large message takes a
-/// system call for each.
+/// The largest HTTP/2 frame that nodes and their clients accept. With the default of 16 KiB a large
+/// message takes a system call for each.
 pub const FRAME_BYTES_MAX: u32 = 256 << 10;
 
 /// The gRPC endpoint at `address`, host and port. `connect_timeout` includes the TLS handshake.
 ///
-/// The caller adds its own timeouts and windows, and connects with [`channel`](crate::Connector::channel) or
-/// [`lazy_channel`](crate::Connector::lazy_channel). The connector sets `TCP_NODELAY` and decides about TLS, so the URI
-/// always begins with `http://`.
+/// The caller adds its own timeouts and windows, and connects with
+/// [`channel`](crate::Connector::channel) or [`lazy_channel`](crate::Connector::lazy_channel). The
+/// connector sets `TCP_NODELAY` and decides about TLS, so the URI always begins with `http://`.
 ///
 /// # Errors
 /// [`Error::Invalid`] if `address` is malformed.

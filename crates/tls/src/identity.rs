@@ -31,7 +31,8 @@ impl Identity {
             .map_err(|error| Error::invalid(&key_name, format!("cannot be used: {error}")))?;
 
         let certified = CertifiedKey::new(chain, key);
-        // Other errors are left to the server: OpenSSL accepts certificates that rustls cannot parse.
+        // Other errors are left to the server: OpenSSL accepts certificates that rustls cannot
+        // parse.
         if certified.keys_match() == Err(KeyMismatch.into()) {
             return Err(Error::invalid(key_name, format!("does not belong to {certificate_name}")));
         }

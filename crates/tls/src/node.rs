@@ -31,7 +31,8 @@ impl NodeTls {
         Ok(tls)
     }
 
-    /// As [`NodeTls::load`], but TLS is off until files appear if the directory is empty or missing.
+    /// As [`NodeTls::load`], but TLS is off until files appear if the directory is empty or
+    /// missing.
     ///
     /// # Errors
     /// Some files are there, and one is missing or cannot be used.
@@ -43,8 +44,9 @@ impl NodeTls {
         NodeTls(Arc::new(Shared { directory: Some(directory.to_owned()), ..Shared::default() }))
     }
 
-    /// Reads the directory again, and returns whether something changed. Only the file [`MODE_FILE`] changes the mode: files
-    /// that vanish must not open a node, and files that appear one by one must not close it.
+    /// Reads the directory again, and returns whether something changed. Only the file
+    /// [`MODE_FILE`] changes the mode: files that vanish must not open a node, and files that
+    /// appear one by one must not close it.
     ///
     /// # Errors
     /// A file is missing or cannot be used; the configuration stays as it is.

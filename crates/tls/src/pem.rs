@@ -37,7 +37,8 @@ impl Pem {
         hex::encode(digest(&SHA256, text.as_bytes()))
     }
 
-    /// Checks that the key belongs to the certificate, and that nodes with these CAs accept the certificate while it is valid.
+    /// Checks that the key belongs to the certificate, and that nodes with these CAs accept the
+    /// certificate while it is valid.
     ///
     /// # Errors
     /// [`Error::Invalid`], which names the file.
@@ -138,10 +139,12 @@ pub fn read_ca_file(path: &Path) -> Result<String, Error> {
     roots(&name, &pem).map(|_| pem)
 }
 
-/// Makes ring the cryptography of rustls in this process, unless the program has chosen another one.
+/// Makes ring the cryptography of rustls in this process, unless the program has chosen another
+/// one.
 pub fn install_provider() {
     let mut provider = rustls::crypto::ring::default_provider();
-    // Go and browsers prefer it too: it has fewer rounds than AES-256, and is as strong as the key exchange.
+    // Go and browsers prefer it too: it has fewer rounds than AES-256, and is as strong as the key
+    // exchange.
     provider
         .cipher_suites
         .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);

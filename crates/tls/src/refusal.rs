@@ -82,8 +82,8 @@ impl Refusal {
     }
 }
 
-/// Says what a client can do about an error of TLS, with the kind [`ErrorKind::InvalidData`]; `None` for an error of the
-/// network.
+/// Says what a client can do about an error of TLS, with the kind [`ErrorKind::InvalidData`];
+/// `None` for an error of the network.
 pub fn explain(error: &io::Error) -> Option<io::Error> {
     let refusal = match error.get_ref()?.downcast_ref()? {
         Error::InvalidMessage(_) => Refusal::Off,

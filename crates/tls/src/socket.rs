@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// The socket below TLS. rustls always calls `writev`, which passes the checks for files and takes longer than `send`. Most
-/// replies are one record, and need no vector.
+/// The socket below TLS. rustls always calls `writev`, which passes the checks for files and takes
+/// longer than `send`. Most replies are one record, and need no vector.
 #[derive(Debug)]
 pub struct Socket(pub(crate) TcpStream);
 

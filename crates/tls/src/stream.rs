@@ -10,7 +10,8 @@ use tokio_rustls::TlsStream;
 
 use crate::socket::Socket;
 
-/// A connection with or without TLS. Flush it after writing: TLS keeps what the socket does not take at once.
+/// A connection with or without TLS. Flush it after writing: TLS keeps what the socket does not
+/// take at once.
 #[derive(Debug)]
 pub enum Stream {
     /// Without TLS.
@@ -74,7 +75,8 @@ impl AsyncRead for Stream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         match delegate!(self.poll_read(cx, buffer)) {
-            // Many clients close without `close_notify`. Our protocols notice a truncated message by themselves.
+            // Many clients close without `close_notify`. Our protocols notice a truncated message
+            // by themselves.
             Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
                 Poll::Ready(Ok(()))
             }

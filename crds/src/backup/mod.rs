@@ -1,4 +1,5 @@
-//! Backups: the resources FlinBackup and FlinBackupSchedule, and a FlinCluster that is restored or a standby.
+//! Backups: the resources FlinBackup and FlinBackupSchedule, and a FlinCluster that is restored or
+//! a standby.
 
 mod restore;
 mod schedule;

@@ -57,8 +57,8 @@ pub struct FlinBackupScheduleSpec {
     #[schemars(range(min = 1))]
     pub deadline_seconds: Option<i32>,
 
-    /// A strategic merge patch of the pods of backups and archive: resources, variables, volumes, labels,
-    /// annotations and so on. The container is named `flin`.
+    /// A strategic merge patch of the pods of backups and archive: resources, variables, volumes,
+    /// labels, annotations and so on. The container is named `flin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<PodTemplate>,
 }

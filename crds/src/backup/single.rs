@@ -33,8 +33,8 @@ pub struct FlinBackupSpec {
     /// Where the backup is stored.
     pub store: BackupStore,
 
-    /// Which backups of the cluster stay in the store after this one. By default all stay. It is not
-    /// applied if the cluster has had a FlinBackup with this name before.
+    /// Which backups of the cluster stay in the store after this one. By default all stay. It is
+    /// not applied if the cluster has had a FlinBackup with this name before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
 

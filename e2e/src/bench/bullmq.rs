@@ -1,5 +1,5 @@
-//! BullMQ jobs per second. In kind the worker runs on the host, because no image has Node.js, and reaches the demo cluster
-//! through its mapped port.
+//! BullMQ jobs per second. In kind the worker runs on the host, because no image has Node.js, and
+//! reaches the demo cluster through its mapped port.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;

@@ -193,7 +193,8 @@ pub(super) mod tests {
         }
     }
 
-    /// Checks that the committed page shows the figures of a committed file, and none without the file. With `UPDATE_DOCS` set, writes them first.
+    /// Checks that the committed page shows the figures of a committed file, and none without the
+    /// file. With `UPDATE_DOCS` set, writes them first.
     pub(in crate::bench) fn page_shows<R: DeserializeOwned>(
         file: &str,
         part: Part,

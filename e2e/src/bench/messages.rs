@@ -101,7 +101,8 @@ pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Resul
     .await
 }
 
-/// Runs a Job until it has printed its figures. Its pod stays for a while after that, and does nothing.
+/// Runs a Job until it has printed its figures. Its pod stays for a while after that, and does
+/// nothing.
 async fn load(namespace: &TestNamespace, job: JobOptions, timeout: Duration) -> Result<Load> {
     let name = job.name.clone();
     let (mut job, mut last) = (namespace.start_job(job, timeout).await?, String::new());

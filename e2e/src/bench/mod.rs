@@ -1,6 +1,6 @@
-//! The benchmarks. In the kind cluster: Flin under load from a Job beside it, with peers run the same way in the same
-//! run; then a change of scale under load. Without Kubernetes: [`local`]. The results go to JSON files and into the
-//! page `docs/reference/benchmarks.md`.
+//! The benchmarks. In the kind cluster: Flin under load from a Job beside it, with peers run the
+//! same way in the same run; then a change of scale under load. Without Kubernetes: [`local`]. The
+//! results go to JSON files and into the page `docs/reference/benchmarks.md`.
 
 mod bullmq;
 mod document;
@@ -66,7 +66,8 @@ pub(crate) struct Options {
     scale_keys: u32,
     #[command(flatten)]
     bullmq: BullMq,
-    /// Where the figures about requests go, as JSON; the others go to `messages.json`, `bullmq.json` and `scale.json` beside.
+    /// Where the figures about requests go, as JSON; the others go to `messages.json`,
+    /// `bullmq.json` and `scale.json` beside.
     #[arg(long)]
     out: Option<PathBuf>,
     /// The page whose marked part shows the figures; left alone when it is not there.

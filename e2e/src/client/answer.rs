@@ -1,4 +1,5 @@
-//! What became of a request, by the first word of an error (`docs/reference/commands.md`, "Errors").
+//! What became of a request, by the first word of an error (`docs/reference/commands.md`,
+//! "Errors").
 
 use redis::Value;
 

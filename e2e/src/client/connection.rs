@@ -25,8 +25,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// What is read at a time.
 const READ_BYTES: usize = 16 * 1024;
 
-/// A connection with at most one request in flight. After a [`Fault`] it must be dropped: an answer to an
-/// earlier request could still arrive.
+/// A connection with at most one request in flight. After a [`Fault`] it must be dropped: an answer
+/// to an earlier request could still arrive.
 pub(crate) struct Connection {
     requests: WriteHalf<Box<dyn Stream>>,
     replies: BoxStream<'static, RedisResult<Value>>,
@@ -106,7 +106,8 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Whether the server has closed the connection. Like most client libraries, a client looks before it sends a request.
+    /// Whether the server has closed the connection. Like most client libraries, a client looks
+    /// before it sends a request.
     pub(crate) fn is_closed(&mut self) -> bool {
         self.replies.next().now_or_never().is_some()
     }
@@ -151,8 +152,8 @@ fn encode(parts: &[&[u8]]) -> Vec<u8> {
     Cmd::new().arg(parts).get_packed_command()
 }
 
-/// The replies of a server; errors once it has closed the connection. The stream keeps the state of the parser, so
-/// it can be polled without waiting for a reply.
+/// The replies of a server; errors once it has closed the connection. The stream keeps the state of
+/// the parser, so it can be polled without waiting for a reply.
 fn parse_replies(
     incoming: impl AsyncRead + Send + Unpin + 'static,
 ) -> BoxStream<'static, RedisResult<Value>> {

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 /// The options of all subcommands that connect. Jobs set the environment variables.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Login {
-    /// The folder with the Secret of a FlinUser, or with that of a cluster without TLS; no password when absent.
+    /// The folder with the Secret of a FlinUser, or with that of a cluster without TLS; no password
+    /// when absent.
     #[arg(long, env = "E2E_CREDENTIALS")]
     credentials: Option<PathBuf>,
     /// Replace a connection when it is this old, as pools do; never when absent.

@@ -1,8 +1,9 @@
-//! A small Redis client for measuring and recording: one request in flight per connection, no retries of its own,
-//! and an answer that says whether a write was done, certainly not done, or unknown.
+//! A small Redis client for measuring and recording: one request in flight per connection, no
+//! retries of its own, and an answer that says whether a write was done, certainly not done, or
+//! unknown.
 //!
-//! The `redis` crate encodes and parses, so that a mistake in Flin's codec cannot hide itself. The connections of
-//! that crate are not used: they do not tell whether a failed request was sent.
+//! The `redis` crate encodes and parses, so that a mistake in Flin's codec cannot hide itself. The
+//! connections of that crate are not used: they do not tell whether a failed request was sent.
 
 mod answer;
 mod connection;

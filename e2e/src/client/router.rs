@@ -98,7 +98,8 @@ impl Client {
         Answer::NotDone(format!("redirected more than {REDIRECTIONS_MAX} times"))
     }
 
-    /// A node that has closed its connection stops: it leads nothing any more, and soon takes no new connections.
+    /// A node that has closed its connection stops: it leads nothing any more, and soon takes no
+    /// new connections.
     fn leave_stopped_nodes(&mut self) {
         let Self { topology, connections, suspects, .. } = self;
         connections.retain(|address, connection| {
@@ -111,7 +112,8 @@ impl Client {
         });
     }
 
-    /// Asks the target for a fresh topology; without one, requests go to the target and are passed on.
+    /// Asks the target for a fresh topology; without one, requests go to the target and are passed
+    /// on.
     pub(crate) async fn refresh(&mut self) -> Result<(), String> {
         let address: Arc<str> = self.target.address.as_str().into();
         let answer = self.exchange(&address, &[b"CLUSTER", b"SLOTS"]).await;

@@ -15,8 +15,8 @@ pub(crate) fn slot_of(key: &[u8]) -> u16 {
     crc16::State::<crc16::XMODEM>::calculate(key) % SLOTS
 }
 
-/// One key for each partition, in their order, each beginning with `prefix`: partition = slot * partitions /
-/// slots.
+/// One key for each partition, in their order, each beginning with `prefix`: partition = slot *
+/// partitions / slots.
 pub(crate) fn keys_of_partitions(prefix: &str, partitions: u16) -> Vec<String> {
     let mut keys = BTreeMap::new();
     for n in 0_u32.. {

@@ -28,8 +28,8 @@ impl Poll<()> {
     }
 }
 
-/// Polls until the condition holds. A poll that fails is repeated like one that is pending, because the API server may be
-/// unavailable for a moment.
+/// Polls until the condition holds. A poll that fails is repeated like one that is pending, because
+/// the API server may be unavailable for a moment.
 ///
 /// # Errors
 /// After `time_limit`, with the last observations and when they were made.

@@ -35,7 +35,8 @@ pub(crate) async fn describe(namespace: &TestNamespace) -> String {
     text
 }
 
-/// The reasons and messages of the events of a FlinCluster since a moment, in microseconds since 1970, in their order.
+/// The reasons and messages of the events of a FlinCluster since a moment, in microseconds since
+/// 1970, in their order.
 ///
 /// # Errors
 /// When they cannot be listed.

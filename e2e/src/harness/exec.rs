@@ -1,4 +1,5 @@
-//! Runs `flin` in a pod of a node, as `kubectl exec` does. There it finds the address and the password by itself.
+//! Runs `flin` in a pod of a node, as `kubectl exec` does. There it finds the address and the
+//! password by itself.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Runs the operator with failpoints (docs/internals/development.md), at which it exits between two of its steps, and
-//! restores its Deployment afterwards.
+//! Runs the operator with failpoints (docs/internals/development.md), at which it exits between two
+//! of its steps, and restores its Deployment afterwards.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -18,14 +18,16 @@ use super::kubernetes::Kubernetes;
 use super::operator::{self, OPERATOR_TIMEOUT};
 use super::{OPERATOR, OPERATOR_NAMESPACE};
 
-/// The operator's settings: at which failpoints it exits, and the folder in which it records those that it has passed.
+/// The operator's settings: at which failpoints it exits, and the folder in which it records those
+/// that it has passed.
 const FAILPOINT: &str = "FLIN_OPERATOR_FAILPOINT";
 const MEMORY: &str = "FLIN_OPERATOR_FAILPOINT_MEMORY";
 /// The volume with that folder. It exists as long as the pod.
 const VOLUME: &str = "failpoints";
 /// The container in the operator's pod.
 const CONTAINER: &str = "operator";
-/// The exit code of the operator at a failpoint. Its log then has these words and the failpoint's name.
+/// The exit code of the operator at a failpoint. Its log then has these words and the failpoint's
+/// name.
 const EXIT_FAILPOINT: i32 = 86;
 const WORDS: &str = "exiting at a failpoint";
 /// How long the operator may take to exit at all failpoints.
@@ -40,7 +42,8 @@ pub(crate) struct Failpoints {
     original: DeploymentSpec,
 }
 
-/// Runs `body` with an operator that can be given failpoints, and restores its Deployment in any case.
+/// Runs `body` with an operator that can be given failpoints, and restores its Deployment in any
+/// case.
 ///
 /// # Errors
 /// Those of `body`; that it took longer than `time_limit`; that the Deployment was not restored.
@@ -139,8 +142,8 @@ impl Failpoints {
     }
 }
 
-/// The patch that sets failpoints. With the strategy `Recreate` the old operator releases its lease before the new one starts;
-/// the end of the log is kept in the status of the container.
+/// The patch that sets failpoints. With the strategy `Recreate` the old operator releases its lease
+/// before the new one starts; the end of the log is kept in the status of the container.
 fn armed(at: &str) -> Value {
     let mount = format!("/{VOLUME}");
     json!({"spec": {

@@ -19,7 +19,8 @@ use crate::client::Credentials;
 /// How long a small cluster may take until it serves, on a busy machine.
 pub(crate) const AVAILABLE_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// The FlinClusters of a namespace. They are untyped, so that the tests depend on nothing but the public API.
+/// The FlinClusters of a namespace. They are untyped, so that the tests depend on nothing but the
+/// public API.
 pub(crate) fn flinclusters(namespace: &TestNamespace) -> Api<DynamicObject> {
     let resource = resource();
     Api::namespaced_with(namespace.kubernetes.client.clone(), &namespace.name, &resource)
@@ -78,7 +79,8 @@ impl FlinCluster {
         }
     }
 
-    /// Creates the cluster. It requires TLS and gets a user for its Jobs, unless the spec has a field `tls`.
+    /// Creates the cluster. It requires TLS and gets a user for its Jobs, unless the spec has a
+    /// field `tls`.
     ///
     /// # Errors
     /// When the API server refuses the spec.
@@ -127,7 +129,8 @@ impl FlinCluster {
         FlinUser::named(&self.namespace, &format!("{}-client", self.name))
     }
 
-    /// Creates that user. It is an administrator, because the watcher asks for the state of the cluster.
+    /// Creates that user. It is an administrator, because the watcher asks for the state of the
+    /// cluster.
     ///
     /// # Errors
     /// When the API server refuses.
@@ -237,7 +240,8 @@ impl FlinCluster {
         self.pod(&name).await
     }
 
-    /// Waits until the cluster serves and every node is ready, and the status is of the current generation.
+    /// Waits until the cluster serves and every node is ready, and the status is of the current
+    /// generation.
     ///
     /// # Errors
     /// When that takes longer than [`AVAILABLE_TIMEOUT`].

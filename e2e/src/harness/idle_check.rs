@@ -11,8 +11,8 @@ use super::condition::{Poll, await_condition};
 use super::kubernetes::Kubernetes;
 use super::operator;
 
-/// The check begins once nothing was written for this long: Kubernetes itself writes for a while after a pod became ready, such
-/// as EndpointSlices.
+/// The check begins once nothing was written for this long: Kubernetes itself writes for a while
+/// after a pod became ready, such as EndpointSlices.
 const SETTLED: Duration = Duration::from_secs(6);
 /// How long that may take to come about.
 const SETTLING: Duration = Duration::from_secs(90);
@@ -99,7 +99,8 @@ impl Versions {
                     let metadata = &item["metadata"];
                     let kind = collection.rsplit('/').next().unwrap_or(collection);
                     let name = metadata["name"].as_str().unwrap_or_default();
-                    // The kubelet updates the status of the test's own clients a minute after they have started.
+                    // The kubelet updates the status of the test's own clients a minute after they
+                    // have started.
                     if kind == "pods" && (name.starts_with("load-") || name.starts_with("watch-")) {
                         continue;
                     }

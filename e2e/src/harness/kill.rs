@@ -15,8 +15,8 @@ use crate::traffic::recorder::unix_us;
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 impl TestNamespace {
-    /// Kills the processes of pods with `SIGKILL`, all about the same moment; the kubelet starts them
-    /// again. The pods may be in any namespace.
+    /// Kills the processes of pods with `SIGKILL`, all about the same moment; the kubelet starts
+    /// them again. The pods may be in any namespace.
     ///
     /// # Errors
     /// When one has no process that can be killed.

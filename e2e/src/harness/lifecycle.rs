@@ -1,5 +1,5 @@
-//! Runs a scenario in a namespace of its own: created before it, deleted after it. When the scenario fails, the error
-//! describes what was in the namespace.
+//! Runs a scenario in a namespace of its own: created before it, deleted after it. When the
+//! scenario fails, the error describes what was in the namespace.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The machines of the kind cluster, which are containers: stopped and started as with a power switch.
+//! The machines of the kind cluster, which are containers: stopped and started as with a power
+//! switch.
 
 use std::net::IpAddr;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! What the nodes of a cluster count, as a collector of metrics reads it; the API server leads to each pod.
+//! What the nodes of a cluster count, as a collector of metrics reads it; the API server leads to
+//! each pod.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! What scenarios are written with: a client for the kind cluster, test namespaces, conditions with a timeout,
-//! FlinClusters, Jobs that run this program, small disks, an S3 server, ways to kill pods, failpoints of the operator, and a
-//! watcher that checks the status.
+//! What scenarios are written with: a client for the kind cluster, test namespaces, conditions with
+//! a timeout, FlinClusters, Jobs that run this program, small disks, an S3 server, ways to kill
+//! pods, failpoints of the operator, and a watcher that checks the status.
 
 mod condition;
 mod demo_client;

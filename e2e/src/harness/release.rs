@@ -15,11 +15,13 @@ use super::namespace::TestNamespace;
 /// The chart of this checkout, from its root.
 pub(crate) const CHART: &str = "charts/flin";
 
-/// A release without CustomResourceDefinitions. All its objects go with the namespaces that it watches.
+/// A release without CustomResourceDefinitions. All its objects go with the namespaces that it
+/// watches.
 pub(crate) struct Release<'a>(pub(crate) &'a TestNamespace);
 
 impl Release<'_> {
-    /// Installs or upgrades it, with the values of before and these, and waits until the operator is ready.
+    /// Installs or upgrades it, with the values of before and these, and waits until the operator
+    /// is ready.
     pub(crate) async fn install(&self, chart: &str, values: &[&str]) -> Result<()> {
         let TestNamespace { kubernetes, name } = self.0;
         let mut helm = Command::new(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()));
@@ -59,7 +61,8 @@ impl Release<'_> {
             .await?)
     }
 
-    /// Waits until the operator has made so many successful passes since its start, and returns its metrics.
+    /// Waits until the operator has made so many successful passes since its start, and returns its
+    /// metrics.
     pub(crate) async fn await_passes(&self, count: u64, timeout: Duration) -> Result<String> {
         await_condition(&format!("{count} passes have succeeded"), timeout, async || {
             let metrics = self.metrics().await?;

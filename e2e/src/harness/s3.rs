@@ -1,5 +1,5 @@
-//! An S3 server that pods can reach: `rclone serve s3` as a service of the control plane's machine. Pods reach nothing outside
-//! of the cluster.
+//! An S3 server that pods can reach: `rclone serve s3` as a service of the control plane's machine.
+//! Pods reach nothing outside of the cluster.
 
 use std::net::SocketAddr;
 use std::path::Path;

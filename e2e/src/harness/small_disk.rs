@@ -26,7 +26,8 @@ pub(crate) struct SmallDisks {
 }
 
 impl SmallDisks {
-    /// Makes the disks, and the volumes of class `class` on them. What an earlier run left is removed first.
+    /// Makes the disks, and the volumes of class `class` on them. What an earlier run left is
+    /// removed first.
     ///
     /// # Errors
     /// When a machine or the API server refuses.

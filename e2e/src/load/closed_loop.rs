@@ -1,4 +1,5 @@
-//! A closed loop for requests of any protocol: each client sends its next request when it has its response.
+//! A closed loop for requests of any protocol: each client sends its next request when it has its
+//! response.
 //!
 //! It is for what [`flin_load::run()`] cannot send: the protocols of other stores, and requests
 //! that take several round trips. Both have the same [`Outcome`], so their figures can be compared.
@@ -62,12 +63,13 @@ impl ClosedLoop {
         self.run_until(clients, async { sleep(time).await }).await
     }
 
-    /// Runs each client in a task of its own, and returns the clients in any order. `measured` is first polled
-    /// after the warm-up, and the measured time ends when it completes. The processor time is that of the whole
-    /// process, because client libraries have tasks of their own.
+    /// Runs each client in a task of its own, and returns the clients in any order. `measured` is
+    /// first polled after the warm-up, and the measured time ends when it completes. The processor
+    /// time is that of the whole process, because client libraries have tasks of their own.
     ///
     /// # Errors
-    /// That of the first failed request, unless errors are counted. The other requests are cancelled.
+    /// That of the first failed request, unless errors are counted. The other requests are
+    /// cancelled.
     pub(crate) async fn run_until<C: Requester>(
         self,
         clients: Vec<C>,

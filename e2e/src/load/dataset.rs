@@ -1,4 +1,5 @@
-//! The keys of a store under load. Each is written by one worker, whose ledger says what it may hold.
+//! The keys of a store under load. Each is written by one worker, whose ledger says what it may
+//! hold.
 
 use std::sync::Arc;
 
@@ -61,7 +62,8 @@ impl Dataset {
         Ok(dataset)
     }
 
-    /// Lends each ledger to a worker with a new connection. `system` says what a worker connects to.
+    /// Lends each ledger to a worker with a new connection. `system` says what a worker connects
+    /// to.
     pub(super) async fn connect(
         &mut self,
         system: impl Fn(usize) -> System,

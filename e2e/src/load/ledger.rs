@@ -1,4 +1,5 @@
-//! What may be stored under each key: the last acknowledged version, and those of unknown outcome since the run began.
+//! What may be stored under each key: the last acknowledged version, and those of unknown outcome
+//! since the run began.
 
 use flin_check::{History, Outcome, Read, Verdict, Write, check};
 
@@ -62,8 +63,9 @@ impl Ledger {
         self.maybe += 1;
     }
 
-    /// Whether a read between two writes of this worker may have seen `value`: only what was acknowledged last
-    /// or may have come through. A node that answers without being the leader any more is caught here.
+    /// Whether a read between two writes of this worker may have seen `value`: only what was
+    /// acknowledged last or may have come through. A node that answers without being the leader any
+    /// more is caught here.
     ///
     /// # Errors
     /// A message with the value that was read instead.
@@ -89,8 +91,8 @@ impl Ledger {
         Err(format!("{key} holds {seen:?}; acknowledged last was version {last:?}"))
     }
 
-    /// Judges final reads, which all began after the last write of every ledger ended. Versions that were
-    /// replaced are no part of the history, so one that is back counts as altered.
+    /// Judges final reads, which all began after the last write of every ledger ended. Versions
+    /// that were replaced are no part of the history, so one that is back counts as altered.
     ///
     /// # Errors
     /// When the checker cannot judge the history.

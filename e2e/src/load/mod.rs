@@ -1,9 +1,10 @@
 //! The workloads of the benchmarks, run in Jobs inside the cluster or on loopback. [`closed_loop`]
 //! drives and measures them.
 //!
-//! `load measure` compares Flin and its peers in alternation, `load outage` measures how long writes fail when a
-//! leader is killed, `load sustain` reads and writes until SIGTERM. `load work` and `load topic` measure queues
-//! and topics, and `load peer` stores that `flin bench` does not support. `load fill` writes gigabytes, which `load verify` checks.
+//! `load measure` compares Flin and its peers in alternation, `load outage` measures how long
+//! writes fail when a leader is killed, `load sustain` reads and writes until SIGTERM. `load work`
+//! and `load topic` measure queues and topics, and `load peer` stores that `flin bench` does not
+//! support. `load fill` writes gigabytes, which `load verify` checks.
 
 pub(crate) mod bulk;
 pub(crate) mod closed_loop;
@@ -33,7 +34,8 @@ use crate::traffic::note::{self, Note};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// The shortest and the longest warm-up. Clients of some stores connect only with their first request.
+/// The shortest and the longest warm-up. Clients of some stores connect only with their first
+/// request.
 const WARM_UP: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
 
 /// The subcommands of `load`.
@@ -53,11 +55,13 @@ pub(crate) enum Command {
     Peer(peer::Options),
     /// Measures queues, Flin's or others': workers push, lease and acknowledge messages.
     Work(work::Options),
-    /// Measures a topic, Flin's or others': publishers add entries, and a group of consumers reads them.
+    /// Measures a topic, Flin's or others': publishers add entries, and a group of consumers reads
+    /// them.
     Topic(topic::Options),
 }
 
-/// Runs one command and prints its reports as notes; `peer`, `work` and `topic` have but one, and print it as `flin bench` does.
+/// Runs one command and prints its reports as notes; `peer`, `work` and `topic` have but one, and
+/// print it as `flin bench` does.
 ///
 /// # Errors
 /// When the run could not be completed.

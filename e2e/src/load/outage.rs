@@ -1,5 +1,5 @@
-//! How long writes are impossible when a leader is killed: one writer per partition, each as fast as it can, and
-//! the longest wait between two of its acknowledgements.
+//! How long writes are impossible when a leader is killed: one writer per partition, each as fast
+//! as it can, and the longest wait between two of its acknowledgements.
 
 use std::sync::Arc;
 use std::time::Duration;

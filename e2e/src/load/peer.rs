@@ -1,5 +1,5 @@
-//! `flin-e2e load peer`: what `flin bench` does, for stores that do not speak RESP, with the same options and the
-//! same JSON output.
+//! `flin-e2e load peer`: what `flin bench` does, for stores that do not speak RESP, with the same
+//! options and the same JSON output.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The order of a benchmark: fill, rounds of all workloads on all systems in alternation, final reads.
+//! The order of a benchmark: fill, rounds of all workloads on all systems in alternation, final
+//! reads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -154,7 +155,8 @@ impl Requester for MeasuredClient {
     }
 }
 
-/// Each round begins with another system, so that none always meets the warmest or the tiredest machine.
+/// Each round begins with another system, so that none always meets the warmest or the tiredest
+/// machine.
 fn order(systems: &[System], round: u32) -> Vec<System> {
     let mut order = systems.to_vec();
     let turns = round as usize % order.len().max(1);

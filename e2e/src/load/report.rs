@@ -153,8 +153,8 @@ pub(crate) struct Second {
     pub(crate) retries: u64,
     /// Those of them by clients that know only the Service.
     pub(crate) proxied_retries: u64,
-    /// The longest that a writer that routes itself was or has been without an acknowledgement, milliseconds:
-    /// requests and their retries, its reads in between included, its pauses not.
+    /// The longest that a writer that routes itself was or has been without an acknowledgement,
+    /// milliseconds: requests and their retries, its reads in between included, its pauses not.
     pub(crate) routed_ms: u64,
     /// The same of a writer that knows only the Service.
     pub(crate) proxied_ms: u64,

@@ -1,5 +1,6 @@
-//! Load that runs until SIGTERM while something happens to the cluster. Half of the clients use the topology,
-//! half only the Service. Each checks what it reads, and all keys are read again at the end.
+//! Load that runs until SIGTERM while something happens to the cluster. Half of the clients use the
+//! topology, half only the Service. Each checks what it reads, and all keys are read again at the
+//! end.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -128,14 +129,15 @@ impl Requester for CheckingClient {
 #[derive(Default)]
 struct Meter {
     second: Mutex<Second>,
-    /// Requests in flight by number, and since when their workers have had no acknowledgement, pauses between requests
-    /// excluded.
+    /// Requests in flight by number, and since when their workers have had no acknowledgement,
+    /// pauses between requests excluded.
     waiting: Mutex<BTreeMap<u64, (System, Instant)>>,
     next: AtomicU64,
 }
 
 impl Meter {
-    /// A request begins of a worker that has spent `without` since its last acknowledgement; returns its number.
+    /// A request begins of a worker that has spent `without` since its last acknowledgement;
+    /// returns its number.
     fn begin(&self, system: System, without: Duration) -> u64 {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();

@@ -1,4 +1,5 @@
-//! Invalid numbers of nodes are refused with the reason. Of two changes in quick succession the last one counts.
+//! Invalid numbers of nodes are refused with the reason. Of two changes in quick succession the
+//! last one counts.
 
 use std::time::Duration;
 

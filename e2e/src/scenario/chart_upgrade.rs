@@ -1,5 +1,5 @@
-//! `helm upgrade` from the chart and operator of each release leaves every pod of a cluster as it is.
-//! So does the image of this version, if the release is too old for a rolling upgrade.
+//! `helm upgrade` from the chart and operator of each release leaves every pod of a cluster as it
+//! is. So does the image of this version, if the release is too old for a rolling upgrade.
 
 use std::collections::BTreeMap;
 

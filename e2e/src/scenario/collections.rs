@@ -1,4 +1,5 @@
-//! A FlinQueue and a FlinTopic of the demo cluster: created, counted, changed, and deleted with their data.
+//! A FlinQueue and a FlinTopic of the demo cluster: created, counted, changed, and deleted with
+//! their data.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,5 @@
-//! The control plane is frozen for a minute while replicas move: no API server, no operator, no DNS. Clients and
-//! moves continue, and the change of scale ends afterwards.
+//! The control plane is frozen for a minute while replicas move: no API server, no operator, no
+//! DNS. Clients and moves continue, and the change of scale ends afterwards.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let control_plane = Machine::control_plane(kubernetes).await?;
     with_namespace(kubernetes, "e2e-control-plane-away", async |namespace| {
-        // The new node gets half of the data in one move, which at this rate lasts until the control plane is frozen.
+        // The new node gets half of the data in one move, which at this rate lasts until the
+        // control plane is frozen.
         let spec = small_spec_with(json!({
             "partitions": PARTITIONS,
             "storage": {"size": "1Gi", "onScaleDown": "Delete"},

@@ -1,4 +1,5 @@
-//! Acknowledged keys survive `SIGKILL`: first of a leading node during the writes, then of all nodes at once.
+//! Acknowledged keys survive `SIGKILL`: first of a leading node during the writes, then of all
+//! nodes at once.
 
 use std::time::Duration;
 

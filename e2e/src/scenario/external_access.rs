@@ -1,5 +1,5 @@
-//! The ports of the demo cluster for clients outside of Kubernetes: 127.0.0.1:6380 serves every key, and requires
-//! the password.
+//! The ports of the demo cluster for clients outside of Kubernetes: 127.0.0.1:6380 serves every
+//! key, and requires the password.
 
 use std::time::Duration;
 

@@ -157,7 +157,8 @@ async fn pods(demo: &FlinCluster) -> Result<()> {
     Ok(())
 }
 
-/// `kubectl exec -n flin demo-0 -- flin cluster status`: it finds the address and the password by itself.
+/// `kubectl exec -n flin demo-0 -- flin cluster status`: it finds the address and the password by
+/// itself.
 async fn from_inside(demo: &FlinCluster) -> Result<()> {
     let said = demo.flin(&["cluster", "status"]).await?;
     let healthy = said.lines().any(|line| line.split_whitespace().eq(["Health", "healthy"]));
@@ -165,7 +166,8 @@ async fn from_inside(demo: &FlinCluster) -> Result<()> {
     Ok(())
 }
 
-/// Every node knows the zone that its pod is in, and every partition has its replicas in three zones.
+/// Every node knows the zone that its pod is in, and every partition has its replicas in three
+/// zones.
 async fn zones(demo: &FlinCluster) -> Result<()> {
     let members = demo.flin_json(&["cluster", "members"]).await?;
     let members = members.as_array().context("a list of members")?;

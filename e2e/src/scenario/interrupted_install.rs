@@ -1,4 +1,5 @@
-//! The operator is killed twice while it creates a cluster. The next one continues with the same cluster.
+//! The operator is killed twice while it creates a cluster. The next one continues with the same
+//! cluster.
 
 use std::time::Duration;
 

@@ -42,7 +42,8 @@ fn creations() -> Vec<(&'static str, Value, &'static str)> {
     ]
 }
 
-/// Fields of the demo cluster that are immutable: a merge patch of its spec, a part of the expected message.
+/// Fields of the demo cluster that are immutable: a merge patch of its spec, a part of the expected
+/// message.
 fn changes() -> Vec<(Value, &'static str)> {
     vec![
         (json!({"partitions": 128}), "partitions is fixed"),

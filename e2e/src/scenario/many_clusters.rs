@@ -57,8 +57,8 @@ async fn create_clusters(namespace: &TestNamespace) -> Result<()> {
     .await
 }
 
-/// A cluster would form before it hibernates, unless its StatefulSet has no replicas. One whose pod is only refused is not at rest:
-/// each pass tries that pod again.
+/// A cluster would form before it hibernates, unless its StatefulSet has no replicas. One whose pod
+/// is only refused is not at rest: each pass tries that pod again.
 async fn create_hibernated(namespace: &TestNamespace, number: u64) -> Result<()> {
     let name = format!("c{number}");
     let cluster = json!({
@@ -84,7 +84,8 @@ async fn create_hibernated(namespace: &TestNamespace, number: u64) -> Result<()>
     Ok(())
 }
 
-/// Kubernetes updates a few StatefulSets a second, and each causes a pass that reads everything. The clusters are at rest only after that.
+/// Kubernetes updates a few StatefulSets a second, and each causes a pass that reads everything.
+/// The clusters are at rest only after that.
 async fn await_statefulsets(namespace: &TestNamespace) -> Result<()> {
     let last = format!("c{}", CLUSTERS - 1);
     await_condition("the last StatefulSet has a current status", TIMEOUT, async || {

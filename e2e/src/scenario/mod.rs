@@ -1,5 +1,5 @@
-//! The end-to-end scenarios: what users do with Flin in a real cluster, and what fails there. They run one after
-//! the other.
+//! The end-to-end scenarios: what users do with Flin in a real cluster, and what fails there. They
+//! run one after the other.
 
 mod backup;
 mod bad_input;

@@ -1,5 +1,6 @@
-//! More replicas than the disks hold are refused with the sizes. A node that cannot be scheduled is waited for,
-//! and the status says so. Clients are served all the time, and reverting the change restores the previous state.
+//! More replicas than the disks hold are refused with the sizes. A node that cannot be scheduled is
+//! waited for, and the status says so. Clients are served all the time, and reverting the change
+//! restores the previous state.
 
 use std::time::Duration;
 
@@ -103,8 +104,8 @@ async fn more_replicas(cluster: &FlinCluster) -> Result<String> {
     Ok(numbers)
 }
 
-/// There are as many volumes as machines, so a fourth node cannot be scheduled. That may change at any time, so it is not
-/// refused.
+/// There are as many volumes as machines, so a fourth node cannot be scheduled. That may change at
+/// any time, so it is not refused.
 async fn one_node_too_many(cluster: &FlinCluster) -> Result<()> {
     cluster.scale(NODES + 1).await?;
     let what = "the status says that it waits for cramped-3, and why";

@@ -1,5 +1,6 @@
-//! Flin under the rules of OpenShift, played by admission policies: pods get the ids of their namespace, those that name
-//! other ids are refused, and so are those that break the Pod Security Standard `restricted`.
+//! Flin under the rules of OpenShift, played by admission policies: pods get the ids of their
+//! namespace, those that name other ids are refused, and so are those that break the Pod Security
+//! Standard `restricted`.
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::Namespace;
@@ -43,7 +44,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// Enforces the Pod Security Standard. Returns the reference to the namespace, for objects that are to go with it.
+/// Enforces the Pod Security Standard. Returns the reference to the namespace, for objects that are
+/// to go with it.
 async fn restrict(namespace: &TestNamespace) -> Result<Value> {
     let labels =
         json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});

@@ -1,6 +1,6 @@
-//! The operator exits at every failpoint between two of its steps: while a cluster is created, scaled up and
-//! down, and while its pods are restarted. The next operator continues to the same result, under load and with a
-//! checked status. Deleting a cluster has no steps.
+//! The operator exits at every failpoint between two of its steps: while a cluster is created,
+//! scaled up and down, and while its pods are restarted. The next operator continues to the same
+//! result, under load and with a checked status. Deleting a cluster has no steps.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::harness::{
 };
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
-/// Failpoints that are reached in one change. No more than three: Kubernetes restarts a container that ended
-/// without delay, the second time after 10 seconds, then after 20.
+/// Failpoints that are reached in one change. No more than three: Kubernetes restarts a container
+/// that ended without delay, the second time after 10 seconds, then after 20.
 type FailpointNames = &'static [&'static str];
 
 /// While a cluster is created, and another one.
@@ -38,7 +38,8 @@ const PARTITIONS: u32 = 8;
 const NODES: u32 = 3;
 /// How long a change may take, the delays before a container is restarted included.
 const TIMEOUT: Duration = Duration::from_secs(180);
-/// How long all of it may take: less than a scenario may, so that there is time to restore the operator.
+/// How long all of it may take: less than a scenario may, so that there is time to restore the
+/// operator.
 const LONGEST: Duration = Duration::from_secs(780);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {

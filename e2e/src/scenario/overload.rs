@@ -1,6 +1,6 @@
-//! More load than a cluster with default settings can serve: thousands of connections, and at the same time the
-//! largest values from many clients. Clients that are told to retry do so; no acknowledged write is lost, and no
-//! node runs out of memory.
+//! More load than a cluster with default settings can serve: thousands of connections, and at the
+//! same time the largest values from many clients. Clients that are told to retry do so; no
+//! acknowledged write is lost, and no node runs out of memory.
 
 use std::time::Duration;
 

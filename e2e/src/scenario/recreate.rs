@@ -1,5 +1,5 @@
-//! A FlinCluster is deleted and created again. The old volumes keep the new cluster from forming, until it is
-//! told to adopt them.
+//! A FlinCluster is deleted and created again. The old volumes keep the new cluster from forming,
+//! until it is told to adopt them.
 
 use std::time::Duration;
 

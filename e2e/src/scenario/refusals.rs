@@ -1,5 +1,6 @@
-//! An admission policy refuses each kind of object in turn, while a cluster forms, scales and restarts. The status names the cause,
-//! no node is lost, and the cluster goes on by itself afterwards.
+//! An admission policy refuses each kind of object in turn, while a cluster forms, scales and
+//! restarts. The status names the cause, no node is lost, and the cluster goes on by itself
+//! afterwards.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! A change of the pods under load: one pod restarts at a time, and the rollout stops at the first one that does
-//! not become ready.
+//! A change of the pods under load: one pod restarts at a time, and the rollout stops at the first
+//! one that does not become ready.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,7 +40,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// A bad image stops the rollout at the first pod. A later change waits, and the status says so. Reverting the image ends it.
+/// A bad image stops the rollout at the first pod. A later change waits, and the status says so.
+/// Reverting the image ends it.
 async fn blocked(loaded: &LoadedCluster) -> Result<()> {
     loaded.observer.forget_pods();
     loaded.cluster.change(json!({"image": BAD_IMAGE})).await?;

@@ -1,5 +1,5 @@
-//! Faults during a change of scale: the operator is killed at every step, nodes are killed while replicas move,
-//! and changes are reverted half way. Under load, and with a checked status.
+//! Faults during a change of scale: the operator is killed at every step, nodes are killed while
+//! replicas move, and changes are reverted half way. Under load, and with a checked status.
 
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-scale-faults", async |namespace| {
-        // With three zones a change has only one or two moves. Each takes seconds at this rate, so that it can be interrupted.
+        // With three zones a change has only one or two moves. Each takes seconds at this rate, so
+        // that it can be interrupted.
         let spec = small_spec_with(json!({
             "partitions": PARTITIONS,
             "storage": {"size": "1Gi", "onScaleDown": "Delete"},

@@ -1,7 +1,8 @@
-//! 3 -> 5 -> 3 nodes with 2 GiB, under load. In both directions the pod that receives a snapshot is deleted, and then a leader
-//! that sends one is killed.
+//! 3 -> 5 -> 3 nodes with 2 GiB, under load. In both directions the pod that receives a snapshot is
+//! deleted, and then a leader that sends one is killed.
 //!
-//! Until then replicas move slowly, so that each fault is certain to hit a transfer. The rest moves with the default settings.
+//! Until then replicas move slowly, so that each fault is certain to hit a transfer. The rest moves
+//! with the default settings.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -21,7 +22,8 @@ use crate::traffic::results::TransferInfo;
 use crate::traffic::{Note, OutputLine};
 use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 
-/// How long the whole scenario may take. The clients end by themselves half an hour after they began.
+/// How long the whole scenario may take. The clients end by themselves half an hour after they
+/// began.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
 
 const DATA_BYTES: u64 = 2 << 30;
@@ -31,7 +33,8 @@ pub(super) const VALUE_BYTES: u64 = 4_000;
 pub(super) const PARTITIONS: u32 = 64;
 /// The keys that the clients write and read meanwhile.
 const CLIENT_KEYS: u32 = 5_000;
-/// The rate of each sender until the faults are over. A group has at least a sixth of the data, so its transfer takes 40 s or more.
+/// The rate of each sender until the faults are over. A group has at least a sixth of the data, so
+/// its transfer takes 40 s or more.
 const SLOW_BYTES_PER_SECOND: u64 = 8 << 20;
 /// A transfer with so much left outlasts the start of the Job that kills its sender.
 const BYTES_LEFT_MIN: u64 = 20 * SLOW_BYTES_PER_SECOND;
@@ -159,7 +162,8 @@ async fn strike(loaded: &LoadedCluster, fault: Fault) -> Result<()> {
     .await
 }
 
-/// Waits for a transfer that makes progress and is far from its end, while all groups can spare a replica.
+/// Waits for a transfer that makes progress and is far from its end, while all groups can spare a
+/// replica.
 async fn await_transfer(loaded: &LoadedCluster) -> Result<TransferInfo> {
     let transfers = || {
         let probe = loaded.observer.now().probe;

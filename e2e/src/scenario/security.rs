@@ -1,5 +1,6 @@
-//! TLS and users: who is refused, and that clients notice nothing while the CA and all passwords are replaced, or while
-//! a plain cluster becomes a closed one. The clients connect anew every second, with what their Secret holds then.
+//! TLS and users: who is refused, and that clients notice nothing while the CA and all passwords
+//! are replaced, or while a plain cluster becomes a closed one. The clients connect anew every
+//! second, with what their Secret holds then.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ const NAME: &str = "closed";
 const NODE: &str = "closed-0";
 const OWN_SECRET: &str = "closed-tls";
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
-/// How long a step may take. A kubelet that misses a change of a Secret looks again within 90 seconds.
+/// How long a step may take. A kubelet that misses a change of a Secret looks again within 90
+/// seconds.
 const TIMEOUT: Duration = Duration::from_secs(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -76,7 +78,8 @@ pub(super) async fn run_own_certificate(kubernetes: &Kubernetes) -> Result<Strin
     .await
 }
 
-/// Writes the Secret of `spec.tls.secretName`, with the names that docs/operate/security.md asks for.
+/// Writes the Secret of `spec.tls.secretName`, with the names that docs/operate/security.md asks
+/// for.
 async fn issue(namespace: &TestNamespace, authority: &Authority) -> Result<()> {
     let nodes = format!("{NAME}-nodes.{}.svc", namespace.name);
     let names = [

@@ -1,4 +1,5 @@
-//! Teams that share a Kubernetes cluster: an operator with a class for two namespaces, and the rights of editors.
+//! Teams that share a Kubernetes cluster: an operator with a class for two namespaces, and the
+//! rights of editors.
 
 use anyhow::{Result, ensure};
 use k8s_openapi::api::coordination::v1::Lease;

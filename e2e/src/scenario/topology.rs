@@ -1,4 +1,5 @@
-//! Clients inside Kubernetes that use the topology of the demo cluster to find the node of each key.
+//! Clients inside Kubernetes that use the topology of the demo cluster to find the node of each
+//! key.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A node loses its volume for good. It is replaced by a new node of the same name, which gets its replicas
-//! again.
+//! A node loses its volume for good. It is replaced by a new node of the same name, which gets its
+//! replicas again.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! A machine with one of four nodes is stopped. After a while its replicas are restored on the others, and a fifth node gets its
-//! share. Then the lost node is deleted and comes back on another machine as a new one, and the fifth can go. Starting the machine
-//! again changes nothing.
+//! A machine with one of four nodes is stopped. After a while its replicas are restored on the
+//! others, and a fifth node gets its share. Then the lost node is deleted and comes back on another
+//! machine as a new one, and the fifth can go. Starting the machine again changes nothing.
 
 use std::time::Duration;
 
@@ -52,7 +52,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     .await
 }
 
-/// The other remedy of docs/operate/troubleshooting.md, which keeps the volume. Those of kind cannot move, so the pod waits for its machine.
+/// The other remedy of docs/operate/troubleshooting.md, which keeps the volume. Those of kind
+/// cannot move, so the pod waits for its machine.
 pub(super) async fn run_out_of_service(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-out-of-service", async |namespace| {
         let spec = small_spec_with(json!({"replicas": 3, "partitions": PARTITIONS}));
@@ -102,8 +103,8 @@ async fn free_pod(cluster: &FlinCluster, victim: &Machine) -> Result<String> {
     Ok(name)
 }
 
-/// A machine with one node of the cluster, and one with two: with three of four nodes left, every partition keeps
-/// a majority.
+/// A machine with one node of the cluster, and one with two: with three of four nodes left, every
+/// partition keeps a majority.
 async fn choose(cluster: &FlinCluster) -> Result<(Machine, Machine)> {
     let pods = cluster.pods().await?;
     let nodes = |machine: &Machine| pods.iter().filter(|pod| machine.hosts(pod)).count();
@@ -186,8 +187,8 @@ async fn scale_down_waits(loaded: &LoadedCluster, missing: &str) -> Result<()> {
     Ok(())
 }
 
-/// Deletes a node whose machine never comes back, as docs/operate/troubleshooting.md describes. No kubelet confirms the end of the pod, and
-/// Kubernetes removes the claim once no pod uses it.
+/// Deletes a node whose machine never comes back, as docs/operate/troubleshooting.md describes. No
+/// kubelet confirms the end of the pod, and Kubernetes removes the claim once no pod uses it.
 async fn delete_node(loaded: &LoadedCluster, name: &str) -> Result<()> {
     let namespace = &loaded.cluster.namespace;
     let claims = namespace.api::<PersistentVolumeClaim>();

@@ -1,5 +1,5 @@
-//! Queues, topics and transactions are used while nodes are added, removed and restarted: every message is acknowledged once
-//! or dead, and every entry and transaction is done once.
+//! Queues, topics and transactions are used while nodes are added, removed and restarted: every
+//! message is acknowledged once or dead, and every entry and transaction is done once.
 
 use std::time::Duration;
 
@@ -66,7 +66,8 @@ async fn regroup(loaded: &LoadedCluster, count: Option<u32>) -> Result<()> {
         .map(drop)
 }
 
-/// Runs `change` while queues, a topic and transactions are used. Returns the result of each, once it is complete and checked.
+/// Runs `change` while queues, a topic and transactions are used. Returns the result of each, once
+/// it is complete and checked.
 async fn with_workers<T>(
     loaded: &LoadedCluster,
     change: impl AsyncFnOnce() -> Result<T>,

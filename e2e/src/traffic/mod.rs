@@ -1,6 +1,6 @@
-//! Traffic inside the cluster whose every operation is recorded. `flin-e2e traffic` runs in a pod beside the
-//! cluster under test and prints the records as lines, which the harness outside collects and gives to the
-//! checker.
+//! Traffic inside the cluster whose every operation is recorded. `flin-e2e traffic` runs in a pod
+//! beside the cluster under test and prints the records as lines, which the harness outside
+//! collects and gives to the checker.
 
 pub(crate) mod note;
 mod read;
@@ -40,7 +40,8 @@ pub(crate) enum Command {
     Signal(signal::Options),
     /// Measures the cluster until the process ends, and prints what it finds.
     Watch(watch::Options),
-    /// Pushes, takes and acknowledges messages until SIGTERM, drains the queues and checks the history.
+    /// Pushes, takes and acknowledges messages until SIGTERM, drains the queues and checks the
+    /// history.
     Work(work::Options),
     /// Publishes entries that a consumer group processes until SIGTERM, and checks them.
     Share(share::Options),
@@ -108,8 +109,8 @@ pub(crate) struct KeyOptions {
     /// How long the whole run may take.
     #[arg(long, default_value_t = 240)]
     pub(crate) seconds_max: u64,
-    /// The moment from which times are counted, in microseconds since 1970; the same for all pods of one
-    /// history.
+    /// The moment from which times are counted, in microseconds since 1970; the same for all pods
+    /// of one history.
     #[arg(long, default_value_t = 0)]
     pub(crate) epoch_us: u64,
 }

@@ -1,4 +1,5 @@
-//! The lines between a pod of ours and the harness: records of the history, and notes about the run.
+//! The lines between a pod of ours and the harness: records of the history, and notes about the
+//! run.
 
 use std::io::Write as _;
 
@@ -32,7 +33,8 @@ pub(crate) enum Note {
     Second(Second),
     /// Whether acknowledged writes were still there at the end.
     DurabilityResult(DurabilityResult),
-    /// Writes to every partition are running; faults may begin. Names the leader where only the store knows.
+    /// Writes to every partition are running; faults may begin. Names the leader where only the
+    /// store knows.
     Steady { leader: Option<String> },
     /// How long writes were not possible.
     Outage(Outage),

@@ -11,8 +11,8 @@ use super::note::{self, Note};
 /// How often a run reports its progress.
 const PROGRESS_EVERY: Duration = Duration::from_millis(250);
 
-/// Microseconds since the epoch that all pods of one history were given. All pods share one machine, hence
-/// one clock.
+/// Microseconds since the epoch that all pods of one history were given. All pods share one
+/// machine, hence one clock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
     started: Instant,

@@ -1,8 +1,8 @@
 //! Checks that clients that know the protocol of Redis Cluster can find the node of each key.
 //!
-//! Three things must be true inside the cluster: a Redis Cluster client finds every key; a client that uses
-//! `CLUSTER SLOTS` gets no `MOVED` while nothing moves; port 6384 of a node that does not lead a key redirects to
-//! the one that does, while port 6380 of any node serves every key.
+//! Three things must be true inside the cluster: a Redis Cluster client finds every key; a client
+//! that uses `CLUSTER SLOTS` gets no `MOVED` while nothing moves; port 6384 of a node that does not
+//! lead a key redirects to the one that does, while port 6380 of any node serves every key.
 
 use std::sync::Arc;
 use std::time::Duration;

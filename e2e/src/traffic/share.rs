@@ -1,5 +1,6 @@
-//! Publishers add numbered entries to a topic, and a consumer group processes them while members join and leave.
-//! In the end each entry must have been processed once, and those of each customer in their order.
+//! Publishers add numbered entries to a topic, and a consumer group processes them while members
+//! join and leave. In the end each entry must have been processed once, and those of each customer
+//! in their order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -30,7 +31,8 @@ const PUBLISHERS: u64 = 4;
 const CUSTOMERS: u64 = 40;
 /// How many entries are published at once. Those that meet in a shard are compressed together.
 const TOGETHER: u64 = 8;
-/// No session expires in a run, so a shard moves only after its member has released it. That makes the counts exact.
+/// No session expires in a run, so a shard moves only after its member has released it. That makes
+/// the counts exact.
 const SESSION: Duration = Duration::from_secs(30);
 /// The time between two new members; the oldest one leaves each time.
 const TURN: Duration = Duration::from_secs(4);
@@ -104,7 +106,8 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Publishes entries to customers of its own, each again until there is an answer. Returns how many.
+/// Publishes entries to customers of its own, each again until there is an answer. Returns how
+/// many.
 async fn publish(topic: &Topic, number: u64, state: &GroupState, think: Duration) -> Result<u64> {
     let producer = format!("shop-{number}");
     for count in (0..).step_by(TOGETHER as usize) {
@@ -195,7 +198,8 @@ impl GroupState {
     }
 }
 
-/// Whether each of the first numbers was done once, those of each customer in their order, and by several at the same time.
+/// Whether each of the first numbers was done once, those of each customer in their order, and by
+/// several at the same time.
 fn check(done: &[(u64, u64)], published: u64, members: u64) -> Result<()> {
     let mut orders: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for (number, _) in done {

@@ -1,7 +1,9 @@
-//! Signals the processes of a pod: `SIGKILL` to end them without notice, `SIGTERM` to end traffic of ours.
+//! Signals the processes of a pod: `SIGKILL` to end them without notice, `SIGTERM` to end traffic
+//! of ours.
 //!
-//! Deleting a pod, even by force, lets the kubelet send `SIGTERM` first. A pod of ours in the process namespace
-//! of the same machine and under the same user id may send `SIGKILL` without any privilege.
+//! Deleting a pod, even by force, lets the kubelet send `SIGTERM` first. A pod of ours in the
+//! process namespace of the same machine and under the same user id may send `SIGKILL` without any
+//! privilege.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Scripts that increment counters in several partitions. The counters of a client must always be equal, and count each of its
-//! acknowledged scripts once.
+//! Scripts that increment counters in several partitions. The counters of a client must always be
+//! equal, and count each of its acknowledged scripts once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! Values that identify their write: a short tag, repeated up to the size asked for. Histories hold only the tag,
-//! but a change of any byte is detected.
+//! Values that identify their write: a short tag, repeated up to the size asked for. Histories hold
+//! only the tag, but a change of any byte is detected.
 
 /// What a read saw, as the history names it.
 pub(crate) struct Tagged;

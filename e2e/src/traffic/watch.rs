@@ -1,5 +1,5 @@
-//! Measures what the status of a FlinCluster is compared with: what the nodes report over gRPC, and whether every
-//! partition answers reads.
+//! Measures what the status of a FlinCluster is compared with: what the nodes report over gRPC, and
+//! whether every partition answers reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -107,7 +107,8 @@ impl AdminConnection {
         Ok(Self { endpoint, login: options.target.login.clone(), connection: None, revision: 0 })
     }
 
-    /// The report of a node; none when it does not answer or the report is older than an earlier one.
+    /// The report of a node; none when it does not answer or the report is older than an earlier
+    /// one.
     async fn ask(&mut self) -> Option<ClusterInfo> {
         let credentials = self.login.read();
         let mut admin = match self.connection.take() {

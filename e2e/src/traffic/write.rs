@@ -15,7 +15,8 @@ use crate::client::{Answer, Client, Topology};
 
 /// How long to wait after an attempt that was surely not done.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Every so many keys, one written before is overwritten: a lost overwrite brings an old value back.
+/// Every so many keys, one written before is overwritten: a lost overwrite brings an old value
+/// back.
 const OVERWRITE_EVERY: usize = 10;
 /// Every so many keys, one written before is removed: a lost removal brings it back.
 const REMOVE_EVERY: usize = 25;

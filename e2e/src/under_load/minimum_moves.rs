@@ -11,8 +11,8 @@ pub(super) struct NodeReplicas {
     pub(super) meta: u32,
 }
 
-/// The fewest moves after which `nodes` nodes hold all replicas of partitions, each within one of the others,
-/// and no removed node holds one of the meta group.
+/// The fewest moves after which `nodes` nodes hold all replicas of partitions, each within one of
+/// the others, and no removed node holds one of the meta group.
 pub(super) fn minimum_moves(held: &[NodeReplicas], nodes: u32) -> u64 {
     let total: u32 = held.iter().map(|held| held.replicas).sum();
     let mut staying: Vec<u32> =

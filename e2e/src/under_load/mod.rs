@@ -1,5 +1,5 @@
-//! A cluster under load: clients read and write without a pause and check what they read, a watcher checks the
-//! status, and meanwhile the scenario changes or breaks something.
+//! A cluster under load: clients read and write without a pause and check what they read, a watcher
+//! checks the status, and meanwhile the scenario changes or breaks something.
 
 mod minimum_moves;
 mod rollout;
@@ -67,11 +67,12 @@ pub(crate) struct LoadedCluster {
     partitions: u32,
 }
 
-/// Runs `body` while the cluster is under load and watched; then ends the load, which reads everything back.
+/// Runs `body` while the cluster is under load and watched; then ends the load, which reads
+/// everything back.
 ///
 /// # Errors
-/// Those of `body`; leftover objects or replicas; the first wrong status; a read of a wrong value; an acknowledged write that was
-/// missing at the end.
+/// Those of `body`; leftover objects or replicas; the first wrong status; a read of a wrong value;
+/// an acknowledged write that was missing at the end.
 pub(crate) async fn with_load<T>(
     cluster: &FlinCluster,
     options: &LoadOptions,
@@ -157,7 +158,8 @@ async fn collect(mut load: Job, seconds: &RefCell<Vec<Second>>) -> Result<Durabi
 }
 
 impl LoadedCluster {
-    /// What clients noticed between two moments, in microseconds since 1970. Waits until the load has reported them.
+    /// What clients noticed between two moments, in microseconds since 1970. Waits until the load
+    /// has reported them.
     ///
     /// # Errors
     /// When the load stops reporting.

@@ -12,7 +12,8 @@ impl LoadedCluster {
     /// Changes what runs in the pods of a settled cluster under load, and waits for the end of it.
     ///
     /// # Errors
-    /// When it does not end, was not reported, or a pod was replaced more than once or at the same time as another.
+    /// When it does not end, was not reported, or a pod was replaced more than once or at the same
+    /// time as another.
     pub(crate) async fn restart_all(&self, nodes: u32, timeout: Duration) -> Result<Impact> {
         let begin_us = unix_us();
         self.observer.forget_pods();
@@ -28,7 +29,8 @@ impl LoadedCluster {
         self.impact(begin_us, unix_us()).await
     }
 
-    /// Checks that each pod was replaced once since [`Observer::forget_pods`], and no two at the same time.
+    /// Checks that each pod was replaced once since [`Observer::forget_pods`], and no two at the
+    /// same time.
     ///
     /// # Errors
     /// When it was otherwise.

@@ -1,5 +1,5 @@
-//! One change of the number of nodes, until the cluster has settled: whether it went as it should, and what
-//! clients noticed.
+//! One change of the number of nodes, until the cluster has settled: whether it went as it should,
+//! and what clients noticed.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Debug};
@@ -55,13 +55,15 @@ pub(crate) struct Impact {
     pub(crate) longest_routed_ms: u64,
     /// The longest that a writer that knows only the Service was, milliseconds.
     pub(crate) longest_proxied_ms: u64,
-    /// Acknowledged writes in a second: on average before, if the load ran then, on average meanwhile, and in the worst second.
+    /// Acknowledged writes in a second: on average before, if the load ran then, on average
+    /// meanwhile, and in the worst second.
     pub(crate) writes_before: Option<u64>,
     pub(crate) writes: u64,
     pub(crate) writes_lowest: u64,
     /// Attempts that had to be repeated.
     pub(crate) retries: u64,
-    /// Those of them by clients that know only the Service. Their programs see an error; libraries for Redis Cluster retry.
+    /// Those of them by clients that know only the Service. Their programs see an error; libraries
+    /// for Redis Cluster retry.
     #[serde(default)]
     pub(crate) proxied_retries: u64,
 }
@@ -104,8 +106,8 @@ impl LoadedCluster {
         Ok(phase)
     }
 
-    /// The fewest moves from `old` to the nodes of `new`. With a zone for each replica, this also checks that each zone has every
-    /// partition once.
+    /// The fewest moves from `old` to the nodes of `new`. With a zone for each replica, this also
+    /// checks that each zone has every partition once.
     fn minimum_moves(&self, old: &ClusterInfo, new: &ClusterInfo) -> Result<u64> {
         let to = u32::try_from(new.members.len())?;
         let zones = BTreeSet::from_iter(new.members.iter().map(|member| &member.zone));

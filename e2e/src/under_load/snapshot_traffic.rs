@@ -8,7 +8,8 @@ use tokio::time::sleep;
 
 use crate::harness::FlinCluster;
 
-/// How often the metric is read. A node that is removed exists for longer than that after its last snapshot.
+/// How often the metric is read. A node that is removed exists for longer than that after its last
+/// snapshot.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 const METRIC: &str = "flin_snapshot_bytes_sent_total";
 

@@ -1,4 +1,5 @@
-//! The cluster as this node sees it: the cluster state, and the latest reports of leaders and nodes.
+//! The cluster as this node sees it: the cluster state, and the latest reports of leaders and
+//! nodes.
 
 use flin_data::slot::slots_of;
 use flin_groups::membership::rebalance::{
@@ -204,7 +205,8 @@ impl Overview<'_> {
         has_leader(known, self.now_ms)
     }
 
-    /// Whether a group has at least as many voters as the replication factor, all alive and caught up.
+    /// Whether a group has at least as many voters as the replication factor, all alive and caught
+    /// up.
     fn is_full(&self, group: GroupId) -> bool {
         let known = self.cluster_view.leadership(group);
         let wanted = u32::from(self.state.replication_factor);
@@ -249,8 +251,8 @@ mod tests {
         LedGroup { group, term: 6, healthy: 3, replicas: 3, bytes: 100, ..Default::default() }
     }
 
-    /// The view of node 1 in a cluster whose groups are all led as they should be, but for what `change` says
-    /// of one.
+    /// The view of node 1 in a cluster whose groups are all led as they should be, but for what
+    /// `change` says of one.
     fn cluster_view(state: &ClusterState, change: impl Fn(&mut LedGroup)) -> Arc<ClusterView> {
         let cluster_view = ClusterView::new(NodeId(1));
         cluster_view.set_cluster(Arc::new(state.clone()));

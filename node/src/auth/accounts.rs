@@ -108,7 +108,8 @@ impl Accounts {
         unchanged < count.max(self.by_name.len())
     }
 
-    /// Whether `name` must wait until the node is up to date. Built-in users need not: they repair the cluster.
+    /// Whether `name` must wait until the node is up to date. Built-in users need not: they repair
+    /// the cluster.
     pub(super) fn is_suspended(&self, name: &str) -> bool {
         self.is_stale
             && name != DEFAULT_USER

@@ -1,7 +1,8 @@
 //! The audit log: one JSON object a line, on standard output.
 //!
-//! Requests never wait for it. Within an interval, repetitions of an event are counted instead of written, and each kind of
-//! event has a limit of its own, so that a flood of refusals cannot hide the change of a user.
+//! Requests never wait for it. Within an interval, repetitions of an event are counted instead of
+//! written, and each kind of event has a limit of its own, so that a flood of refusals cannot hide
+//! the change of a user.
 
 use std::collections::HashMap;
 use std::io::{self, Write};

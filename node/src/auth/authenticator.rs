@@ -33,7 +33,8 @@ pub struct Auth {
 }
 
 impl Auth {
-    /// How long clients and readiness wait for the latest users. Without the meta group a node still serves the built-in ones.
+    /// How long clients and readiness wait for the latest users. Without the meta group a node
+    /// still serves the built-in ones.
     pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
     /// Has only the built-in users until it [follows](super::follow()) the cluster.
@@ -65,7 +66,8 @@ impl Auth {
         self.audit.write(stop).await;
     }
 
-    /// Returns once a node that has just started has caught up with the users, or has tried for long enough.
+    /// Returns once a node that has just started has caught up with the users, or has tried for
+    /// long enough.
     pub(crate) async fn started(&self) {
         self.started.cancelled().await;
     }

@@ -1,4 +1,5 @@
-//! Changes of users. The node applies the rules, and the meta group stores the result unless the user has changed meanwhile.
+//! Changes of users. The node applies the rules, and the meta group stores the result unless the
+//! user has changed meanwhile.
 
 use std::sync::Arc;
 
@@ -58,7 +59,8 @@ pub(crate) struct Edited {
 }
 
 impl Login {
-    /// Changes a user in the whole cluster for `manager`, which may be empty. The caller has checked the right to.
+    /// Changes a user in the whole cluster for `manager`, which may be empty. The caller has
+    /// checked the right to.
     pub(crate) async fn edit_user(
         &self,
         name: &[u8],

@@ -63,7 +63,8 @@ impl Login {
         login.filter(|login| !login.account.user.needs_password())
     }
 
-    /// Logs in with the hash of a password that a client has shown. A client must never choose the hash itself.
+    /// Logs in with the hash of a password that a client has shown. A client must never choose the
+    /// hash itself.
     pub(crate) fn resume(
         auth: &Arc<Auth>,
         name: &str,
@@ -83,7 +84,8 @@ impl Login {
         &self.account.name
     }
 
-    /// Takes the latest rights of the user; returns whether they may have changed. If not, it only reads one number.
+    /// Takes the latest rights of the user; returns whether they may have changed. If not, it only
+    /// reads one number.
     ///
     /// # Errors
     /// If the user is deleted, off or suspended, or the password was removed.
@@ -197,7 +199,8 @@ fn find(accounts: &Accounts, name: &str) -> Result<Arc<Account>, LoginError> {
     accounts.by_name.get(name).cloned().ok_or(LoginError::Refused)
 }
 
-/// Commands for administrators, and writes that name no key, such as `FLUSHALL` and `FUNCTION LOAD`.
+/// Commands for administrators, and writes that name no key, such as `FLUSHALL` and
+/// `FUNCTION LOAD`.
 fn is_administration(command: &Command) -> bool {
     matches!(command.scope, Scope::Connection | Scope::Cluster)
         && (command.has(Flag::Admin) || command.has(Flag::Write))

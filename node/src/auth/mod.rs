@@ -1,7 +1,7 @@
 //! Authentication and authorization for all ports (ADR 40).
 //!
-//! Users are a part of the cluster state ([`store`]). Each node parses them into [`accounts`]. A connection or call has a
-//! [`Login`], which checks its requests and reports to the [`audit`] log.
+//! Users are a part of the cluster state ([`store`]). Each node parses them into [`accounts`]. A
+//! connection or call has a [`Login`], which checks its requests and reports to the [`audit`] log.
 
 mod accounts;
 mod audit;

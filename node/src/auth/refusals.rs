@@ -74,7 +74,8 @@ impl RefusalLog {
         latest_first.truncate(ENTRIES_MAX);
     }
 
-    /// Those that `reader` may see. Names are shortened and cleaned here, so no pattern but one for all is sure to match them.
+    /// Those that `reader` may see. Names are shortened and cleaned here, so no pattern but one for
+    /// all is sure to match them.
     pub(crate) fn latest(&self, reader: &User, count: usize) -> Vec<LoggedRefusal> {
         let is_visible = |entry: &&LoggedRefusal| match entry.refusal.reason {
             "key" => reader.sees_all_under(b""),

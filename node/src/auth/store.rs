@@ -33,8 +33,8 @@ impl UserStore {
         self.cluster_view.topology().cluster.clone()
     }
 
-    /// Commits `change`. Unless it has no effect, waits until the nodes that are up have it, so that a client's next request
-    /// finds it on any of them.
+    /// Commits `change`. Unless it has no effect, waits until the nodes that are up have it, so
+    /// that a client's next request finds it on any of them.
     pub(super) async fn commit(
         &self,
         change: Change,
@@ -55,17 +55,20 @@ impl UserStore {
         up.len() >= majority || self.meta_leader().is_some()
     }
 
-    /// Gets the state of the meta group's leader, or else those of a majority of the members; returns whether that worked.
+    /// Gets the state of the meta group's leader, or else those of a majority of the members;
+    /// returns whether that worked.
     pub(super) async fn fetch(&self) -> bool {
         let (nodes, needed) =
             self.meta_leader().map_or_else(|| self.members_up(), |it| (vec![it], 1));
         self.fetch_from(nodes, 0).await >= needed
     }
 
-    /// Gets every change of the users that was committed before the call; returns whether that worked.
+    /// Gets every change of the users that was committed before the call; returns whether that
+    /// worked.
     ///
-    /// Nodes that have just started may not have applied their logs yet, even a majority of them or a leader. So only the
-    /// state of a leader counts, after it has applied a change without effect.
+    /// Nodes that have just started may not have applied their logs yet, even a majority of them or
+    /// a leader. So only the state of a leader counts, after it has applied a change without
+    /// effect.
     pub(super) async fn catch_up(&self) -> bool {
         if !self.fetch().await {
             return false;

@@ -1,4 +1,5 @@
-//! The snapshots that backups are reading. Each has a thread that holds a view of the engine and reads a page ahead.
+//! The snapshots that backups are reading. Each has a thread that holds a view of the engine and
+//! reads a page ahead.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -54,7 +55,8 @@ impl Cursors {
         pages
     }
 
-    /// Keeps the rest of a snapshot. The id that it returns is good for one page, so that none can be skipped.
+    /// Keeps the rest of a snapshot. The id that it returns is good for one page, so that none can
+    /// be skipped.
     pub fn keep(&self, pages: Pages) -> u64 {
         let (mut open, id) = (lock(&self.open), rand::random());
         if open.len() == CURSORS_MAX {

@@ -1,8 +1,8 @@
-//! What a node does for `flin backup` (`backup.proto`, ADR-0042). It only answers calls: no write and no compaction of the log
-//! waits for a backup.
+//! What a node does for `flin backup` (`backup.proto`, ADR-0042). It only answers calls: no write
+//! and no compaction of the log waits for a backup.
 //!
-//! [`service`] takes the calls of the program, and [`relay`] brings them to a node with a [`replica`] of the partition, which keeps
-//! its open snapshots in [`cursors`].
+//! [`service`] takes the calls of the program, and [`relay`] brings them to a node with a
+//! [`replica`] of the partition, which keeps its open snapshots in [`cursors`].
 
 mod cursors;
 mod layout;

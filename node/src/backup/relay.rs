@@ -22,7 +22,8 @@ use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::peers::Peers;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
-/// Then a connection gets no more calls, so that none stays open after a backup, or without TLS once that is switched on.
+/// Then a connection gets no more calls, so that none stays open after a backup, or without TLS
+/// once that is switched on.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(10);
 
 type Client = BackupReplicaClient<Channel>;

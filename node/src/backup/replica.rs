@@ -82,9 +82,11 @@ impl LocalReplicas {
         InterceptedService::new(BackupReplicaServer::from_arc(self), check)
     }
 
-    /// Returns once the engine has all that was committed before the call, if this node leads the partition.
+    /// Returns once the engine has all that was committed before the call, if this node leads the
+    /// partition.
     async fn read_barrier(&self, partition: PartitionId) -> Result<(), Status> {
-        // After an upgrade, a write gives the partition its own index. A backup could not follow that change later.
+        // After an upgrade, a write gives the partition its own index. A backup could not follow
+        // that change later.
         let is_old = block_in_place(|| self.state(partition)).is_ok_and(|it| !it.is_separate());
         let operations = match is_old {
             true => Operations::Writes(vec![Write::ExpireDue { limit: 1 }]),
@@ -121,7 +123,8 @@ impl LocalReplicas {
             };
         }
         let group = partition.first_group();
-        // While a snapshot is being installed, the log may end in entries that were never committed.
+        // While a snapshot is being installed, the log may end in entries that were never
+        // committed.
         if until <= index || self.log.term(group, applied).ok() != Some(applied_term) {
             return Err(Status::unavailable("the replica is behind"));
         }
@@ -182,7 +185,8 @@ impl LocalReplicas {
         wanted: RangeInclusive<LogIndex>,
     ) -> Result<Vec<Bytes>, Status> {
         let mut index = lock(&self.sections);
-        // A compaction may come in between. The next attempt knows whether it has taken these entries.
+        // A compaction may come in between. The next attempt knows whether it has taken these
+        // entries.
         index.update(&*self.engine, &*self.log).map_err(unavailable)?;
         index.read(&*self.log, partition, wanted).map_err(unavailable)
     }

@@ -1,10 +1,12 @@
 //! Reads the log of one partition from the logs of this node's raft groups.
 //!
-//! A partition numbers its sections itself, and they lie among those of other partitions, in the log of whichever group owned it
-//! at the time. So the logs are indexed page by page, as far as backups ask for them.
+//! A partition numbers its sections itself, and they lie among those of other partitions, in the
+//! log of whichever group owned it at the time. So the logs are indexed page by page, as far as
+//! backups ask for them.
 //!
-//! A backup asks for the partitions in turns. Each answer ends with a *window* of pages, so the partitions go through a log together,
-//! and the last pages stay decoded. A busy log is thus read once for all partitions, and not once for each.
+//! A backup asks for the partitions in turns. Each answer ends with a *window* of pages, so the
+//! partitions go through a log together, and the last pages stay decoded. A busy log is thus read
+//! once for all partitions, and not once for each.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -19,9 +21,11 @@ use flin_storage::log::{Entry, EntryKind, GroupRecord, Log, LogError};
 
 /// A page is complete with so many bytes of entries.
 const PAGE_BYTES: u64 = 256 << 10;
-/// The same for a window. With its last page, which may end in the largest entry, it has to fit a message between nodes.
+/// The same for a window. With its last page, which may end in the largest entry, it has to fit a
+/// message between nodes.
 const WINDOW_BYTES: u64 = 3 << 20;
-/// The bytes of the pages that stay decoded: a window of each of two groups whose partitions alternate.
+/// The bytes of the pages that stay decoded: a window of each of two groups whose partitions
+/// alternate.
 const DECODED_BYTES_MAX: u64 = 8 << 20;
 
 type LogId = (GroupId, ReplicaId);
@@ -63,7 +67,8 @@ impl SectionIndex {
             };
             let pages = known.remove(&(group, replica)).unwrap_or_default();
             let pages = self.logs.entry((group, replica)).or_insert(pages);
-            // While a snapshot is being installed, the log may end in entries that were never committed.
+            // While a snapshot is being installed, the log may end in entries that were never
+            // committed.
             if log.term(group, state.applied).ok() == Some(state.applied_term) {
                 extend(pages, log, group, state.applied)?;
             }
@@ -71,8 +76,8 @@ impl SectionIndex {
         Ok(())
     }
 
-    /// Those of the sections `wanted` of `partition` that are in the window of the first, each as an entry of its own. None if the
-    /// first one is in no log.
+    /// Those of the sections `wanted` of `partition` that are in the window of the first, each as
+    /// an entry of its own. None if the first one is in no log.
     pub(super) fn read(
         &mut self,
         log: &dyn Log,
@@ -151,7 +156,8 @@ fn extend(
     let mut next = pages.back().map_or(first, |page| page.entries.end().next());
     while next <= last {
         for entry in log.entries(group, next, last.next(), PAGE_BYTES)? {
-            // A partition may leave the group and come back, and the sections of a page must have no gap.
+            // A partition may leave the group and come back, and the sections of a page must have
+            // no gap.
             let is_step = entry.kind == EntryKind::Command && Envelope::is_step(&entry.data);
             if is_step || pages.back().is_none_or(|page| page.bytes >= PAGE_BYTES) {
                 let offset = pages.back().map_or(0, |page| page.offset + page.bytes);

@@ -1,5 +1,5 @@
-//! Updates the addresses and the zone of this node in the cluster state when its settings or its advertise file
-//! have changed.
+//! Updates the addresses and the zone of this node in the cluster state when its settings or its
+//! advertise file have changed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,7 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The most that is read of the file; a thousand members need less.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The addresses and zone in the settings of this node. What is not set stays as it is in the cluster state.
+/// The addresses and zone in the settings of this node. What is not set stays as it is in the
+/// cluster state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AdvertisedMember {
     peer_address: Option<String>,
@@ -106,7 +107,8 @@ impl AdvertisedMember {
         Ok(())
     }
 
-    /// The change that makes `state` agree with the settings of `node`; `None` if it does, or does not have the node.
+    /// The change that makes `state` agree with the settings of `node`; `None` if it does, or does
+    /// not have the node.
     fn change(&self, state: &ClusterState, node: NodeId) -> Option<Change> {
         let known = state.members.get(&node)?;
         let told = |told: &Option<String>, known: &String| told.as_ref().unwrap_or(known).clone();

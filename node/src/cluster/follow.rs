@@ -1,8 +1,9 @@
 //! Follows the cluster state through other nodes.
 //!
-//! A node watches one that replicates the meta group, and gets every change at once. Which nodes do, it knows only from the
-//! last state it has: after a long absence they may all be gone, or know less than others. So it also polls every known
-//! address, one after the other at a long interval, and in turn with them the addresses that its join address resolves to.
+//! A node watches one that replicates the meta group, and gets every change at once. Which nodes
+//! do, it knows only from the last state it has: after a long absence they may all be gone, or know
+//! less than others. So it also polls every known address, one after the other at a long interval,
+//! and in turn with them the addresses that its join address resolves to.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -32,8 +33,9 @@ pub(crate) async fn follow(genesis: Genesis, network: Arc<PeerNetwork>, peers: A
     tokio::join!(watch_meta_nodes(&genesis, &peers), poll(&genesis, &network, &peers.cluster_view));
 }
 
-/// Watches any node that replicates the meta group, for as long as it does. A node with a replica of its own does so too, for
-/// that replica may have been removed without hearing of it. Only the leader of the group need not.
+/// Watches any node that replicates the meta group, for as long as it does. A node with a replica
+/// of its own does so too, for that replica may have been removed without hearing of it. Only the
+/// leader of the group need not.
 async fn watch_meta_nodes(genesis: &Genesis, peers: &Peers) {
     let cluster_view = &*peers.cluster_view;
     let own = cluster_view.node();
@@ -78,8 +80,9 @@ async fn watch(node: NodeId, peers: &Peers) -> Result<(), Status> {
     Ok(())
 }
 
-/// Polls one address after the other for its state: in turn one of the known addresses and one of the join address, so that
-/// many dead addresses do not delay those that answer. This node may be among them, which does no harm.
+/// Polls one address after the other for its state: in turn one of the known addresses and one of
+/// the join address, so that many dead addresses do not delay those that answer. This node may be
+/// among them, which does no harm.
 async fn poll(genesis: &Genesis, network: &PeerNetwork, view: &ClusterView) {
     let join_address = network.join_address();
     let lists = 1 + usize::from(join_address.is_some());
@@ -106,8 +109,8 @@ async fn found_at(name: &str) -> Vec<String> {
     })
 }
 
-/// The addresses of members other than `own`, and those of the first members: a node with another id may be there now, and
-/// have a newer state.
+/// The addresses of members other than `own`, and those of the first members: a node with another
+/// id may be there now, and have a newer state.
 fn addresses(genesis: &Genesis, state: Option<&ClusterState>, own: NodeId) -> Vec<String> {
     let members = state.iter().flat_map(|state| &state.members);
     let own_address = members.clone().find(|(node, _)| **node == own).map(|(_, m)| &m.peer_address);

@@ -1,9 +1,11 @@
-//! Cluster membership: joining, following the state of the cluster, and distributing it within the node.
+//! Cluster membership: joining, following the state of the cluster, and distributing it within the
+//! node.
 //!
-//! A node that replicates the meta group reads the cluster state from its own replica; any other follows a node that does.
-//! Each new state is published on this node, goes to the worker, which hosts the replicas that are placed here, to the peers,
-//! and to a file, so that a node that restarts without a meta quorum still knows its cluster. A node that is not a member any
-//! more stops.
+//! A node that replicates the meta group reads the cluster state from its own replica; any other
+//! follows a node that does. Each new state is published on this node, goes to the worker, which
+//! hosts the replicas that are placed here, to the peers, and to a file, so that a node that
+//! restarts without a meta quorum still knows its cluster. A node that is not a member any more
+//! stops.
 
 mod advertise;
 mod cache;
@@ -45,8 +47,8 @@ pub(crate) fn meta_nodes(genesis: &Genesis, state: Option<&ClusterState>) -> Vec
     meta.into_iter().flatten().map(|placement| placement.node).collect()
 }
 
-/// Passes each new cluster state to the parts of this node that need it, until one says that this node is not a member any
-/// more: the reason goes to `removal_reasons`.
+/// Passes each new cluster state to the parts of this node that need it, until one says that this
+/// node is not a member any more: the reason goes to `removal_reasons`.
 pub(crate) async fn distribute(
     peers: Arc<Peers>,
     cache: PathBuf,

@@ -43,12 +43,13 @@ pub(crate) struct UpgradeCoordinator {
 }
 
 impl UpgradeCoordinator {
-    /// Raises the feature level to the newest one that all nodes know, and returns the level of the cluster.
+    /// Raises the feature level to the newest one that all nodes know, and returns the level of the
+    /// cluster.
     ///
     /// # Errors
     /// [`AdminError::Refused`] while a node runs an older version than others or does not respond,
-    /// [`AdminError::TryLater`] if a node could not be prepared or has just joined. Nodes that are prepared already do not
-    /// start with an older version any more.
+    /// [`AdminError::TryLater`] if a node could not be prepared or has just joined. Nodes that are
+    /// prepared already do not start with an older version any more.
     pub(crate) async fn finalize(&self, state: &ClusterState) -> AdminResult<FeatureLevel> {
         let raise = next_raise(&self.cluster_view, state, self.clock.monotonic_ms());
         let raise = raise.map_err(|error| AdminError::Refused(error.to_string()))?;
@@ -67,10 +68,12 @@ impl UpgradeCoordinator {
         Ok(level)
     }
 
-    /// Raises the feature level of a cluster that is being formed: it has no earlier version to go back to.
+    /// Raises the feature level of a cluster that is being formed: it has no earlier version to go
+    /// back to.
     ///
     /// # Errors
-    /// [`AdminError::TryLater`] while a first member does not respond, [`AdminError::Refused`] if their versions differ.
+    /// [`AdminError::TryLater`] while a first member does not respond, [`AdminError::Refused`] if
+    /// their versions differ.
     pub(crate) async fn finalize_new_cluster(&self, state: &ClusterState) -> AdminResult<()> {
         if state.allows(FeatureLevel::OLDEST_SERVED) {
             return Ok(());

@@ -1,4 +1,5 @@
-//! The work that waits in a queue or for a consumer group, read anew for each request. Autoscalers such as KEDA ask for it.
+//! The work that waits in a queue or for a consumer group, read anew for each request. Autoscalers
+//! such as KEDA ask for it.
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Path, State};

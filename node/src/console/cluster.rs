@@ -1,4 +1,5 @@
-//! Calls about the whole cluster. All but the backlog are answered from what this node knows, also without a quorum.
+//! Calls about the whole cluster. All but the backlog are answered from what this node knows, also
+//! without a quorum.
 
 use flin_proto::admin::Cluster;
 use flin_proto::health::Problem;
@@ -39,7 +40,8 @@ pub(super) async fn overview(call: &Call) -> ApiResult {
     Ok(json!({ "problems": problems(&cluster), "hints": cluster.hints(), "cluster": cluster }))
 }
 
-/// The problems of the cluster, and the defects of its members. The message of a defect includes its remedy.
+/// The problems of the cluster, and the defects of its members. The message of a defect includes
+/// its remedy.
 fn problems(cluster: &Cluster) -> Vec<Problem> {
     let defects = cluster.members.iter().flat_map(|member| &member.defects);
     let defects = defects.map(|defect| Problem { what: defect.message.clone(), advice: "" });

@@ -1,4 +1,5 @@
-//! Calls about slow requests, clients and users. Each node knows only its own clients, so all nodes are asked.
+//! Calls about slow requests, clients and users. Each node knows only its own clients, so all nodes
+//! are asked.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -105,7 +106,8 @@ pub(super) fn users(call: &Call) -> ApiResult {
     Ok(json!({ "users": Vec::from_iter(users), "refusals": Vec::from_iter(refusals) }))
 }
 
-/// The diagnostics of all members by name, and a sentence about those that have sent none. `request` gets their number.
+/// The diagnostics of all members by name, and a sentence about those that have sent none.
+/// `request` gets their number.
 async fn ask_all(
     call: &Call,
     request: impl FnOnce(usize) -> DiagnoseRequest,

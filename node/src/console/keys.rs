@@ -92,8 +92,8 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
     Ok(json!({ "rows": rows, "next": next, "gaps": gaps }))
 }
 
-/// The first page with rows that the user sees, and its gaps. The position of the next page is derived from such a row,
-/// because any other would be the name of a forbidden key.
+/// The first page with rows that the user sees, and its gaps. The position of the next page is
+/// derived from such a row, because any other would be the name of a forbidden key.
 async fn visible_page(call: &Call, partitions: u16, mut browse: Browse) -> (KeyPage, Vec<String>) {
     let (reader, user, mut gaps) = (&call.console.reader, call.login.user(), Gaps::default());
     for _ in 0..SKIPPED_PAGES_MAX {

@@ -8,7 +8,8 @@ pub(super) struct Page<K, T> {
     pub(super) next: Option<K>,
 }
 
-/// The first `count` items up to where all `pages` are complete. Of items with the same position one is kept.
+/// The first `count` items up to where all `pages` are complete. Of items with the same position
+/// one is kept.
 ///
 /// Asking every partition from the `next` of the result on continues without a gap or a repetition.
 pub(super) fn merge<K: Ord, T>(pages: Vec<Page<K, T>>, count: usize) -> Page<K, T> {

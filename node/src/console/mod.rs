@@ -1,8 +1,8 @@
 //! The web console (ADR 48): its files, and the API behind them.
 //!
-//! Every call is a `POST` of JSON to `/api/<name>` and needs the rights of the Redis command that does the same. What would cost
-//! the cluster something for each viewer is done once for all of them: [`history`] and [`catalog`]. The pages are in the folder
-//! `console` of the repository.
+//! Every call is a `POST` of JSON to `/api/<name>` and needs the rights of the Redis command that
+//! does the same. What would cost the cluster something for each viewer is done once for all of
+//! them: [`history`] and [`catalog`]. The pages are in the folder `console` of the repository.
 
 mod assets;
 pub(crate) mod backlog;
@@ -129,7 +129,8 @@ impl Console {
 
     /// A response whose body counts as memory for clients until it is sent.
     fn respond(&self, content_type: &'static str, body: Bytes) -> ApiResult<Response> {
-        // Small replies are free, so that an overloaded node can be looked at and a write gets its reply.
+        // Small replies are free, so that an overloaded node can be looked at and a write gets its
+        // reply.
         let reservation = self.node.metrics.client_memory.reservation_above(256 << 10);
         reservation.try_resize(body.len() as u64).map_err(ApiError::unavailable)?;
         let headers = [(header::CONTENT_TYPE, content_type), (header::CACHE_CONTROL, "no-store")];

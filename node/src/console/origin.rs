@@ -25,7 +25,8 @@ pub(super) fn check_same_origin(headers: &HeaderMap) -> ApiResult<()> {
     }
 }
 
-/// Refuses a name that another site could point at this node (DNS rebinding), which matters where there is no password.
+/// Refuses a name that another site could point at this node (DNS rebinding), which matters where
+/// there is no password.
 pub(super) fn check_host(headers: &HeaderMap) -> ApiResult<()> {
     let authority = header(headers, "host").and_then(|host| host.parse::<Authority>().ok());
     let is_local = |host: &str| {

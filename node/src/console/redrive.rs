@@ -1,7 +1,7 @@
 //! Makes dead messages ready again at a set speed, as a job of the node that was asked.
 //!
-//! The job's record is a key of the system database, so every node can show and cancel it. If its node stops, the job ends, and
-//! what it has not reached stays dead.
+//! The job's record is a key of the system database, so every node can show and cancel it. If its
+//! node stops, the job ends, and what it has not reached stays dead.
 
 use std::time::Duration;
 
@@ -153,8 +153,8 @@ impl Runner {
         }
     }
 
-    /// Returns when the job is finished or cancelled. Steps that fail are repeated for as long as the job counts as running: they
-    /// change only messages that are dead.
+    /// Returns when the job is finished or cancelled. Steps that fail are repeated for as long as
+    /// the job counts as running: they change only messages that are dead.
     async fn redrive(&mut self) -> ApiResult<()> {
         let mut last_success = Instant::now();
         let mut cursor = Some(DeadMessageCursor::default());
@@ -175,7 +175,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Records the progress and, unless the job was cancelled, redrives some messages. Returns where to continue.
+    /// Records the progress and, unless the job was cancelled, redrives some messages. Returns
+    /// where to continue.
     async fn step(
         &mut self,
         key: &Bytes,

@@ -1,8 +1,9 @@
 //! Who is at the console.
 //!
-//! A session is a cookie with the user's name, the hash of the password and an expiry, encrypted with a key that all nodes derive
-//! from their peer secret. So it is valid on every node, also without a quorum, and ends as a connection does: when the user is
-//! turned off or loses that password.
+//! A session is a cookie with the user's name, the hash of the password and an expiry, encrypted
+//! with a key that all nodes derive from their peer secret. So it is valid on every node, also
+//! without a quorum, and ends as a connection does: when the user is turned off or loses that
+//! password.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Any bytes as text for JSON and URLs, without loss.
 //!
-//! UTF-8 stays as it is. Any other byte becomes the private character U+F700 plus that byte, and so do the bytes of those
-//! characters themselves. The pages show them as `\xNN`.
+//! UTF-8 stays as it is. Any other byte becomes the private character U+F700 plus that byte, and so
+//! do the bytes of those characters themselves. The pages show them as `\xNN`.
 
 use bytes::Bytes;
 use serde::Deserialize;

@@ -28,7 +28,8 @@ const FIELDS_MAX: usize = 40;
 pub(super) struct EntriesRequest {
     #[serde(flatten)]
     topic: Target,
-    /// Where to begin: the `next` of a page, an id, or milliseconds since the Unix epoch. Without it: at the end that comes first.
+    /// Where to begin: the `next` of a page, an id, or milliseconds since the Unix epoch. Without
+    /// it: at the end that comes first.
     from: Option<String>,
     #[serde(default)]
     oldest_first: bool,
@@ -86,7 +87,8 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
     }))
 }
 
-/// A page of the entries of all shards in the order of their ids. It needs no state, so any node can continue.
+/// A page of the entries of all shards in the order of their ids. It needs no state, so any node
+/// can continue.
 pub(super) async fn entries(call: &Call, request: EntriesRequest) -> ApiResult {
     call.check(&[b"t.read", b"streams", &request.topic.name.0, b"0"])?;
     let (reader, key) = (&call.console.reader, call.stored_key(&request.topic)?);
@@ -168,7 +170,8 @@ impl Position {
         position.map(|(id, shard)| Position(id, shard)).ok_or_else(invalid)
     }
 
-    /// A value that ascends in the direction of reading. Applied to that value, it returns the position.
+    /// A value that ascends in the direction of reading. Applied to that value, it returns the
+    /// position.
     fn ordered(self, oldest_first: bool) -> Position {
         let Position(EntryId { ms, sequence }, shard) = self;
         if oldest_first { self } else { Position(EntryId { ms: !ms, sequence: !sequence }, !shard) }

@@ -57,8 +57,8 @@ impl Children {
         }
     }
 
-    /// Stops every node and waits for it. Nodes that take longer than [`STOP_TIME`], or still run when `hurry` gets a message,
-    /// are killed.
+    /// Stops every node and waits for it. Nodes that take longer than [`STOP_TIME`], or still run
+    /// when `hurry` gets a message, are killed.
     pub(super) async fn stop(mut self, hurry: &mut mpsc::Receiver<()>) {
         if self.running.is_empty() {
             return;
@@ -118,8 +118,8 @@ impl NodeProcess {
             .stdin(Stdio::null())
             .stdout(out)
             .stderr(err)
-            // Ctrl-C goes to the whole foreground process group. In a group of their own the nodes get only the signals of this
-            // process.
+            // Ctrl-C goes to the whole foreground process group. In a group of their own the nodes
+            // get only the signals of this process.
             .process_group(0)
             .kill_on_drop(true);
         for (name, _) in std::env::vars_os() {

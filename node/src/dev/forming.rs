@@ -1,4 +1,5 @@
-//! Forms the cluster, as the operator does in Kubernetes: waits for leaders, then marks the cluster as formed.
+//! Forms the cluster, as the operator does in Kubernetes: waits for leaders, then marks the cluster
+//! as formed.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Forms the cluster if it is new, and waits until every node is ready.
 ///
 /// # Errors
-/// When the bootstrap file cannot be written, or a node answers that it belongs to another cluster. There is no timeout.
+/// When the bootstrap file cannot be written, or a node answers that it belongs to another cluster.
+/// There is no timeout.
 pub(super) async fn form_cluster(plan: &Plan) -> Result<(), DevError> {
     if plan.phase == Phase::Forming {
         while !all_led(plan).await {

@@ -1,8 +1,9 @@
 //! `flin-node dev`: a whole cluster on one machine, for development.
 //!
-//! Every node is a process with its own data directory, as in production. This module writes the bootstrap file ([`plan`]),
-//! starts and watches the processes ([`children`]), and forms the cluster, which in Kubernetes the operator does ([`forming`]).
-//! There is no password and no secret, and it says so.
+//! Every node is a process with its own data directory, as in production. This module writes the
+//! bootstrap file ([`plan`]), starts and watches the processes ([`children`]), and forms the
+//! cluster, which in Kubernetes the operator does ([`forming`]). There is no password and no
+//! secret, and it says so.
 
 mod children;
 mod forming;
@@ -37,8 +38,8 @@ pub struct DevOptions {
     /// The directory for the data and logs of all nodes
     #[arg(long, value_name = "PATH", default_value = "./flin-data")]
     pub data: PathBuf,
-    /// The RESP port of the first node; it also takes the next four, and every further node begins ten
-    /// higher
+    /// The RESP port of the first node; it also takes the next four, and every further node begins
+    /// ten higher
     #[arg(long, value_name = "PORT", default_value_t = 6380, value_parser = clap::value_parser!(u16).range(1..))]
     pub base_port: u16,
     /// How many partitions a new cluster gets
@@ -126,7 +127,8 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
     }
 }
 
-/// [`run`], with the program to start and the signals to stop as parameters. The second signal kills the nodes.
+/// [`run`], with the program to start and the signals to stop as parameters. The second signal
+/// kills the nodes.
 async fn supervise(
     program: PathBuf,
     options: &DevOptions,

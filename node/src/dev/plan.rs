@@ -28,7 +28,8 @@ const PARTITIONS_DEFAULT: u16 = 64;
 /// The memory of each node: its share of a quarter of the machine's memory, within these bounds.
 const MEMORY_BYTES: RangeInclusive<u64> = 512 << 20..=4 << 30;
 
-/// All nodes stop together, so the last ones find no node to transfer their leaderships to and need not wait for long.
+/// All nodes stop together, so the last ones find no node to transfer their leaderships to and need
+/// not wait for long.
 const SHUTDOWN_GRACE_MS: u64 = 500;
 
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 86_400);
@@ -44,7 +45,8 @@ pub(super) struct Plan {
     pub(super) connector: Connector,
     tls_dir: Option<PathBuf>,
     server_flags: Vec<String>,
-    /// Held as long as the plan exists: two clusters in one directory would overwrite each other's logs.
+    /// Held as long as the plan exists: two clusters in one directory would overwrite each other's
+    /// logs.
     _lock: File,
 }
 
@@ -103,8 +105,8 @@ pub(super) fn check_ports(options: &DevOptions) -> Result<(), DevError> {
 }
 
 impl Plan {
-    /// The cluster that `options` ask for: the one in its directory, or a new one whose bootstrap file is
-    /// written.
+    /// The cluster that `options` ask for: the one in its directory, or a new one whose bootstrap
+    /// file is written.
     pub(super) fn make(options: &DevOptions) -> Result<Plan, DevError> {
         let nodes = nodes(options)?;
         let act = || format!("create {}", options.data.display());
@@ -132,7 +134,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// The memory that each node may use: they share the machine with each other and with other programs.
+    /// The memory that each node may use: they share the machine with each other and with other
+    /// programs.
     pub(super) fn memory_bytes(&self) -> u64 {
         let part = machine_bytes().unwrap_or_default() / 4 / self.nodes.len() as u64;
         part.clamp(*MEMORY_BYTES.start(), *MEMORY_BYTES.end())
@@ -214,7 +217,8 @@ impl Plan {
     }
 }
 
-/// Writes the TLS directory of all nodes, and returns a connector that trusts it. The key of the CA is not kept.
+/// Writes the TLS directory of all nodes, and returns a connector that trusts it. The key of the CA
+/// is not kept.
 fn issue_certificates(directory: &Path) -> Result<Connector, flin_tls::Error> {
     let authority = Authority::generate("flin-node dev", valid_for(CERTIFICATE_LIFETIME))?;
     let pem = authority.issue(&["localhost", "127.0.0.1"], valid_for(CERTIFICATE_LIFETIME))?;

@@ -54,8 +54,8 @@ impl From<RequestError> for AdminError {
     }
 }
 
-/// What a node answers about itself and its cluster. The answers are the messages of `admin.proto`, whose
-/// comments are the contract.
+/// What a node answers about itself and its cluster. The answers are the messages of `admin.proto`,
+/// whose comments are the contract.
 #[tonic::async_trait]
 pub trait Administration: Send + Sync + 'static {
     /// The cluster as this node knows it.
@@ -70,12 +70,12 @@ pub trait Administration: Send + Sync + 'static {
     /// Declares the bootstrap recorded as done. Repeating it is no error.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, [`AdminError::TryLater`] while a partition has no
-    /// leader, also in the groups that replace those of the genesis.
+    /// [`AdminError::Refused`] for another cluster's id, [`AdminError::TryLater`] while a partition
+    /// has no leader, also in the groups that replace those of the genesis.
     async fn confirm_formed(&self, cluster_id: ClusterId) -> AdminResult<()>;
 
-    /// Hands every leadership over and leads no more, or may lead again with `undo`. Answers how many
-    /// leaderships are still here.
+    /// Hands every leadership over and leads no more, or may lead again with `undo`. Answers how
+    /// many leaderships are still here.
     async fn step_down(&self, undo: bool) -> AdminResult<u32>;
 
     /// Commits `changes` of members and settings in their order, up to the first one that fails.
@@ -85,12 +85,13 @@ pub trait Administration: Send + Sync + 'static {
     /// and for an update of single settings below feature level 4.
     async fn apply(&self, cluster_id: ClusterId, changes: Vec<Change>) -> AdminResult<()>;
 
-    /// Finds out what is left without `lost`, which never come back, and unless not `accept`ed does the next
-    /// step of going on with that.
+    /// Finds out what is left without `lost`, which never come back, and unless not `accept`ed does
+    /// the next step of going on with that.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, for a node named as lost that answers, and for one that
-    /// is not named and does not; [`AdminError::TryLater`] while something is still settling.
+    /// [`AdminError::Refused`] for another cluster's id, for a node named as lost that answers, and
+    /// for one that is not named and does not; [`AdminError::TryLater`] while something is still
+    /// settling.
     async fn recover(
         &self,
         cluster_id: ClusterId,
@@ -101,15 +102,15 @@ pub trait Administration: Send + Sync + 'static {
     /// Raises the feature level to the newest one that all nodes know, and returns it.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id, and while a node runs an older version than others or does not
-    /// respond; [`AdminError::TryLater`] if it failed on the way.
+    /// [`AdminError::Refused`] for another cluster's id, and while a node runs an older version
+    /// than others or does not respond; [`AdminError::TryLater`] if it failed on the way.
     async fn finalize_upgrade(&self, cluster_id: ClusterId) -> AdminResult<FeatureLevel>;
 
     /// Sets the time of the partitions back that are too far ahead of their leaders' clocks.
     ///
     /// # Errors
-    /// [`AdminError::Refused`] for another cluster's id and below feature level 4; [`AdminError::TryLater`] if a partition has
-    /// no leader.
+    /// [`AdminError::Refused`] for another cluster's id and below feature level 4;
+    /// [`AdminError::TryLater`] if a partition has no leader.
     async fn reset_time(&self, cluster_id: ClusterId) -> AdminResult<ResetTimeResponse>;
 }
 

@@ -28,8 +28,8 @@ pub(super) struct Admitted {
     memory: Arc<ClientMemory>,
 }
 
-/// The connections that come to `listener`. While `connections_max` of them are open, the next ones wait
-/// in the system's queue. A client that lets its replies wait for `stall` is disconnected.
+/// The connections that come to `listener`. While `connections_max` of them are open, the next ones
+/// wait in the system's queue. A client that lets its replies wait for `stall` is disconnected.
 pub(super) fn accept(
     listener: Listener,
     connections_max: usize,
@@ -51,7 +51,8 @@ pub(super) fn refuse_plain(request: Request<()>) -> Result<Request<()>, Status> 
 }
 
 impl Admitted {
-    /// Fails once the client has let the node wait for too long. Whoever reads or writes is woken for it.
+    /// Fails once the client has let the node wait for too long. Whoever reads or writes is woken
+    /// for it.
     fn poll_progress_timeout(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         while self.checks.poll_tick(cx).is_ready() {
             if let Some(bytes) = self.unsent.overdue() {

@@ -1,8 +1,9 @@
-//! Counts what the calls of clients hold: a request from its first byte, a reply until its last one is taken.
+//! Counts what the calls of clients hold: a request from its first byte, a reply until its last one
+//! is taken.
 //!
-//! HTTP/2 puts a reply into buffers of its own and keeps it there for as long as the client opens no window, so the
-//! end of a reply's body says nothing. The bytes themselves do: each frame owns its part of the reservation, and is dropped
-//! when it has really been sent.
+//! HTTP/2 puts a reply into buffers of its own and keeps it there for as long as the client opens
+//! no window, so the end of a reply's body says nothing. The bytes themselves do: each frame owns
+//! its part of the reservation, and is dropped when it has really been sent.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ use super::connections::ConnectionInfo;
 use super::unsent_bytes::UnsentBytes;
 use crate::answer::Answer;
 
-/// Replies are handed to HTTP/2 in frames of this size, so that it shows when a client takes a part.
+/// Replies are handed to HTTP/2 in frames of this size, so that it shows when a client takes a
+/// part.
 const FRAME_BYTES: usize = 64 << 10;
 
 /// What a body yields: a frame, an error, or its end.

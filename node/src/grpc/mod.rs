@@ -1,4 +1,5 @@
-//! The gRPC port: keys, queues and streams for clients, administration for the operator and people, reflection and health.
+//! The gRPC port: keys, queues and streams for clients, administration for the operator and people,
+//! reflection and health.
 //!
 //! Every service asks for credentials ([`auth`]) except health, since a kubelet has none.
 
@@ -65,7 +66,8 @@ pub struct GrpcOptions {
     pub request_bytes_max: usize,
     /// How many clients may be connected; the next ones wait to be accepted.
     pub connections_max: usize,
-    /// How long a client may let the node wait while it holds memory; see [`flin_dispatch::client_memory::progress_timeout`].
+    /// How long a client may let the node wait while it holds memory; see
+    /// [`flin_dispatch::client_memory::progress_timeout`].
     pub stall: Duration,
     /// What requests and replies are counted against.
     pub memory: Arc<ClientMemory>,

@@ -84,7 +84,8 @@ pub(super) async fn names<T>(
     Ok(names)
 }
 
-/// The settings that are given. The refusal of the state machine is only a number, and could not name a wrong one.
+/// The settings that are given. The refusal of the state machine is only a number, and could not
+/// name a wrong one.
 fn settings(given: QueueSettings) -> Result<Vec<(QueueSetting, u64)>, Status> {
     let given = [
         (QueueSetting::MaxDeliveries, given.max_deliveries),

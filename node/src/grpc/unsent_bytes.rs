@@ -1,4 +1,5 @@
-//! Counts the reply bytes that the client of a connection has not read yet, and detects a stalled client.
+//! Counts the reply bytes that the client of a connection has not read yet, and detects a stalled
+//! client.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;

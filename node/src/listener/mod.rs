@@ -1,7 +1,8 @@
 //! Accepts the connections of a port, with or without TLS as the mode of the node allows.
 //!
-//! The first byte of a connection tells which it is. A plain client of a node that requires TLS gets an error in its own
-//! protocol: here for RESP, and for each request of gRPC and HTTP ([`Origin::check`]).
+//! The first byte of a connection tells which it is. A plain client of a node that requires TLS
+//! gets an error in its own protocol: here for RESP, and for each request of gRPC and HTTP
+//! ([`Origin::check`]).
 
 mod metrics;
 mod port;
@@ -29,7 +30,8 @@ use port::{Port, resp_error};
 
 /// How long to wait when the system has no descriptor left for another connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The keys and the read buffer of a TLS connection. Its other buffers exist only while a request or reply passes.
+/// The keys and the read buffer of a TLS connection. Its other buffers exist only while a request
+/// or reply passes.
 const TLS_CONNECTION_BYTES: u64 = 12 << 10;
 /// The most connections of the ports that have no setting for it.
 pub(crate) const CONNECTIONS_MAX: usize = 10_000;
@@ -65,7 +67,8 @@ impl Listener {
         loop {
             match self.tcp.accept().await {
                 Ok((tcp, address)) => {
-                    // With Nagle's algorithm a reply may wait 40 ms for the acknowledgement of the one before.
+                    // With Nagle's algorithm a reply may wait 40 ms for the acknowledgement of the
+                    // one before.
                     let _ = tcp.set_nodelay(true);
                     return Incoming { tcp, address, port: self.port.clone() };
                 }
@@ -77,7 +80,8 @@ impl Listener {
         }
     }
 
-    /// Established connections. While `connections_max` are open or in their handshake, more wait in the system's queue.
+    /// Established connections. While `connections_max` are open or in their handshake, more wait
+    /// in the system's queue.
     pub(crate) fn sockets(self, connections_max: usize) -> Sockets {
         let permits = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
         Sockets { listener: self, permits, handshakes: JoinSet::new(), diversion: None }
@@ -154,7 +158,8 @@ impl Incoming {
     }
 }
 
-/// The established connections of a port. Each handshake is a task, so that a slow one delays no other.
+/// The established connections of a port. Each handshake is a task, so that a slow one delays no
+/// other.
 pub(crate) struct Sockets {
     listener: Listener,
     permits: Arc<Semaphore>,

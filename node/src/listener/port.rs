@@ -17,8 +17,8 @@ use super::metrics::PortMetrics;
 /// How often a port logs refusals for the same reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Which port of a node it is, with the distance of its default number from the first. `flin-node dev` stores addresses with these
-/// distances.
+/// Which port of a node it is, with the distance of its default number from the first.
+/// `flin-node dev` stores addresses with these distances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum PortKind {
@@ -39,7 +39,8 @@ impl PortKind {
         matches!(self, PortKind::Resp | PortKind::ClusterResp)
     }
 
-    /// Whether its connections use the memory for clients. Nodes and health checks must get in without it.
+    /// Whether its connections use the memory for clients. Nodes and health checks must get in
+    /// without it.
     pub(super) fn is_for_clients(self) -> bool {
         !matches!(self, PortKind::Http | PortKind::Peer)
     }

@@ -25,7 +25,8 @@ pub(crate) struct Socket {
     #[deref_mut]
     stream: Stream,
     origin: Origin,
-    /// A plain connection of which nothing was read yet. While TLS is off, it may still turn out to want it.
+    /// A plain connection of which nothing was read yet. While TLS is off, it may still turn out to
+    /// want it.
     is_unread: bool,
     /// A plain gRPC connection, whose streams never end by themselves.
     may_be_cut: bool,
@@ -60,7 +61,8 @@ impl Socket {
         &self.origin
     }
 
-    /// Fails once TLS has been required for a while. Keep-alive pings make idle connections come here too.
+    /// Fails once TLS has been required for a while. Keep-alive pings make idle connections come
+    /// here too.
     fn check_mode(&mut self) -> io::Result<()> {
         if !self.origin.lacks_tls() {
             self.cut_at = None;
@@ -73,7 +75,8 @@ impl Socket {
         Ok(())
     }
 
-    /// Fails if these first bytes are a handshake. Its client would wait for ever if they were taken for half a request.
+    /// Fails if these first bytes are a handshake. Its client would wait for ever if they were
+    /// taken for half a request.
     #[cold]
     fn check_first(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.is_unread = false;

@@ -1,4 +1,5 @@
-//! What the Redis clients of this node did in the last second. It is a part of the node's reports to all others.
+//! What the Redis clients of this node did in the last second. It is a part of the node's reports
+//! to all others.
 
 use std::sync::Arc;
 use std::time::Duration;

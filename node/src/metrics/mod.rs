@@ -1,7 +1,9 @@
-//! The metrics of a node, for `/metrics` in the OpenMetrics text format. Every name begins with `flin_`.
+//! The metrics of a node, for `/metrics` in the OpenMetrics text format. Every name begins with
+//! `flin_`.
 //!
-//! Replication has its metrics in [`RaftMetrics`], the balancer in [`RebalanceMetrics`]. The RESP ports have counters of their
-//! own, which [`resp`] reads for each scrape, as [`process`] reads those of the operating system.
+//! Replication has its metrics in [`RaftMetrics`], the balancer in [`RebalanceMetrics`]. The RESP
+//! ports have counters of their own, which [`resp`] reads for each scrape, as [`process`] reads
+//! those of the operating system.
 
 pub(crate) mod load;
 mod process;

@@ -1,4 +1,5 @@
-//! Metrics of the parts that exist only once a node has opened its data: its volume, and publish and subscribe.
+//! Metrics of the parts that exist only once a node has opened its data: its volume, and publish
+//! and subscribe.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -11,7 +12,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::pubsub::Broker;
 
-/// Its metrics have no values until [`RunningCollector::attach`]: a zero would look like a full disk.
+/// Its metrics have no values until [`RunningCollector::attach`]: a zero would look like a full
+/// disk.
 #[derive(Clone, Default, derive_more::Debug)]
 #[debug("RunningCollector")]
 pub(crate) struct RunningCollector(Arc<OnceLock<(Arc<ClusterView>, Arc<Broker>)>>);

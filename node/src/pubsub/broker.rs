@@ -21,7 +21,8 @@ use super::monitors::Monitors;
 use super::peer_subscribers::PeerSubscribers;
 use super::subscriptions::Subscriptions;
 
-/// The most lists of clients that are fetched at a time. They can be large, and have to fit into one message.
+/// The most lists of clients that are fetched at a time. They can be large, and have to fit into
+/// one message.
 const PORT_REQUESTS_MAX: usize = 4;
 /// How long another one waits for its turn, before the other nodes count as missing.
 const PERMIT_TIME: Duration = Duration::from_secs(1);
@@ -68,8 +69,8 @@ impl Broker {
         (link, requests)
     }
 
-    /// Executes a batch of another node, unless a later one has overtaken it: TCP may still deliver what was sent over a
-    /// connection that the sender has given up.
+    /// Executes a batch of another node, unless a later one has overtaken it: TCP may still deliver
+    /// what was sent over a connection that the sender has given up.
     pub(crate) fn receive(&self, from: NodeId, batch: &BrokerBatch) -> BrokerResponses {
         let mut last_batches = self.last_batches.lock().expect(POISON);
         let (sender, sequence) = last_batches.entry(from).or_default();
@@ -104,7 +105,8 @@ impl Broker {
         links.iter().filter(|link| !link.is_responsive()).map(|link| link.node).collect()
     }
 
-    /// The reply of each other node, if it comes in time. An unresponsive node is not asked: it would act much later.
+    /// The reply of each other node, if it comes in time. An unresponsive node is not asked: it
+    /// would act much later.
     pub(crate) async fn ask_ports(&self, request: PortRequest) -> Vec<(NodeId, Option<PortReply>)> {
         let permit = match request.subcommand.as_str() {
             "list" => timeout(PERMIT_TIME, self.port_permits.0.acquire()).await.map(Some),

@@ -1,4 +1,5 @@
-//! The setting `notify-keyspace-events`. It is stored as a key, so that it holds for the whole cluster and survives restarts.
+//! The setting `notify-keyspace-events`. It is stored as a key, so that it holds for the whole
+//! cluster and survives restarts.
 
 use std::fmt;
 use std::sync::Arc;

@@ -15,8 +15,9 @@ const BYTES_MAX: usize = 32 << 20;
 /// Memory is reserved in steps, since all threads share its counter.
 const STEP_BYTES: u64 = 16 << 10;
 
-/// A write to a socket costs as much as hundreds of messages, and a busy channel would spend all processor time on small writes
-/// to its subscribers. So after a write of so many messages, each for so many subscribers, the next ones are gathered for a while.
+/// A write to a socket costs as much as hundreds of messages, and a busy channel would spend all
+/// processor time on small writes to its subscribers. So after a write of so many messages, each
+/// for so many subscribers, the next ones are gathered for a while.
 const BUSY_MESSAGES: usize = 4;
 const BUSY_SUBSCRIBERS: usize = 10;
 const GATHER_TIME: Duration = Duration::from_millis(2);
@@ -75,7 +76,8 @@ impl Inbox {
         subject.is_none_or(|subject| self.state().rights.as_mut().is_some_and(|may| may(subject)))
     }
 
-    /// Adds an encoded message without its first byte, the only one in which the protocols differ. So many `subscribers` get it.
+    /// Adds an encoded message without its first byte, the only one in which the protocols differ.
+    /// So many `subscribers` get it.
     pub(super) fn push(&self, message: &[u8], subscribers: usize) {
         let mut state = self.state();
         state.shared_messages += usize::from(subscribers >= BUSY_SUBSCRIBERS);

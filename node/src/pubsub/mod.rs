@@ -1,7 +1,7 @@
 //! Publish and subscribe over the whole cluster (ADR 37).
 //!
-//! Every message goes to every node, at most once, and in order for each publisher. The same links carry the numbers of
-//! subscribers, and the commands that concern the clients of all nodes.
+//! Every message goes to every node, at most once, and in order for each publisher. The same links
+//! carry the numbers of subscribers, and the commands that concern the clients of all nodes.
 
 mod broker;
 pub(crate) mod event_channel;

@@ -1,6 +1,7 @@
 //! The clients of this node that have sent MONITOR, and whether any node has such a client.
 //!
-//! Nodes report their requests only while a monitor renews its interest, so a node that fails leaves no cost behind.
+//! Nodes report their requests only while a monitor renews its interest, so a node that fails
+//! leaves no cost behind.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -66,8 +67,8 @@ impl Monitors {
     }
 }
 
-/// Requests of publish and subscribe contain channels and messages, and the arguments of scripts may. The command is
-/// the first quoted word of a line.
+/// Requests of publish and subscribe contain channels and messages, and the arguments of scripts
+/// may. The command is the first quoted word of a line.
 fn subject_of(line: &[u8]) -> Option<Subject<'static>> {
     let command = line.split(|byte| *byte == b'"').nth(1).and_then(Command::find);
     let has_channels =

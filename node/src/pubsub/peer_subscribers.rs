@@ -1,11 +1,13 @@
-//! How many subscribers another node has. A transaction needs the reply of PUBLISH before its message leaves, and cannot wait.
+//! How many subscribers another node has. A transaction needs the reply of PUBLISH before its
+//! message leaves, and cannot wait.
 
 use std::collections::HashMap;
 
 use flin_data::read::matches;
 use flin_proto::peer::{BrokerBatch, Publication};
 
-/// The most memory for the names of all other nodes. Each has an equal share, beyond which its names are not counted.
+/// The most memory for the names of all other nodes. Each has an equal share, beyond which its
+/// names are not counted.
 const BYTES_MAX: usize = 64 << 20;
 /// About the memory of an entry beside its name.
 const ENTRY_BYTES: usize = 64;
@@ -21,7 +23,8 @@ pub(super) struct PeerSubscribers {
 }
 
 impl PeerSubscribers {
-    /// Takes the changes in `batch`, of one of so many `peers`. Returns false if earlier ones are missing.
+    /// Takes the changes in `batch`, of one of so many `peers`. Returns false if earlier ones are
+    /// missing.
     pub(super) fn update(&mut self, batch: &BrokerBatch, peers: usize) -> bool {
         if batch.resets_subscribers {
             *self = PeerSubscribers::default();

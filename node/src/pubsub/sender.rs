@@ -17,7 +17,8 @@ const BATCH_BYTES: usize = 1 << 20;
 /// A node that responds within this time is waited for, even if its queue is never empty.
 const QUICK_CALL: Duration = Duration::from_millis(100);
 
-/// The receiving end of a link's queue. It outlives connections, and numbers its batches across them.
+/// The receiving end of a link's queue. It outlives connections, and numbers its batches across
+/// them.
 pub(crate) struct Sender {
     broker: Arc<Broker>,
     link: Arc<Link>,
@@ -35,8 +36,8 @@ impl Sender {
         Sender { broker, link, queue, keep_alive_interval, id: rand::random(), sequence: 0 }
     }
 
-    /// Sends batches with `call` until one fails. The first is empty: a node of the first release refuses it, and gets
-    /// nothing else.
+    /// Sends batches with `call` until one fails. The first is empty: a node of the first release
+    /// refuses it, and gets nothing else.
     pub(crate) async fn send_batches<F>(&mut self, mut call: impl FnMut(BrokerBatch) -> F) -> Status
     where
         F: Future<Output = Result<BrokerResponses, Status>>,
@@ -88,7 +89,8 @@ impl Sender {
         (0..self.queue.len()).for_each(|_| drop(self.queue.try_recv()));
     }
 
-    /// What waits in the queue. After an idle time the batch is empty, so that no message is lost to find a broken connection.
+    /// What waits in the queue. After an idle time the batch is empty, so that no message is lost
+    /// to find a broken connection.
     async fn next_batch(&mut self) -> Vec<QueuedRequest> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         let mut next = timeout(self.keep_alive_interval, self.queue.recv()).await.ok().flatten();

@@ -1,4 +1,5 @@
-//! Brokers and their senders in virtual time, over a network that loses and delays batches. A seed determines a run.
+//! Brokers and their senders in virtual time, over a network that loses and delays batches. A seed
+//! determines a run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -24,7 +24,8 @@ const CHANGES_BYTES: usize = 4 << 20;
 pub(crate) struct Subscriptions {
     /// The subscribers of each name, for each [`SubscriptionKind`].
     by_kind: [HashMap<Bytes, Subscribers>; 3],
-    /// The kinds and names that have changed since the last batch of each sender. One whose call times out is removed.
+    /// The kinds and names that have changed since the last batch of each sender. One whose call
+    /// times out is removed.
     unreported: HashMap<u64, BTreeSet<(usize, Bytes)>>,
 }
 
@@ -102,8 +103,8 @@ impl Subscriptions {
         self.receivers(publication).map(|(_, subscribers)| subscribers.len() as u64).sum()
     }
 
-    /// Puts a message into the inboxes of its subscribers, and returns their number. A keyspace event goes only to
-    /// those who see its key.
+    /// Puts a message into the inboxes of its subscribers, and returns their number. A keyspace
+    /// event goes only to those who see its key.
     pub(super) fn deliver(&self, publication: &Publication) -> u64 {
         let subject = key_of_event(&publication.channel, &publication.payload).map(Subject::Key);
         let mut count = 0;

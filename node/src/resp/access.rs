@@ -1,4 +1,5 @@
-//! The rights of a connection: when a request arrives, and again when they change while it is queued, blocked or subscribed.
+//! The rights of a connection: when a request arrives, and again when they change while it is
+//! queued, blocked or subscribed.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use super::transaction::QueuedRequests;
 use crate::auth::{Auth, Denied, RequestContext};
 
 impl Session {
-    /// Takes the latest rights; returns false if the connection has lost its login or the right to what it listens to, and must be closed.
+    /// Takes the latest rights; returns false if the connection has lost its login or the right to
+    /// what it listens to, and must be closed.
     pub(super) fn renew(&mut self, auth: &Auth, topology: &Topology) -> bool {
         auth.observe(topology.cluster.as_deref());
         let Some(login) = &mut self.login else { return true };
@@ -60,7 +62,8 @@ impl Session {
         Ok(queued)
     }
 
-    /// Ends a blocking request. If it has taken nothing and is not allowed any more, its `reply` becomes an error.
+    /// Ends a blocking request. If it has taken nothing and is not allowed any more, its `reply`
+    /// becomes an error.
     pub(super) fn finish_blocking(&self, request: &[Bytes], reply: &mut Value) {
         let is_empty = [Value::Null, Value::NullArray, Value::Array(Vec::new())].contains(reply);
         if request.is_empty() || !is_empty {

@@ -1,13 +1,15 @@
 //! A busy event loop sends the replies to reads in bursts.
 //!
-//! It first runs the requests of all connections that are ready, and then sends. The code of each step stays in the processor's
-//! caches, and a client with many connections wakes up once for many replies. Writes are gathered by their commit anyway.
+//! It first runs the requests of all connections that are ready, and then sends. The code of each
+//! step stays in the processor's caches, and a client with many connections wakes up once for many
+//! replies. Writes are gathered by their commit anyway.
 
 use std::cell::Cell;
 
 use flin_groups::clock::yield_now;
 
-/// So many replies leave at once after a loop has slept. With few clients, giving way would only wake another loop.
+/// So many replies leave at once after a loop has slept. With few clients, giving way would only
+/// wake another loop.
 const DIRECT_REPLIES: u32 = 2;
 
 thread_local! {

@@ -19,7 +19,8 @@ use super::commands::local;
 use super::session::Session;
 use crate::auth::Login;
 
-/// Requests that the client has sent make the stream readable, too, so that waiting for that would not help.
+/// Requests that the client has sent make the stream readable, too, so that waiting for that would
+/// not help.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The client of a pipeline.
@@ -34,8 +35,8 @@ impl Client for ConnectedClient<'_> {
         Some(Arc::new(PortCaller { port: self.port.clone(), login: self.session.login.clone()? }))
     }
 
-    /// Resolves once the client has closed its side, or the connection is to be closed. Also after CLIENT UNBLOCK, and when the
-    /// user loses the right to its request.
+    /// Resolves once the client has closed its side, or the connection is to be closed. Also after
+    /// CLIENT UNBLOCK, and when the user loses the right to its request.
     fn gone(&self) -> BoxFuture<'_, ()> {
         let Session { info, login, blocking_request, .. } = self.session;
         Box::pin(async {

@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 use super::tracking::invalidations::Invalidations;
 use crate::auth::{DEFAULT_USER, Login};
 
-/// The id of a node's connection with this number. No other node has it, so that a client behind a load balancer cannot address
-/// somebody else by mistake.
+/// The id of a node's connection with this number. No other node has it, so that a client behind a
+/// load balancer cannot address somebody else by mistake.
 pub(super) fn connection_id(node: NodeId, number: u64) -> u64 {
     node.0.saturating_sub(1) % 1_000 * 1_000_000_000_000 + number
 }

@@ -1,10 +1,10 @@
 //! One client's connection: read, decode, run, answer, in that order, until one side has enough.
 //!
-//! What a connection can make the node hold is bounded: one request by [`flin_resp::Limits`], one pipeline
-//! by the constants below. Nothing more is executed until its replies are taken, and requests are
-//! read ahead only while there is memory for them. All connections together are
-//! bounded by [`ClientMemory`](flin_dispatch::client_memory::ClientMemory): a request that does not fit is answered at once,
-//! and skipped as it comes.
+//! What a connection can make the node hold is bounded: one request by [`flin_resp::Limits`], one
+//! pipeline by the constants below. Nothing more is executed until its replies are taken, and
+//! requests are read ahead only while there is memory for them. All connections together are
+//! bounded by [`ClientMemory`](flin_dispatch::client_memory::ClientMemory): a request that does not
+//! fit is answered at once, and skipped as it comes.
 
 mod dispatch;
 mod input;
@@ -50,8 +50,8 @@ const PIPELINE_REQUESTS_MAX: usize = 1_024;
 const RESERVED_REQUESTS_MAX: usize = 64;
 /// A pipeline takes no more requests once it holds this many bytes of arguments.
 const PIPELINE_BYTES_MAX: usize = 4 << 20;
-/// How many values a pipeline asks for at first. Their sizes are known only afterwards, so the number grows
-/// while replies are small and shrinks when they are large.
+/// How many values a pipeline asks for at first. Their sizes are known only afterwards, so the
+/// number grows while replies are small and shrinks when they are large.
 const READS_MIN: usize = 8;
 /// Replies of more bytes than this halve the number of values asked for together.
 const REPLIES_BYTES_GOAL: usize = 1 << 20;
@@ -59,8 +59,8 @@ const REPLIES_BYTES_GOAL: usize = 1 << 20;
 const OUTPUT_BYTES: usize = 256 << 10;
 /// How long a client that is being disconnected may go on sending.
 const PARTING_TIME: Duration = Duration::from_secs(1);
-/// How long a stopping node waits for the next request of a client. A busy one has already sent it, and is disconnected with the
-/// reply.
+/// How long a stopping node waits for the next request of a client. A busy one has already sent it,
+/// and is disconnected with the reply.
 const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
 
 /// Serves one client until it leaves, breaks the protocol, or `close` is cancelled.
@@ -114,7 +114,8 @@ struct Connection<'a> {
     /// The messages that leave when the pipeline has run, each with the place of its reply.
     publications: Vec<(usize, Publication)>,
     has_changed_subscriptions: bool,
-    /// The commands on all nodes in the EXEC that ends the pipeline, each with its place in the reply.
+    /// The commands on all nodes in the EXEC that ends the pipeline, each with its place in the
+    /// reply.
     after_exec: Vec<(usize, LaterReply)>,
     /// Whether CLIENT PAUSE holds back the postponed request.
     is_paused: bool,
@@ -200,8 +201,8 @@ impl Connection<'_> {
                 }
                 let is_last = flow == Flow::Close || self.is_closing();
                 if is_last {
-                    // The last replies and the end of the connection go out in one packet: a client that has read the replies
-                    // knows that it must not send another request.
+                    // The last replies and the end of the connection go out in one packet: a client
+                    // that has read the replies knows that it must not send another request.
                     sockopt::set_tcp_cork(self.stream.tcp(), true)?;
                 }
                 self.send().await?;
@@ -226,7 +227,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Whether the connection is closed now. A node that stops first answers everything that it has received.
+    /// Whether the connection is closed now. A node that stops first answers everything that it has
+    /// received.
     fn is_closing(&self) -> bool {
         let has_answered_all = || self.input.is_empty() && self.postponed.is_none();
         self.session.info.close.is_cancelled()
@@ -347,8 +349,9 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Closes after the last reply. What still arrives is read and thrown away for a moment, because a
-    /// socket closed with unread input resets the connection, and the client would never see the reply.
+    /// Closes after the last reply. What still arrives is read and thrown away for a moment,
+    /// because a socket closed with unread input resets the connection, and the client would never
+    /// see the reply.
     async fn part(&mut self) -> io::Result<()> {
         timeout(PARTING_TIME, self.stream.shutdown()).await??;
         let discard = async {

@@ -1,8 +1,9 @@
 //! The RESP server: Redis clients on port 6380, topology-aware ones on 6384.
 //!
 //! One task for each connection ([`connection`]) decodes everything that has arrived into one
-//! [pipeline](flin_dispatch::pipeline), and sends the replies in the order of the requests with as few writes to the socket as
-//! possible. Only the [`commands`] on the connection and the node are defined here.
+//! [pipeline](flin_dispatch::pipeline), and sends the replies in the order of the requests with as
+//! few writes to the socket as possible. Only the [`commands`] on the connection and the node are
+//! defined here.
 
 mod access;
 pub(crate) mod bursts;
@@ -67,7 +68,8 @@ pub struct RespOptions {
     pub limits: Limits,
     /// The most clients of this port; one more gets an error and is disconnected.
     pub connections_max: usize,
-    /// How long a client that holds memory may make no progress; see [`flin_dispatch::client_memory::progress_timeout`].
+    /// How long a client that holds memory may make no progress; see
+    /// [`flin_dispatch::client_memory::progress_timeout`].
     pub stall: Duration,
     /// The memory for requests and replies; the ports of a node share it.
     pub memory: Arc<ClientMemory>,
@@ -81,7 +83,8 @@ pub struct RespOptions {
     pub raft_metrics: RaftMetrics,
     /// Publish and subscribe; the ports of a node share it.
     pub broker: Arc<Broker>,
-    /// Where TLS handshakes run. Thousands of them would hold up the clients of an event loop for seconds.
+    /// Where TLS handshakes run. Thousands of them would hold up the clients of an event loop for
+    /// seconds.
     pub handshakes: Handle,
 }
 
@@ -105,7 +108,8 @@ struct Port {
     rates: Rates,
 }
 
-/// The least room made for a read. Every connection has so much for requests, and for replies, without borrowing it.
+/// The least room made for a read. Every connection has so much for requests, and for replies,
+/// without borrowing it.
 const INPUT_BYTES_MIN: usize = 16 << 10;
 
 /// An idle connection is probed after this long, this often, and given up after this many probes.
@@ -119,8 +123,9 @@ const REFUSAL_TIME: Duration = Duration::from_secs(1);
 /// How many are being turned away at once; others are just dropped.
 const REFUSALS_MAX: usize = 64;
 
-/// Serves clients on `listener` until `shutdown`: then it accepts no more, lets each connection answer what
-/// it has begun, and returns when all are closed. Dropping the future closes them at once.
+/// Serves clients on `listener` until `shutdown`: then it accepts no more, lets each connection
+/// answer what it has begun, and returns when all are closed. Dropping the future closes them at
+/// once.
 ///
 /// # Errors
 /// Only when the listener itself cannot tell its address.

@@ -17,7 +17,8 @@ use crate::pubsub::Broker;
 use crate::pubsub::inbox::Inbox;
 use crate::pubsub::monitors::RENEWAL_INTERVAL;
 
-/// A request is cut after so many bytes of arguments: a few large values would disconnect every monitor.
+/// A request is cut after so many bytes of arguments: a few large values would disconnect every
+/// monitor.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 
 /// A connection as a monitor, until this is dropped.
@@ -60,8 +61,8 @@ pub(super) fn renewal() -> BrokerRequest {
     BrokerRequest { renews_monitor: true, ..BrokerRequest::default() }
 }
 
-/// The line for a request from `source`. `None` if there are no monitors, and as in Redis for administrative
-/// commands, whose arguments may be secrets.
+/// The line for a request from `source`. `None` if there are no monitors, and as in Redis for
+/// administrative commands, whose arguments may be secrets.
 pub(crate) fn report(
     broker: &Broker,
     (database, source): (Database, impl Display),

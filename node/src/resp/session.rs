@@ -19,7 +19,8 @@ use super::{INPUT_BYTES_MIN, RespOptions};
 use crate::auth::{Client, DEFAULT_USER, Login, LoginError};
 use crate::pubsub::inbox::{Inbox, RightsCheck, Subject};
 
-/// The version of Redis whose replies and commands Flin's follow, for clients that ask which they may use.
+/// The version of Redis whose replies and commands Flin's follow, for clients that ask which they
+/// may use.
 pub(super) const REDIS_VERSION: &str = "7.4.0";
 
 /// The longest name of a connection or a library.
@@ -172,7 +173,8 @@ impl Session {
             && requests.all(|request| login.allows(&request))
     }
 
-    /// Has the inboxes leave out what the user may not see, by its rights at the time of each message.
+    /// Has the inboxes leave out what the user may not see, by its rights at the time of each
+    /// message.
     pub(super) fn guard_inboxes(&self) {
         let check = |mut login: Login| -> RightsCheck {
             Box::new(move |subject| {

@@ -1,9 +1,9 @@
 //! Whether a connection's reads may be answered by a replica that does not lead.
 //!
-//! READONLY allows that, READWRITE and RESET end it. A connection still sees what it wrote itself. On port 6384 that is
-//! so because a node writes as the leader, except for family keys, and has then applied it. What
-//! another node wrote for the connection may not be here yet: until it surely is, its reads are
-//! answered by leaders.
+//! READONLY allows that, READWRITE and RESET end it. A connection still sees what it wrote itself.
+//! On port 6384 that is so because a node writes as the leader, except for family keys, and has
+//! then applied it. What another node wrote for the connection may not be here yet: until it surely
+//! is, its reads are answered by leaders.
 
 use flin_commands::{Command, Flag, Mode, Scope};
 use flin_groups::STALENESS_MAX;

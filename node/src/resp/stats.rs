@@ -1,4 +1,5 @@
-//! What the RESP ports count, for metrics and INFO. Counters only grow, except for open connections.
+//! What the RESP ports count, for metrics and INFO. Counters only grow, except for open
+//! connections.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -25,8 +26,8 @@ pub const LATENCY_BOUNDS_US: [u64; 14] = [
 const ERROR_CODES_MAX: usize = 128;
 const ERROR_CODE_BYTES_MAX: usize = 32;
 
-/// The time within which so many thousandths of the calls have ended; 0 without calls. It interpolates within a bucket, as
-/// `histogram_quantile` of Prometheus does.
+/// The time within which so many thousandths of the calls have ended; 0 without calls. It
+/// interpolates within a bucket, as `histogram_quantile` of Prometheus does.
 pub(crate) fn percentile_us(buckets: &[u64], permille: u64) -> u64 {
     let mut rank = (buckets.iter().sum::<u64>() * permille).div_ceil(1_000);
     let mut lower = 0;
@@ -136,8 +137,8 @@ pub struct CommandCounts {
 /// How long pipelines or commands took.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LatencyCounts {
-    /// How many took at most the bound at the same place of [`LATENCY_BOUNDS_US`] and longer than the one
-    /// before; the last counts the rest.
+    /// How many took at most the bound at the same place of [`LATENCY_BOUNDS_US`] and longer than
+    /// the one before; the last counts the rest.
     pub buckets: [u64; LATENCY_BOUNDS_US.len() + 1],
     /// All of them together, in microseconds.
     pub sum_us: u64,

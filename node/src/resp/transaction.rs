@@ -8,8 +8,9 @@ use flin_resp::Value;
 
 const QUEUED: Value = Value::Simple(std::borrow::Cow::Borrowed("QUEUED"));
 
-/// The most memory that the requests of one transaction take, which is what it may use when it runs. The memory for clients is no
-/// limit for them, because the only reservation on a node may exceed it.
+/// The most memory that the requests of one transaction take, which is what it may use when it
+/// runs. The memory for clients is no limit for them, because the only reservation on a node may
+/// exceed it.
 const QUEUED_BYTES_MAX: u64 = 256 << 20;
 
 /// The requests since MULTI, and the keys that are watched.

@@ -5,7 +5,8 @@
 //! must be fresh:
 //!
 //! 1. **The corruption is confirmed.** It was seen twice, the second time just now and by this
-//!    process ([`flin_membership::fault`], [`scrub`], [`bad_block`]). Other I/O errors are only retried.
+//!    process ([`flin_membership::fault`], [`scrub`], [`bad_block`]). Other I/O errors are only
+//!    retried.
 //! 2. **The cluster has proved that it does not need the node,** after the node has stopped
 //!    ([`flin_membership::repair`]).
 //!

@@ -1,7 +1,8 @@
 //! The data directory of a node: its lock, the identity in it, and opening log and engine.
 //!
-//! An identity is written before anything else and never changes; [`super::identity`] decides which one a
-//! directory without one gets. A node that voted with a log must not vote again without it (ADR-0005).
+//! An identity is written before anything else and never changes; [`super::identity`] decides which
+//! one a directory without one gets. A node that voted with a log must not vote again without it
+//! (ADR-0005).
 
 use std::fs;
 use std::io;
@@ -33,8 +34,8 @@ use crate::cluster::{load_cached, store_cached, try_load_cached};
 use crate::recovery::{ForceRecoverError, force_recover};
 use crate::settings::Settings;
 
-/// What flushes and compactions of the engine may write, and delete, in a second. More, or one burst, would delay the log, for which every
-/// write waits.
+/// What flushes and compactions of the engine may write, and delete, in a second. More, or one
+/// burst, would delay the log, for which every write waits.
 const BACKGROUND_BYTES_PER_SECOND: u64 = 256 << 20;
 
 /// Why a node's data cannot be used. A restart does not help; the message says what does.
@@ -82,7 +83,8 @@ pub enum DataError {
     /// A forced recovery failed.
     #[error("recover")]
     Recovery(#[from] ForceRecoverError),
-    /// The marker of an unfinished first start, or the state that the node got when it joined, could not be written.
+    /// The marker of an unfinished first start, or the state that the node got when it joined,
+    /// could not be written.
     #[error("write {path}")]
     Mark { path: PathBuf, source: io::Error },
 }
@@ -109,7 +111,8 @@ pub(super) struct LockedDataDir {
 }
 
 impl LockedDataDir {
-    /// Locks the directory of `settings`, unless it belongs to another node. The directory of a removed node is emptied.
+    /// Locks the directory of `settings`, unless it belongs to another node. The directory of a
+    /// removed node is emptied.
     pub(super) fn lock(settings: &Settings, bootstrap: &Bootstrap) -> Result<Self> {
         let path = &settings.data_dir;
         let cache = path.join(CLUSTER_STATE_FILE);
@@ -181,8 +184,8 @@ impl LockedDataDir {
         Ok(self.nonce.get_or_insert(fresh).clone())
     }
 
-    /// Writes the identity that the cluster assigned to the nonce. A crash before that leaves the nonce, and the next request
-    /// with it gets the same identity.
+    /// Writes the identity that the cluster assigned to the nonce. A crash before that leaves the
+    /// nonce, and the next request with it gets the same identity.
     pub(super) fn join(&mut self, cluster: ClusterId, joined: &Joined) -> Result<()> {
         self.write_identity(cluster, joined.node, joined.state.feature_level)?;
         let cache = self.directory.path().join(CLUSTER_STATE_FILE);
@@ -193,8 +196,8 @@ impl LockedDataDir {
         Ok(())
     }
 
-    /// A marker file exists from before the identity until the log has the first entries: it tells a crash in between from a
-    /// log that was lost.
+    /// A marker file exists from before the identity until the log has the first entries: it tells
+    /// a crash in between from a log that was lost.
     fn write_identity(
         &mut self,
         cluster: ClusterId,
@@ -268,8 +271,8 @@ impl OpenData {
     }
 }
 
-/// Creates this node's replica of the meta group, if it is a first member that has one and it is not there yet. A node that
-/// joined later has an id that no first member has.
+/// Creates this node's replica of the meta group, if it is a first member that has one and it is
+/// not there yet. A node that joined later has an id that no first member has.
 fn create_meta_replica(
     engine: &dyn Engine,
     log: &dyn Log,

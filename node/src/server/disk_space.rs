@@ -1,8 +1,8 @@
 //! Watches the free space of the data volume, and keeps a reserve of it.
 //!
-//! A node stops when its disk is full, and cannot start again to delete anything. So a part of each volume is reserved.
-//! While less than that is free, the groups of the node refuse writes that need space, on whichever node their leaders are,
-//! and the space of deleted keys is reclaimed at once.
+//! A node stops when its disk is full, and cannot start again to delete anything. So a part of each
+//! volume is reserved. While less than that is free, the groups of the node refuse writes that need
+//! space, on whichever node their leaders are, and the space of deleted keys is reclaimed at once.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -26,8 +26,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The pause between two attempts to reclaim space.
 const RECLAIM_PAUSE: Duration = Duration::from_secs(1);
 
-/// The reserve unless a setting says otherwise: a tenth of the volume within these bounds, and at most half of it. A compaction
-/// needs room for a second copy of its input: some hundred megabytes of a large state, and all of a small one.
+/// The reserve unless a setting says otherwise: a tenth of the volume within these bounds, and at
+/// most half of it. A compaction needs room for a second copy of its input: some hundred megabytes
+/// of a large state, and all of a small one.
 const RESERVE_BYTES: RangeInclusive<u64> = 512 << 20..=1 << 30;
 
 /// More than a frame of a snapshot and the buffer of its file.
@@ -55,8 +56,9 @@ pub(super) async fn watch_disk(
     }
 }
 
-/// Tells the engine how much space is free. Reclaims that of deleted keys, one partition after the other: while space is short, when
-/// the engine asks for it, and when an idle node has [mostly dead files](IdleGarbage).
+/// Tells the engine how much space is free. Reclaims that of deleted keys, one partition after the
+/// other: while space is short, when the engine asks for it, and when an idle node has [mostly dead
+/// files](IdleGarbage).
 pub(super) async fn reclaim_space(engine: Arc<dyn Engine>, cluster_view: Arc<ClusterView>) {
     let disk = || cluster_view.disk(cluster_view.node());
     let mut garbage = IdleGarbage::default();
@@ -124,14 +126,16 @@ fn check_reserve(disk: DiskSpace, reserve_bytes: Option<u64>, was_short: bool) -
     DiskSpace { is_short: space::is_short(disk.free, reserve, was_short), reserve, ..disk }
 }
 
-/// How many more bytes of snapshots the volume at `path` can take now. None if that cannot be measured.
+/// How many more bytes of snapshots the volume at `path` can take now. None if that cannot be
+/// measured.
 pub(super) fn free_for_snapshots(path: &Path, reserve_bytes: Option<u64>, is_short: bool) -> u64 {
     let free = |disk| free_beside_reserve(DiskSpace { is_short, ..disk }, reserve_bytes);
     measure(path).map_or(0, free)
 }
 
-/// Snapshots stop a little before the reserve, so that they do not make the disk short. If it is short already, they may use half
-/// of the reserve: the follower may need one to learn what was deleted.
+/// Snapshots stop a little before the reserve, so that they do not make the disk short. If it is
+/// short already, they may use half of the reserve: the follower may need one to learn what was
+/// deleted.
 fn free_beside_reserve(disk: DiskSpace, reserve_bytes: Option<u64>) -> u64 {
     let reserve = reserve_of(disk, reserve_bytes);
     let margin = (reserve / 32).max(STAGING_MARGIN_BYTES_MIN);

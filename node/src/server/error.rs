@@ -40,7 +40,8 @@ pub enum ServerError {
          replica elsewhere, then it is removed and joins as a new node"
     )]
     Replaced,
-    /// The node has to force the recovery of groups that lost their quorum, which it does at its next start.
+    /// The node has to force the recovery of groups that lost their quorum, which it does at its
+    /// next start.
     #[error("restarting to recover")]
     Recovering,
     /// The node has confirmed damage, and stops to ask whether it may give up its data.
@@ -49,7 +50,8 @@ pub enum ServerError {
     /// The node starts over in a new process: to open its data again, or to empty its directory.
     #[error("restarting")]
     Restarting,
-    /// The data are too damaged to be opened, and the other nodes cannot replace them. `lacking` says what those lack.
+    /// The data are too damaged to be opened, and the other nodes cannot replace them. `lacking`
+    /// says what those lack.
     #[error("the data are damaged, and stay as they are because {lacking}")]
     Damaged { lacking: String, source: Box<ServerError> },
     /// A port cannot be served.

@@ -1,4 +1,5 @@
-//! Determines which node this is: the one on its disk, a first member of a new cluster, or a new member of one.
+//! Determines which node this is: the one on its disk, a first member of a new cluster, or a new
+//! member of one.
 
 use flin_membership::join::is_formed;
 use flin_storage::ids::NodeId;
@@ -22,8 +23,8 @@ enum StartMode {
     JoinCluster,
 }
 
-/// Decides by the disk and the bootstrap file. A node with a nonce on its disk has asked to join before and does not form a
-/// cluster: it may be a member already.
+/// Decides by the disk and the bootstrap file. A node with a nonce on its disk has asked to join
+/// before and does not form a cluster: it may be a member already.
 fn start_mode(
     identity: Option<NodeId>,
     has_nonce: bool,

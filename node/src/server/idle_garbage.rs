@@ -1,5 +1,6 @@
-//! Notices dead rows that no compaction will remove. RocksDB compacts only when writes fill its levels, so an idle node would keep
-//! the space of a `FLUSHALL`, or of a large deleted collection, for ever.
+//! Notices dead rows that no compaction will remove. RocksDB compacts only when writes fill its
+//! levels, so an idle node would keep the space of a `FLUSHALL`, or of a large deleted collection,
+//! for ever.
 
 use flin_engine::space;
 use flin_groups::disk_usage::DiskUsage;
@@ -47,7 +48,8 @@ mod tests {
 
     use super::*;
 
-    /// At which of these looks, each with the MiB of files and of live data, the partitions are compacted.
+    /// At which of these looks, each with the MiB of files and of live data, the partitions are
+    /// compacted.
     fn due(looks: &[(u64, u64)]) -> Vec<usize> {
         let mut garbage = IdleGarbage::default();
         let mut is_due = |(disk, live): (u64, u64)| {

@@ -1,5 +1,5 @@
-//! Watches for partitions without a leader: their keys are not served until a majority of their replicas is back. Also
-//! notices when this node alone cannot reach the leaders.
+//! Watches for partitions without a leader: their keys are not served until a majority of their
+//! replicas is back. Also notices when this node alone cannot reach the leaders.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ELECTION_TIME: Duration = Duration::from_secs(3);
 /// How often it is logged again while it lasts.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// After so many checks without a connection to any leader the node is not ready. A leader that has died is forgotten sooner.
+/// After so many checks without a connection to any leader the node is not ready. A leader that has
+/// died is forgotten sooner.
 const CUT_OFF_CHECKS: u32 = 5;
 /// How many partitions a message names.
 const NAMED_MAX: usize = 8;

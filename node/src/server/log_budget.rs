@@ -18,13 +18,15 @@ use crate::settings::Settings;
 
 /// The pause between two compactions of a log that grows slowly.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How often its growth is checked meanwhile. A second of fast writes can be several times a small budget.
+/// How often its growth is checked meanwhile. A second of fast writes can be several times a small
+/// budget.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The default of `log_budget_bytes`.
 const DEFAULT_BYTES: u64 = 512 << 20;
 
-/// Lowers the default budget to what the data volume has room for. Otherwise the log alone could fill a small one.
+/// Lowers the default budget to what the data volume has room for. Otherwise the log alone could
+/// fill a small one.
 pub(super) fn fit_log_budget(settings: &mut Settings) {
     let Ok(disk) = disk_space::measure(&settings.data_dir) else { return };
     let budget = fitting_bytes(settings.log_budget_bytes, settings.log_segment_bytes, disk.total);
@@ -41,8 +43,8 @@ fn fitting_bytes(setting: u64, segment_bytes: u64, volume_bytes: u64) -> u64 {
     setting.min((volume_bytes / 8).max(4 * segment_bytes))
 }
 
-/// Flushes the engine whenever it lacks old entries of the log, and tells the worker which entries it may drop.
-/// Returns on the first failure: a node that cannot flush would fill its disk.
+/// Flushes the engine whenever it lacks old entries of the log, and tells the worker which entries
+/// it may drop. Returns on the first failure: a node that cannot flush would fill its disk.
 pub(super) async fn enforce_log_budget(
     engine: Arc<dyn Engine>,
     log: Arc<dyn Log>,
@@ -70,7 +72,8 @@ pub(super) async fn enforce_log_budget(
     }
 }
 
-/// Notes again and again how far the log is durable. An older copy of it is noticed unless it is of the last moment.
+/// Notes again and again how far the log is durable. An older copy of it is noticed unless it is of
+/// the last moment.
 pub(super) async fn mark_log_end(log: Arc<SharedLog<RealDisk>>) {
     loop {
         sleep(LOOK_INTERVAL).await;

@@ -59,11 +59,12 @@ use readiness::{Readiness, Stage};
 use startup::Prepared;
 use threads::{EventLoops, Threads};
 
-/// The bytes of old entries in flight to followers: 200 MB/s if a follower takes 20 ms to acknowledge them.
+/// The bytes of old entries in flight to followers: 200 MB/s if a follower takes 20 ms to
+/// acknowledge them.
 const CATCH_UP_BYTES: u64 = 4 << 20;
 
-/// Runs a node until `SIGTERM` or `SIGINT`, transfers its leaderships, and returns. The HTTP port answers all the while,
-/// also before the node has joined its cluster or read its log.
+/// Runs a node until `SIGTERM` or `SIGINT`, transfers its leaderships, and returns. The HTTP port
+/// answers all the while, also before the node has joined its cluster or read its log.
 ///
 /// # Errors
 /// [`ServerError`]: why it stopped by itself. Everything acknowledged is on stable storage all the same.
@@ -123,7 +124,8 @@ async fn run_within(
     signals.unless_received(damage.after_stop(failure, is_marked)).await.map_or(Ok(()), Err)
 }
 
-/// What is there before the node itself: settings, clock, metrics, readiness, and the tasks to stop.
+/// What is there before the node itself: settings, clock, metrics, readiness, and the tasks to
+/// stop.
 struct NodeContext {
     settings: Settings,
     bootstrap: Bootstrap,
@@ -296,7 +298,8 @@ impl Node {
         })
     }
 
-    /// Serves until a signal comes, the cluster removes the node, its repair is due, or something fails.
+    /// Serves until a signal comes, the cluster removes the node, its repair is due, or something
+    /// fails.
     async fn serve(
         &mut self,
         ports: &mut Ports,
@@ -338,7 +341,8 @@ impl Node {
         }
     }
 
-    /// Marks the data directory to be emptied if the node was removed, and returns why the node stops.
+    /// Marks the data directory to be emptied if the node was removed, and returns why the node
+    /// stops.
     async fn retire(&self, removal_reason: RemovalReason) -> ServerError {
         match removal_reason {
             RemovalReason::Replaced => ServerError::Replaced,

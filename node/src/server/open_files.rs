@@ -1,4 +1,5 @@
-//! Divides the limit of open files between clients and the engine. A node without a free file descriptor cannot open its own log.
+//! Divides the limit of open files between clients and the engine. A node without a free file
+//! descriptor cannot open its own log.
 
 use std::ops::RangeInclusive;
 
@@ -7,7 +8,8 @@ use tracing::warn;
 
 use crate::settings::Settings;
 
-/// How many files the engine keeps open. The most is enough for 900 GiB. With too few, most reads would open a file first.
+/// How many files the engine keeps open. The most is enough for 900 GiB. With too few, most reads
+/// would open a file first.
 const ENGINE_FILES: RangeInclusive<u64> = 1_024..=16_384;
 /// The files of the log, and the connections to other nodes.
 const OTHER_FILES: u64 = 1_024;
@@ -21,7 +23,8 @@ struct OpenFiles {
     engine: u64,
 }
 
-/// Raises the limit of open files as far as the system allows, and lowers `max_connections` to what that is enough for.
+/// Raises the limit of open files as far as the system allows, and lowers `max_connections` to what
+/// that is enough for.
 pub(crate) fn fit_open_files(settings: &mut Settings) {
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {

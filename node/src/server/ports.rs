@@ -68,7 +68,8 @@ impl Ports {
     }
 }
 
-/// Opens the HTTP port; it answers until the process ends. The console has data once [`open`] has filled its slot.
+/// Opens the HTTP port; it answers until the process ends. The console has data once [`open`] has
+/// filled its slot.
 pub(super) fn open_http(context: &NodeContext) -> Result<ConsoleSlot, ServerError> {
     let settings = &context.settings;
     let listener = listen(PortKind::Http, context)?;
@@ -83,7 +84,8 @@ pub(super) fn open_http(context: &NodeContext) -> Result<ConsoleSlot, ServerErro
     Ok(slot)
 }
 
-/// Opens every other port of `node`. Peers are served until the process ends, clients until `stop_clients`.
+/// Opens every other port of `node`. Peers are served until the process ends, clients until
+/// `stop_clients`.
 pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, ServerError> {
     let settings = &node.settings;
     let peer = listen(PortKind::Peer, node)?;

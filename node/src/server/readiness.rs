@@ -9,8 +9,8 @@ use flin_groups::routing::cluster_view::ClusterView;
 use crate::auth::Auth;
 use crate::http::Health;
 
-/// How far the node has got. The HTTP port answers from the start: a node that takes its time to join the cluster or to
-/// read its log is alive.
+/// How far the node has got. The HTTP port answers from the start: a node that takes its time to
+/// join the cluster or to read its log is alive.
 #[derive(Default)]
 pub(super) struct Readiness {
     stage: RwLock<Stage>,
@@ -62,8 +62,9 @@ impl Readiness {
 }
 
 impl Health for Readiness {
-    /// A node is not ready while no partition has a leader: it can serve no key. While some have one it stays ready, for
-    /// the others are served through no other node either, and all clients would be sent away from those that work.
+    /// A node is not ready while no partition has a leader: it can serve no key. While some have
+    /// one it stays ready, for the others are served through no other node either, and all clients
+    /// would be sent away from those that work.
     fn ready(&self) -> Result<(), String> {
         match &*self.stage.read().expect(POISON) {
             Stage::Opening => return Err("the node is opening its data".into()),

@@ -20,11 +20,13 @@ use crate::settings::{Rotation, Settings};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The digests of the valid secrets are stored, because a node that restarts during a rotation finds only the new value in the
-/// secret's file, while other nodes and clients may still have the old one.
+/// The digests of the valid secrets are stored, because a node that restarts during a rotation
+/// finds only the new value in the secret's file, while other nodes and clients may still have the
+/// old one.
 type Rotations = BTreeMap<String, Rotation>;
 
-/// Starts to follow the files. The caller sends `true` once the data directory has an identity: nothing may be stored before.
+/// Starts to follow the files. The caller sends `true` once the data directory has an identity:
+/// nothing may be stored before.
 pub(super) fn start(context: &NodeContext) -> watch::Sender<bool> {
     let NodeContext { settings, metrics, tasks, stop, .. } = context;
     let (sender, has_identity) = watch::channel(false);

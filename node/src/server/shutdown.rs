@@ -14,13 +14,15 @@ use tracing::{info, warn};
 
 /// How often the remaining leaderships are counted.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// How long the node goes on serving after it gave its leaderships away. Peers may still forward requests to it, and Kubernetes
-/// may still send it new clients: kube-proxy changes its rules once a second.
+/// How long the node goes on serving after it gave its leaderships away. Peers may still forward
+/// requests to it, and Kubernetes may still send it new clients: kube-proxy changes its rules once
+/// a second.
 const HANDOVER_TIME: Duration = Duration::from_millis(1_200);
 /// How long connections may take to end.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
 
-/// The signals to stop. One that comes after [`Signals::listen`] is kept for the next [`Signals::received`].
+/// The signals to stop. One that comes after [`Signals::listen`] is kept for the next
+/// [`Signals::received`].
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,

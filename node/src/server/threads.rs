@@ -3,8 +3,8 @@
 //! Raft and the installer of snapshots have a thread each. The connections of Redis clients, those
 //! that forward requests to leaders, and the executors are tasks of one runtime, whose workers are
 //! the *event loops*. With one loop a request changes its thread only on its way through Raft. With
-//! more, an idle loop takes tasks from a busy one, so an executor that is always busy ends up with a
-//! loop for itself.
+//! more, an idle loop takes tasks from a busy one, so an executor that is always busy ends up with
+//! a loop for itself.
 //!
 //! Everything else is on the general runtime, so that no client can delay a probe or a handshake.
 
@@ -86,8 +86,9 @@ pub(super) fn loop_count(setting: usize) -> usize {
     if setting > 0 { setting } else { default_loop_count(available, requested) }
 }
 
-/// A pod without a limit sees all processors of its machine, but can count only on those that it has
-/// requested. A second loop serves the clients during a slow command, and was not measured to cost anything.
+/// A pod without a limit sees all processors of its machine, but can count only on those that it
+/// has requested. A second loop serves the clients during a slow command, and was not measured to
+/// cost anything.
 fn default_loop_count(available: usize, requested: Option<usize>) -> usize {
     requested.filter(|count| *count > 0).unwrap_or(available).max(2).min(available)
 }
@@ -98,7 +99,8 @@ pub(super) fn executor_count(loops: usize) -> usize {
 }
 
 impl Threads {
-    /// Starts the threads. That of raft has a runtime of its own, which serves the links to `peers` between two turns.
+    /// Starts the threads. That of raft has a runtime of its own, which serves the links to `peers`
+    /// between two turns.
     pub(super) fn spawn(store: RaftStore, peers: &Peers, loops: EventLoops) -> io::Result<Threads> {
         let (failed, fatal) = mpsc::channel(2 + EXECUTORS_MAX);
         let mut all = Threads { loops, fatal, threads: Vec::new(), executors: JoinSet::new() };

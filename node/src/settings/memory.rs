@@ -11,10 +11,12 @@ const UNLIMITED_BYTES: u64 = 1 << 30;
 /// The largest outbox: more messages would only be older when they are sent.
 const OUTBOX_BYTES_MAX: u64 = 64 << 20;
 
-/// The largest cache of the log: followers that are further behind get their entries from its files.
+/// The largest cache of the log: followers that are further behind get their entries from its
+/// files.
 const LOG_CACHE_BYTES_MAX: u64 = 32 << 20;
 
-/// The smallest table of last uses: it also holds the thousands of keys that one entry may expire or delete.
+/// The smallest table of last uses: it also holds the thousands of keys that one entry may expire
+/// or delete.
 const LAST_USES_BYTES_MIN: u64 = 4 << 20;
 
 /// The sizes of caches and buffers. About a third of the memory is left for everything else: copies
@@ -25,7 +27,8 @@ pub struct Memory {
     pub client_bytes: u64,
     /// Blocks read from disk.
     pub block_cache_bytes: u64,
-    /// Records of keys that are read or written often. The block cache borrows from them for its indexes and filters.
+    /// Records of keys that are read or written often. The block cache borrows from them for its
+    /// indexes and filters.
     pub hot_record_bytes: u64,
     /// When the keys of a cache were last used.
     pub last_uses_bytes: u64,
@@ -33,7 +36,8 @@ pub struct Memory {
     pub write_buffer_bytes: u64,
     /// Recent entries of the log.
     pub log_cache_bytes: u64,
-    /// The positions of the entries that the log keeps beyond its budget, while a follower catches up.
+    /// The positions of the entries that the log keeps beyond its budget, while a follower catches
+    /// up.
     pub log_index_bytes: u64,
     /// Large writes that are proposed and not applied yet. Raft, the log, the messages to other
     /// nodes and the engine each have a copy, so it is a small part.
@@ -47,7 +51,8 @@ impl Settings {
     pub fn memory(&self) -> Memory {
         let allowed = || allowed(Path::new("/proc/self/cgroup"), Path::new("/sys/fs/cgroup"));
         let all = self.memory_bytes.or_else(allowed).unwrap_or(UNLIMITED_BYTES);
-        // Enough for three times as many keys of a hundred bytes as the cache holds, because lookups of other keys count too.
+        // Enough for three times as many keys of a hundred bytes as the cache holds, because
+        // lookups of other keys count too.
         let is_lru = ["lru", "lfu"].iter().any(|order| self.eviction_policy.ends_with(order));
         let limit = self.evict_above_bytes.filter(|_| is_lru);
         let last_uses_bytes =

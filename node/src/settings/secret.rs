@@ -91,7 +91,8 @@ impl Secret {
         self.values().rotation.digests().collect()
     }
 
-    /// Reads the file again, and returns whether it has a new value. The previous one stays valid for `grace_ms`.
+    /// Reads the file again, and returns whether it has a new value. The previous one stays valid
+    /// for `grace_ms`.
     ///
     /// # Errors
     /// [`SecretError`], and the current value stays.

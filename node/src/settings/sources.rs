@@ -17,7 +17,8 @@ pub(super) const CONFIG_FILE: &str = "config_file";
 /// The size of the largest configuration file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Variables with the same prefix that belong to the build, the tests, clients and the program `flin`.
+/// Variables with the same prefix that belong to the build, the tests, clients and the program
+/// `flin`.
 const FOREIGN_VARIABLES: [&str; 16] = [
     "FLIN_ADDRESS",
     "FLIN_BACKUP_AMBIENT_CREDENTIALS",

@@ -1,4 +1,5 @@
-//! Connects to other nodes by host name, or by the last known address while names cannot be resolved.
+//! Connects to other nodes by host name, or by the last known address while names cannot be
+//! resolved.
 
 use std::error::Error;
 use std::io;
@@ -12,7 +13,8 @@ use tracing::info;
 
 use super::dialer::{Dialer, PeerConnection};
 
-/// How long DNS may take. The resolver asks the next of up to three name servers after five seconds of silence.
+/// How long DNS may take. The resolver asks the next of up to three name servers after five seconds
+/// of silence.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How often the remembered address is tried meanwhile.
 const REMEMBERED_INTERVAL: Duration = Duration::from_secs(1);
@@ -65,13 +67,15 @@ impl PeerAddress {
         }
     }
 
-    /// Connects to the node. Nodes must reach each other also while DNS is away. Another process may have taken over a
-    /// remembered address, which does no harm: every call names the node that it is for.
+    /// Connects to the node. Nodes must reach each other also while DNS is away. Another process
+    /// may have taken over a remembered address, which does no harm: every call names the node that
+    /// it is for.
     pub(crate) async fn connect(&self) -> Result<PeerConnection, ConnectError> {
         self.connect_in(self.dialer.tls.mode()).await
     }
 
-    /// A connection with TLS that replaces a plain one, as soon as both nodes have TLS. Never returns unless `is_plain`.
+    /// A connection with TLS that replaces a plain one, as soon as both nodes have TLS. Never
+    /// returns unless `is_plain`.
     pub(crate) async fn upgrade(&self, is_plain: bool) -> PeerConnection {
         let mut modes = self.dialer.tls.modes();
         let mut is_logged = false;
@@ -120,7 +124,8 @@ impl PeerAddress {
         self.dial(mode, address, &found, CONNECT_TIMEOUT).await
     }
 
-    /// Connects to the first of the addresses `found` that answers. The error is that of the first one.
+    /// Connects to the first of the addresses `found` that answers. The error is that of the first
+    /// one.
     async fn dial(
         &self,
         mode: Mode,
@@ -170,7 +175,8 @@ pub(crate) async fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// The innermost cause of an error: only it says whether a port is closed or a certificate is refused.
+/// The innermost cause of an error: only it says whether a port is closed or a certificate is
+/// refused.
 fn root_cause(error: &dyn Error) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }

@@ -17,7 +17,8 @@ use crate::settings::Settings;
 #[derive(Clone, Default)]
 pub(crate) struct Dialer {
     pub(super) tls: NodeTls,
-    /// The host name of the join address. Nodes that were found there are known only by their IP address.
+    /// The host name of the join address. Nodes that were found there are known only by their IP
+    /// address.
     join_host: Option<String>,
 }
 

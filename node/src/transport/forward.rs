@@ -25,8 +25,8 @@ use super::peer::PeerContext;
 pub(crate) const WAITING_MAX: usize = 4_096;
 /// The most requests of one batch.
 const BATCH_REQUESTS_MAX: usize = 256;
-/// A batch is full at this size. One that exceeds the largest message would break the connection, and leave the outcome of
-/// every write on it unknown.
+/// A batch is full at this size. One that exceeds the largest message would break the connection,
+/// and leave the outcome of every write on it unknown.
 const BATCH_BYTES: usize = 1 << 20;
 /// The most requests without a result; others wait in the queue.
 const IN_FLIGHT_MAX: usize = 16_384;
@@ -53,8 +53,9 @@ pub(crate) async fn send_loop(context: PeerContext, mut requests: mpsc::Receiver
     }
 }
 
-/// Runs `work` until it is done or the node stops. There is no connection meanwhile, so requests are refused at once as not
-/// sent: resolving a name or connecting to a dead machine may take many seconds, in which another node may become the leader.
+/// Runs `work` until it is done or the node stops. There is no connection meanwhile, so requests
+/// are refused at once as not sent: resolving a name or connecting to a dead machine may take many
+/// seconds, in which another node may become the leader.
 async fn reject_during<T>(
     work: impl Future<Output = T>,
     stop: &CancellationToken,
@@ -71,7 +72,8 @@ async fn reject_during<T>(
     }
 }
 
-/// Sends requests until the connection breaks, or returns the connection with TLS that replaces it and the call to finish.
+/// Sends requests until the connection breaks, or returns the connection with TLS that replaces it
+/// and the call to finish.
 async fn exchange(
     context: &PeerContext,
     connection: PeerConnection,

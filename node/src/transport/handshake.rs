@@ -16,7 +16,8 @@ const TO: &str = "flin-to-node";
 /// The Kubernetes namespace of the caller. A copy of a pod may get an IP address of the original.
 const NAMESPACE: &str = "flin-namespace";
 const SECRET: &str = "flin-peer-secret";
-/// The SHA-256 of each previous secret that is still valid, for peers that have not read the new one yet.
+/// The SHA-256 of each previous secret that is still valid, for peers that have not read the new
+/// one yet.
 const PREVIOUS_SECRET: &str = "flin-previous-peer-secret";
 
 /// Stands for a node that is not a member yet, and for one of which only the address is known.
@@ -55,7 +56,8 @@ impl Credentials {
         self.request_between(self.node, to, body)
     }
 
-    /// A request to whichever node listens at an address. Only calls that need no membership are answered.
+    /// A request to whichever node listens at an address. Only calls that need no membership are
+    /// answered.
     pub(crate) fn request_to_address<T>(&self, body: T) -> Request<T> {
         self.request_between(NO_NODE, NO_NODE, body)
     }

@@ -1,4 +1,5 @@
-//! Raft messages in batches, as gRPC calls and links carry them, and their way into the worker's mailbox.
+//! Raft messages in batches, as gRPC calls and links carry them, and their way into the worker's
+//! mailbox.
 
 use flin_groups::raft::wire::{unwire, wire};
 use flin_groups::routing::in_flight::InFlightBytes;

@@ -1,16 +1,18 @@
 //! Links: connections for raft messages that the raft thread itself reads and writes.
 //!
-//! Through gRPC a message changes its thread twice, which costs more than the write that it carries. So beside each gRPC stream of
-//! raft messages the sender opens a link. A follower then reads, syncs and acknowledges on one thread.
+//! Through gRPC a message changes its thread twice, which costs more than the write that it
+//! carries. So beside each gRPC stream of raft messages the sender opens a link. A follower then
+//! reads, syncs and acknowledges on one thread.
 //!
 //! ```text
 //! sender:   LINK_BYTE  (TLS handshake)           token        length, RaftBatch, length, RaftBatch ...
 //! receiver:                             LINK_BYTE       LINK_BYTE
 //! ```
 //!
-//! The token is a random number in the metadata of the gRPC call, which has proved who the sender is. The link has TLS if the call
-//! has, and ends with it, so the call's keep-alive pings guard both. Reports stay in the call: they have to arrive also while the
-//! raft thread waits for its disk. Without a link, as to a node of 0.2.0, the call carries the messages too.
+//! The token is a random number in the metadata of the gRPC call, which has proved who the sender
+//! is. The link has TLS if the call has, and ends with it, so the call's keep-alive pings guard
+//! both. Reports stay in the call: they have to arrive also while the raft thread waits for its
+//! disk. Without a link, as to a node of 0.2.0, the call carries the messages too.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -45,7 +47,8 @@ pub(crate) const LINK_BYTE: u8 = b'L';
 pub(super) const TOKEN: &str = "flin-link-token";
 
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
-/// The most handshakes at a time. They come before any proof of who connects, and take time of the raft thread.
+/// The most handshakes at a time. They come before any proof of who connects, and take time of the
+/// raft thread.
 const HANDSHAKES_MAX: usize = 32;
 /// The least buffer of a receiver.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -137,7 +140,8 @@ impl Drop for Expectation<'_> {
 }
 
 impl LinkSender {
-    /// Sends `messages` without blocking. Returns false if they are dropped, because so many `bytes_max` are waiting.
+    /// Sends `messages` without blocking. Returns false if they are dropped, because so many
+    /// `bytes_max` are waiting.
     ///
     /// # Errors
     /// The messages, if there is no link.

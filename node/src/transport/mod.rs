@@ -1,11 +1,12 @@
 //! The protocol between nodes: gRPC on the peer port.
 //!
-//! For each pair of nodes and each direction one stream carries the raft messages of all groups ([`raft`], [`link`]), and another one
-//! the requests that one node forwards to the leader on the other ([`forward`]). Each snapshot has its own connection
-//! ([`snapshot`]), within the rate limit of the cluster ([`rate_limiter`]). Host names are resolved for every connection
-//! ([`connecting`]). Every call carries the cluster id, the ids of both nodes, and the peer secret ([`handshake`]); [`server`]
-//! checks and answers them. Only a node that asks to join has no id yet ([`flin_membership::answer`]). With TLS both ends also present
-//! certificates ([`dialer`]).
+//! For each pair of nodes and each direction one stream carries the raft messages of all groups
+//! ([`raft`], [`link`]), and another one the requests that one node forwards to the leader on the
+//! other ([`forward`]). Each snapshot has its own connection ([`snapshot`]), within the rate limit
+//! of the cluster ([`rate_limiter`]). Host names are resolved for every connection
+//! ([`connecting`]). Every call carries the cluster id, the ids of both nodes, and the peer secret
+//! ([`handshake`]); [`server`] checks and answers them. Only a node that asks to join has no id yet
+//! ([`flin_membership::answer`]). With TLS both ends also present certificates ([`dialer`]).
 
 pub(crate) mod connecting;
 pub(crate) mod dialer;
@@ -27,8 +28,9 @@ use std::time::Duration;
 
 use flin_data::operation::{REPLY_BYTES_MAX, RUN_REPLY_BYTES};
 
-/// The largest gRPC message between nodes. It has to hold the replies to a run of reads, of which the last may have
-/// [`REPLY_BYTES_MAX`] after [`RUN_REPLY_BYTES`] of others, and other results of the same batch.
+/// The largest gRPC message between nodes. It has to hold the replies to a run of reads, of which
+/// the last may have [`REPLY_BYTES_MAX`] after [`RUN_REPLY_BYTES`] of others, and other results of
+/// the same batch.
 pub(crate) const MESSAGE_BYTES_MAX: usize = REPLY_BYTES_MAX + RUN_REPLY_BYTES + (4 << 20);
 
 /// The flow control windows of HTTP/2: tonic's defaults throttle bulk transfers.

@@ -1,7 +1,8 @@
 //! Deadlines for opening streams that have none once they are open.
 //!
-//! A call that is made just as its connection closes may never return (hyper#4122), and keep-alives have ended with the
-//! connection. Without a deadline, this node would not speak to that peer again.
+//! A call that is made just as its connection closes may never return (hyper#4122), and keep-alives
+//! have ended with the connection. Without a deadline, this node would not speak to that peer
+//! again.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ pub(crate) async fn open<T>(call: impl Future<Output = Result<T, Status>>) -> Re
     opened.unwrap_or_else(|_| Err(Status::unavailable("the stream did not open in time")))
 }
 
-/// The result of a call that returns only at the end of its stream. That counts as open once `opened` returns.
+/// The result of a call that returns only at the end of its stream. That counts as open once
+/// `opened` returns.
 pub(super) async fn open_and_run<T>(
     call: impl Future<Output = Result<T, Status>>,
     opened: impl Future<Output = ()>,

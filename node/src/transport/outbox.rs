@@ -1,4 +1,5 @@
-//! Sends what the raft worker produces: messages through the tasks of the peers, snapshots through tasks of their own.
+//! Sends what the raft worker produces: messages through the tasks of the peers, snapshots through
+//! tasks of their own.
 
 use std::sync::Arc;
 

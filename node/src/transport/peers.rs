@@ -29,19 +29,20 @@ use super::peer::{Peer, PeerContext, Round};
 use super::{pubsub, raft};
 use crate::pubsub::Broker;
 
-/// Rounds of raft messages that may wait for one peer. Messages for a full queue are dropped, and raft sends them again.
+/// Rounds of raft messages that may wait for one peer. Messages for a full queue are dropped, and
+/// raft sends them again.
 const OUTBOX_ROUNDS_MAX: usize = 256;
 
-/// The peers of a node. Each has tasks that send to it, from when it becomes a member until it is removed or `stop` is
-/// cancelled.
+/// The peers of a node. Each has tasks that send to it, from when it becomes a member until it is
+/// removed or `stop` is cancelled.
 pub(crate) struct Peers {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) address_book: Arc<AddressBook>,
     /// Its messages go to all peers.
     pub(crate) broker: Arc<Broker>,
     pub(crate) links: Arc<Links>,
-    /// The most bytes of raft messages that may wait for one peer. A larger round counts as half of that, so that it can be
-    /// queued beside small ones.
+    /// The most bytes of raft messages that may wait for one peer. A larger round counts as half of
+    /// that, so that it can be queued beside small ones.
     outbox_bytes_max: usize,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) groups: Groups,
@@ -115,8 +116,8 @@ impl Peers {
         }
     }
 
-    /// Updates the peers from a meta state, and disconnects from every node that is not a member any more. That includes nodes
-    /// that were replaced: another one listens at their address.
+    /// Updates the peers from a meta state, and disconnects from every node that is not a member
+    /// any more. That includes nodes that were replaced: another one listens at their address.
     pub(crate) fn update_members(&self, state: &ClusterState) {
         let stays = |node: &NodeId| {
             state.members.get(node).is_some_and(|member| member.state != MemberState::Replaced)

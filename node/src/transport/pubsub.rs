@@ -1,4 +1,5 @@
-//! Sends published messages to one peer, over a connection of their own so that they cannot delay raft.
+//! Sends published messages to one peer, over a connection of their own so that they cannot delay
+//! raft.
 
 use std::future::pending;
 use std::sync::Arc;

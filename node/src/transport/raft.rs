@@ -29,8 +29,9 @@ const BATCHES_MAX: usize = 8;
 const LINK_PAUSE_MIN: Duration = Duration::from_millis(20);
 const LINK_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Sends raft messages to the peer of `context` until told to stop, and reconnects whenever necessary. Messages that cannot be
-/// sent are dropped and the peer is reported as unreachable: raft sends them again.
+/// Sends raft messages to the peer of `context` until told to stop, and reconnects whenever
+/// necessary. Messages that cannot be sent are dropped and the peer is reported as unreachable:
+/// raft sends them again.
 pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<Round>) {
     let mut reports = context.cluster_view.reports();
     let mut logged_error = None;

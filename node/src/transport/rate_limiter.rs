@@ -34,8 +34,9 @@ impl RateLimiter {
     }
 }
 
-/// A token bucket that goes into debt: without a debt a frame passes at once, whatever its size, and leaves a debt of its
-/// bytes, which is paid off over time. So a frame of any size passes at any rate, and there are no bursts after idle time.
+/// A token bucket that goes into debt: without a debt a frame passes at once, whatever its size,
+/// and leaves a debt of its bytes, which is paid off over time. So a frame of any size passes at
+/// any rate, and there are no bursts after idle time.
 struct Bucket {
     debt_bytes: u64,
     /// The time up to which the debt is paid off.

@@ -44,7 +44,8 @@ const RESULTS_BYTES: usize = 1 << 20;
 /// Answers that may wait for the connection.
 const ANSWERS_MAX: usize = 8;
 
-/// The service behind the peer port. Its streams end when the node stops, since a graceful shutdown would wait for them.
+/// The service behind the peer port. Its streams end when the node stops, since a graceful shutdown
+/// would wait for them.
 pub(crate) struct PeerService {
     pub(crate) peers: Arc<Peers>,
     pub(crate) services: Arc<Services>,
@@ -91,7 +92,8 @@ impl Peer for PeerService {
         self.peers.credentials.check(request.metadata())?;
         let (answers, stream) = mpsc::channel(ANSWERS_MAX);
         let (groups, services) = (self.peers.groups.clone(), self.services.clone());
-        // The task ends with either stream: the peer ends one of them, a stop of this node the other.
+        // The task ends with either stream: the peer ends one of them, a stop of this node the
+        // other.
         self.peers.spawn(serve_forwarded(groups, services, request.into_inner(), answers));
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }

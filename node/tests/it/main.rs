@@ -1,4 +1,5 @@
-//! A node's ports on a [`test_cluster`] in this process, over real sockets; in [`processes`], whole nodes.
+//! A node's ports on a [`test_cluster`] in this process, over real sockets; in [`processes`], whole
+//! nodes.
 
 #![allow(clippy::unwrap_used)]
 

@@ -6,7 +6,8 @@ use crate::observe::Observed;
 
 const LABEL: &str = "app.kubernetes.io/component";
 
-/// Why the Services for clients lead to no node: a value of [`LABEL`] that they select, and no pod has.
+/// Why the Services for clients lead to no node: a value of [`LABEL`] that they select, and no pod
+/// has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Closure(&'static str);
 

@@ -1,4 +1,5 @@
-//! A Deployment that runs `flin backup`: an archive, a watch of the store, or the follower of a standby.
+//! A Deployment that runs `flin backup`: an archive, a watch of the store, or the follower of a
+//! standby.
 
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy};
 use k8s_openapi::api::core::v1::Pod;

@@ -1,8 +1,8 @@
 //! Recognizes a FlinBackup that is created a second time.
 //!
 //! Velero and GitOps create objects again without their status, typically after an accident. A
-//! FlinBackup that then ran as usual would copy the damaged data, and its retention would delete the
-//! backups that are needed now. So a finished FlinBackup leaves two traces:
+//! FlinBackup that then ran as usual would copy the damaged data, and its retention would delete
+//! the backups that are needed now. So a finished FlinBackup leaves two traces:
 //!
 //! - An annotation with its result. A saved copy has it, shows that result, and does not run.
 //! - Its name in a ConfigMap of the cluster, if it has a retention. A manifest from Git cannot be

@@ -27,7 +27,8 @@ pub(super) const LABEL_TASK: &str = "flin.io/backup-task";
 /// The label of a pod with a hash of the claim of its store.
 const LABEL_VOLUME: &str = "flin.io/backup-volume";
 
-/// Velero would restore a Job or an archive without its owner, and the operator would never stop it.
+/// Velero would restore a Job or an archive without its owner, and the operator would never stop
+/// it.
 const NOT_FOR_VELERO: (&str, &str) = ("velero.io/exclude-from-backup", "true");
 
 pub(super) const DIRECTORY_STORE: &str = "/backups";

@@ -1,7 +1,8 @@
 //! `spec.standby`, as a step of the pass over a FlinCluster.
 //!
-//! One Deployment runs `flin backup restore --follow`, and then `flin backup promote`. The nodes keep the state of both, and refuse to
-//! give up data that is in use. So a status that is lost or late does no harm: the pod reports the truth again.
+//! One Deployment runs `flin backup restore --follow`, and then `flin backup promote`. The nodes
+//! keep the state of both, and refuse to give up data that is in use. So a status that is lost or
+//! late does no harm: the pod reports the truth again.
 
 use flin_crds::StandbyPhase::{Following, Loading, Pending, Promoted, Promoting};
 use flin_crds::{

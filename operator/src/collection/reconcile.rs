@@ -123,8 +123,8 @@ async fn sync<K: Collection>(resource: &K, context: &Context<K>) -> Result<Settl
     Ok(Settled { cluster_id: endpoint.cluster_id, observed })
 }
 
-/// Writes the status if it has changed. After a failure the earlier counts stay. Equal results give an
-/// equal status, so that nothing is written while nothing changes.
+/// Writes the status if it has changed. After a failure the earlier counts stay. Equal results give
+/// an equal status, so that nothing is written while nothing changes.
 async fn write_status<K: Collection>(
     resource: &K,
     result: Result<Settled<K>, SyncError>,

@@ -153,7 +153,8 @@ fn field(name: &str, path: &str) -> EnvVar {
     variable_from(name, EnvVarSource { field_ref: Some(selector), ..EnvVarSource::default() })
 }
 
-/// The default of `event_loops` follows it. Older nodes refuse unknown variables that begin with `FLIN_`.
+/// The default of `event_loops` follows it. Older nodes refuse unknown variables that begin with
+/// `FLIN_`.
 fn cpu_request() -> EnvVar {
     let selector = ResourceFieldSelector {
         resource: "requests.cpu".to_owned(),

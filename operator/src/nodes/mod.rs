@@ -62,7 +62,8 @@ pub struct Report {
 pub(crate) const ZONES_FIRST_LEVEL: u32 = 4;
 
 impl Report {
-    /// Whether the nodes keep replicas in different zones also where that makes their shares unequal.
+    /// Whether the nodes keep replicas in different zones also where that makes their shares
+    /// unequal.
     pub fn has_zones_first(&self) -> bool {
         self.feature_level >= ZONES_FIRST_LEVEL
     }
@@ -90,8 +91,8 @@ impl Report {
         Some(format!("{left} left (Raft groups: {count} now, {wanted} wanted)"))
     }
 
-    /// Completes a message about `moves` with the splits and merges that are left, and with what holds the work up.
-    /// Returns `None` if no work is left.
+    /// Completes a message about `moves` with the splits and merges that are left, and with what
+    /// holds the work up. Returns `None` if no work is left.
     pub(crate) fn describe_work(&self, moves: Option<String>) -> Option<String> {
         let work = moves.into_iter().chain(self.remaining_handovers());
         let mut message = work.reduce(|moves, handovers| format!("{moves}; {handovers}"))?;
@@ -154,7 +155,8 @@ pub enum AdminCommand {
     SetRebalance(RebalanceSettings),
     /// Drain exactly these nodes; all others get their share of replicas.
     SetDraining(BTreeSet<u64>),
-    /// Begin and end drains, and leave all other nodes as they are. It needs [`UPDATES_FEATURE_LEVEL`].
+    /// Begin and end drains, and leave all other nodes as they are. It needs
+    /// [`UPDATES_FEATURE_LEVEL`].
     UpdateDraining {
         /// The nodes to drain.
         drain: BTreeSet<u64>,

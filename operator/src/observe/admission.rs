@@ -1,5 +1,5 @@
-//! Asks the API server in a dry run whether it would create the pod of a node. A StatefulSet does not
-//! say that in its status, and a rollout has to know before it deletes the old pod.
+//! Asks the API server in a dry run whether it would create the pod of a node. A StatefulSet does
+//! not say that in its status, and a rollout has to know before it deletes the old pod.
 
 use flin_crds::names;
 use k8s_openapi::api::apps::v1::StatefulSet;

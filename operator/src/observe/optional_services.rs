@@ -12,8 +12,8 @@ use super::{Observer, Result, list, read};
 type ByOrdinal = BTreeMap<u32, Service>;
 
 impl Observer<'_> {
-    /// Reads the external Services by ordinal, and the one for the leader. Services of other owners are
-    /// included if they have a name which the cluster needs.
+    /// Reads the external Services by ordinal, and the one for the leader. Services of other owners
+    /// are included if they have a name which the cluster needs.
     pub(super) async fn optional_services(&self) -> Result<(ByOrdinal, Option<Service>)> {
         let labelled = list::<Service>(self.source(), "Services", Some(self.label())).await?;
         let leader = self.leader_service(&labelled).await?;

@@ -116,8 +116,9 @@ impl Observer<'_> {
     }
 }
 
-/// Kubernetes keeps the last exit of a container for good. A node that takes part again has got over it, for instance by
-/// emptying its damaged data directory, and may be unready for long while it gets its replicas.
+/// Kubernetes keeps the last exit of a container for good. A node that takes part again has got
+/// over it, for instance by emptying its damaged data directory, and may be unready for long while
+/// it gets its replicas.
 pub(super) fn forget_past_disk_errors(pods: &mut [Pod], report: &Report) {
     for pod in pods.iter_mut().filter(|pod| pod.is_running && report.is_alive(&pod.name)) {
         pod.disk_error = None;
@@ -214,8 +215,8 @@ fn exit(state: Option<&ContainerState>, code: i32) -> Option<&ContainerStateTerm
     state?.terminated.as_ref().filter(|ended| ended.exit_code == code)
 }
 
-/// The reason in the last line that the node logged: `<time> ERROR ...: node ended reason="..."`, or
-/// `flin-node: ...` if it ended before it could log. Without the time, because the status would
+/// The reason in the last line that the node logged: `<time> ERROR ...: node ended reason="..."`,
+/// or `flin-node: ...` if it ended before it could log. Without the time, because the status would
 /// change with each restart otherwise.
 fn exit_reason(ended: &ContainerStateTerminated) -> String {
     let logged = ended.message.as_deref().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Plans what nodes advertise and cannot find out themselves: their address outside of Kubernetes,
-//! and their zone if their pod has no label with it. A machine without a zone counts as a zone of its
-//! own. Nodes read both from a file while they run.
+//! and their zone if their pod has no label with it. A machine without a zone counts as a zone of
+//! its own. Nodes read both from a file while they run.
 
 use std::collections::BTreeMap;
 

@@ -48,7 +48,8 @@ impl fmt::Display for DiskShortage {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Distribution {
     pub(super) replication_factor: u32,
-    /// With a fixed number of Raft groups a share consists of whole groups, and any node may get the largest.
+    /// With a fixed number of Raft groups a share consists of whole groups, and any node may get
+    /// the largest.
     pub(super) raft_groups: Option<u32>,
     /// Whether shares are only as equal as the zones allow.
     pub(super) zones_first: bool,
@@ -82,8 +83,8 @@ impl Distribution {
     }
 }
 
-/// Checks that each of `remaining_members` has space for its share of the data in this `distribution`. Nodes with a disk of unknown
-/// size pass.
+/// Checks that each of `remaining_members` has space for its share of the data in this
+/// `distribution`. Nodes with a disk of unknown size pass.
 ///
 /// # Errors
 /// [`DiskShortage`], for the node that lacks the most space.

@@ -67,7 +67,8 @@ pub struct Rollout {
 }
 
 impl Rollout {
-    /// Gives the plan up, because its pod template may not have been written. `prior` is the status after the last pass.
+    /// Gives the plan up, because its pod template may not have been written. `prior` is the status
+    /// after the last pass.
     pub fn abandon(&mut self, prior: &RolloutStatus, pods: &[Pod]) {
         let RolloutStatus { updated, total, .. } = self.status;
         self.status = RolloutStatus { updated, total, ..RolloutStatus::default() };

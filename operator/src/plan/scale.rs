@@ -8,7 +8,8 @@
 //! Each pass plans anew from the spec and the observed state: the nodes with the highest ordinals,
 //! beyond `spec.replicas`, are drained. So a spec that is changed or reverted during a change needs
 //! no special case. A change starts only if no other one is in progress and, unless it adds nodes,
-//! no remaining node is missing; once started, it continues. The StatefulSet always has a pod for every member.
+//! no remaining node is missing; once started, it continues. The StatefulSet always has a pod for
+//! every member.
 //!
 //! Sources: the checks before a drain, and the removal of nodes only after it, are from
 //! tidb-operator (`tikv_scaler.go`); the recorded phases are from Strimzi

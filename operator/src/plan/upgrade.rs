@@ -1,5 +1,5 @@
-//! Plans when an upgrade is finalized. Until then the nodes write only what the previous version can
-//! read, and its image may be set again. Afterwards the previous version refuses to start.
+//! Plans when an upgrade is finalized. Until then the nodes write only what the previous version
+//! can read, and its image may be set again. Afterwards the previous version refuses to start.
 //!
 //! ```text
 //! versions differ -> all nodes run one version (its time is recorded) -> finalized

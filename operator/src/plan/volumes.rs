@@ -100,8 +100,8 @@ fn is_scaled_away(cluster: &ValidatedCluster, observed: &Observed, ordinal: u32)
         })
 }
 
-/// The metadata of a claim if its owners or labels have to change. The garbage collector deletes the claim
-/// with its owner, which was the StatefulSet under version 0.1.0.
+/// The metadata of a claim if its owners or labels have to change. The garbage collector deletes
+/// the claim with its owner, which was the StatefulSet under version 0.1.0.
 fn with_desired_metadata(cluster: &ValidatedCluster, claim: &ObjectMeta) -> Option<ObjectMeta> {
     let current = claim.owner_references.clone().unwrap_or_default();
     let mut desired = current.clone();

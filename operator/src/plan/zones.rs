@@ -2,7 +2,8 @@
 //! Rebalancing says so, and nothing is rejected (ADR 0013): Kubernetes decides where pods run, and
 //! spreads them over zones only if it can.
 //!
-//! It is about the nodes that the spec asks for, before anything has moved. `flin cluster status` shows where the replicas are now.
+//! It is about the nodes that the spec asks for, before anything has moved. `flin cluster status`
+//! shows where the replicas are now.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,8 +39,9 @@ impl fmt::Display for SharedZones {
 /// Checks the zones of `remaining_members`; `None` if the replicas of every partition can be in
 /// different zones, or if a node does not know its zone.
 ///
-/// Without `zones_first` the balancer gives each node the same number of replicas before it considers zones. So a zone
-/// whose nodes have more replicas than there are partitions has two replicas of some partition.
+/// Without `zones_first` the balancer gives each node the same number of replicas before it
+/// considers zones. So a zone whose nodes have more replicas than there are partitions has two
+/// replicas of some partition.
 pub(super) fn shared(
     remaining_members: &[&Member],
     partitions: u32,

@@ -160,8 +160,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Carries out the action on a pod that the rollout plans, and updates the planned status with the
-    /// result.
+    /// Carries out the action on a pod that the rollout plans, and updates the planned status with
+    /// the result.
     pub(super) async fn act_on_pod(&self, state: &mut DesiredState) -> Result<()> {
         let Some(action) = &state.rollout.action else { return Ok(()) };
         let status = &mut state.rollout.status;
@@ -240,8 +240,8 @@ impl Pass<'_> {
         result.inspect_err(|error| warn!(pod = %target.pod, error = %error_chain(error), "cannot let the node lead again")).is_ok()
     }
 
-    /// Deletes this pod, and not a later one with the same name. A pod that does not exist any more is
-    /// no error.
+    /// Deletes this pod, and not a later one with the same name. A pod that does not exist any more
+    /// is no error.
     async fn delete_pod(&self, target: &PodRef) -> Result<()> {
         let api = Api::<Pod>::namespaced(self.context.client.clone(), &self.cluster.namespace);
         let same = Preconditions { uid: Some(target.uid.clone()), resource_version: None };

@@ -54,8 +54,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Annotates the StatefulSet when Kubernetes accepts its pods again. Its controller then tries at
-    /// once, and not after a back-off of up to a quarter of an hour.
+    /// Annotates the StatefulSet when Kubernetes accepts its pods again. Its controller then tries
+    /// at once, and not after a back-off of up to a quarter of an hour.
     pub(super) async fn wake_statefulset(&self) -> Result<()> {
         let is_refused = self.observed.obstacle.as_ref().is_some_and(Obstacle::is_refusal);
         let is_accepted_again = self.cluster.recorded.was_pod_refused && !is_refused;

@@ -10,8 +10,8 @@ use crate::desired::volume_claim;
 use crate::plan::{Abandoned, DesiredState, Rejection};
 
 impl Pass<'_> {
-    /// Sets the owners and labels of claims. Neither a pause nor a refused object delays that: the next step of a
-    /// user who sets `storage.retain` may be the deletion.
+    /// Sets the owners and labels of claims. Neither a pause nor a refused object delays that: the
+    /// next step of a user who sets `storage.retain` may be the deletion.
     pub(super) async fn update_claim_metadata(&self, state: &DesiredState) -> Result<()> {
         for claim in &state.volumes.update_metadata {
             let patch = json!({"metadata": {
@@ -23,7 +23,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Creates the claims of new nodes, before the StatefulSet does so with the size of its template.
+    /// Creates the claims of new nodes, before the StatefulSet does so with the size of its
+    /// template.
     pub(super) async fn create_claims(&self, state: &DesiredState) -> Result<()> {
         for ordinal in &state.volumes.create {
             let claim = volume_claim(self.cluster, &state.bootstrap, *ordinal);

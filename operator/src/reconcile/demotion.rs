@@ -1,4 +1,5 @@
-//! Carries out `spec.demoted`. The nodes do not report it, so the status records what they were told.
+//! Carries out `spec.demoted`. The nodes do not report it, so the status records what they were
+//! told.
 
 use flin_crds::{Demotion, StandbyPhase};
 
@@ -34,7 +35,8 @@ impl Pass<'_> {
             state.rejections.push(Rejection::ByNodes(message.to_owned()));
             return recorded;
         }
-        // Recorded first, so that a pass which ends early leaves no partition closed or open unnoticed.
+        // Recorded first, so that a pass which ends early leaves no partition closed or open
+        // unnoticed.
         if recorded != Some(Demotion::Partial) {
             return Some(Demotion::Partial);
         }

@@ -1,5 +1,5 @@
-//! A pass over cached objects that may change nothing: it is dropped at its first write to the API server or
-//! command to a node. Most passes find nothing to do, and so need few requests.
+//! A pass over cached objects that may change nothing: it is dropped at its first write to the API
+//! server or command to a node. Most passes find nothing to do, and so need few requests.
 
 use std::future::pending;
 use std::io;

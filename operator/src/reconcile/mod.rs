@@ -190,8 +190,8 @@ pub async fn reconcile(cluster: Arc<FlinCluster>, context: Arc<Context>) -> Resu
     run_with_deadline(&*cluster, &context.metrics, &context.failures, pass).await
 }
 
-/// As [`reconcile`], for a caller that reports the events of its watches to [`Context::cache`]. A cluster at rest
-/// then needs a dry run only.
+/// As [`reconcile`], for a caller that reports the events of its watches to [`Context::cache`]. A
+/// cluster at rest then needs a dry run only.
 ///
 /// # Errors
 /// As [`reconcile`].

@@ -11,7 +11,8 @@ use crate::observe;
 use crate::plan::{DesiredState, Mode};
 
 impl Pass<'_> {
-    /// A failure is only logged: a broken monitoring stack must not stop the management of a cluster.
+    /// A failure is only logged: a broken monitoring stack must not stop the management of a
+    /// cluster.
     pub(super) async fn keep_pod_monitor(&self, state: &DesiredState, status: &FlinClusterStatus) {
         let Some(labels) = &self.context.pod_monitor_labels else { return };
         if state.mode == Mode::Paused {

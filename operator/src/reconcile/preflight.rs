@@ -41,8 +41,8 @@ impl Pass<'_> {
         refusal.map_or(Ok(()), |words| Err(Error::SpecRefused(words)))
     }
 
-    /// A rollout that a refusal holds back leaves the disruption budget open. If it was the closed budget that was refused, only
-    /// this dry run tells whether the refusal lasts.
+    /// A rollout that a refusal holds back leaves the disruption budget open. If it was the closed
+    /// budget that was refused, only this dry run tells whether the refusal lasts.
     ///
     /// # Errors
     /// That of the request.

@@ -1,4 +1,5 @@
-//! When a cluster is reconciled again although no watch reported a change: the state of its nodes is not watched.
+//! When a cluster is reconciled again although no watch reported a change: the state of its nodes
+//! is not watched.
 
 use std::time::Duration;
 
@@ -43,7 +44,8 @@ pub(super) fn requeue_delay(
     }
 }
 
-/// Each pass asks the API server whether it still refuses the pods, and a quota can hold back many clusters for long.
+/// Each pass asks the API server whether it still refuses the pods, and a quota can hold back many
+/// clusters for long.
 fn back_off(since: Timestamp, now: Timestamp) -> Duration {
     let lasted = Duration::try_from(now.duration_since(since)).unwrap_or_default();
     (lasted / 4).clamp(REQUEUE_UNHEALTHY, REQUEUE_WITHOUT_PODS)

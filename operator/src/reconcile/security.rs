@@ -36,8 +36,8 @@ pub(super) struct TlsProgress {
 }
 
 impl Pass<'_> {
-    /// Takes the next step with the Secrets, also for a paused cluster: certificates expire. Notes in
-    /// `desired` if nodes must not be created, because they would start without TLS.
+    /// Takes the next step with the Secrets, also for a paused cluster: certificates expire. Notes
+    /// in `desired` if nodes must not be created, because they would start without TLS.
     pub(super) async fn secure(&self, desired: &mut DesiredState) -> Result<TlsProgress> {
         let has_metrics = self.cluster.tls.mode != TlsMode::Off || desired.pod_config.http_auth;
         let progress = match self.sync_secrets(has_metrics).await {
@@ -187,7 +187,8 @@ impl Pass<'_> {
         })))
     }
 
-    /// Has the kubelets update the mounted Secrets now. If that fails, they do it in a minute or two.
+    /// Has the kubelets update the mounted Secrets now. If that fails, they do it in a minute or
+    /// two.
     async fn refresh_pods(&self) {
         let api = Api::<Pod>::namespaced(self.context.client.clone(), &self.cluster.namespace);
         let annotations = json!({ANNOTATION_REFRESHED: Timestamp::now().to_string()});

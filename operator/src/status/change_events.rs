@@ -188,8 +188,8 @@ fn rollout(old: &RolloutStatus, new: &RolloutStatus) -> Vec<ClusterEvent> {
     events
 }
 
-/// The event for an upgrade that can still be undone, and the one for its end. Their action contains
-/// the version, because Kubernetes merges events with the same reason and action.
+/// The event for an upgrade that can still be undone, and the one for its end. Their action
+/// contains the version, because Kubernetes merges events with the same reason and action.
 fn upgrade(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Option<ClusterEvent> {
     let (before, after) = (old.upgrade.as_ref()?, new.upgrade.as_ref()?);
     let version = new.version.as_deref().unwrap_or_default();

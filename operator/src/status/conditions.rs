@@ -69,7 +69,8 @@ impl From<NotReady> for ConditionState {
 }
 
 impl ConditionState {
-    /// The conditions of a resource that has no others: Ready with this content, and then Stalled if it applies.
+    /// The conditions of a resource that has no others: Ready with this content, and then Stalled
+    /// if it applies.
     pub(crate) fn as_ready(
         &self,
         prior: &[Condition],
@@ -157,8 +158,8 @@ impl StatusInput<'_> {
         with_stalled(all)
     }
 
-    /// The kubelet words a failed pull in two ways, in turns. The first one stays, or the status would
-    /// change with each attempt.
+    /// The kubelet words a failed pull in two ways, in turns. The first one stays, or the status
+    /// would change with each attempt.
     fn nodes_blocked(&self, obstacle: &Obstacle) -> ConditionState {
         let prior = self.prior.and_then(|prior| find(prior, condition::NODES_BLOCKED));
         let is_pull = obstacle.summary.ends_with("ImagePullBackOff");

@@ -1,5 +1,5 @@
-//! How the defects of running nodes show in the condition Degraded. They change no plan: a restart, a new node or a move may be
-//! the remedy.
+//! How the defects of running nodes show in the condition Degraded. They change no plan: a restart,
+//! a new node or a move may be the remedy.
 
 use flin_crds::reason;
 use flin_proto::admin::Defect;
@@ -7,9 +7,11 @@ use flin_proto::admin::Defect;
 use super::conditions::{ConditionState, ConditionStatus};
 use crate::nodes::Report;
 
-/// The defects that put data at risk, the worst first. A node repairs damaged files by itself, but not a replica that differs.
+/// The defects that put data at risk, the worst first. A node repairs damaged files by itself, but
+/// not a replica that differs.
 const OF_DATA: [&str; 2] = [reason::REPLICA_DIFFERS, reason::DATA_DAMAGED];
-/// The defects of clocks, the worst first. Clients notice a time that is ahead, but not one wrong clock.
+/// The defects of clocks, the worst first. Clients notice a time that is ahead, but not one wrong
+/// clock.
 const OF_CLOCKS: [&str; 2] = [reason::TIME_AHEAD, reason::CLOCK_SKEW];
 
 /// The worst defect that puts data at risk.

@@ -158,8 +158,8 @@ impl ServiceHistory {
     }
 }
 
-/// A spec counts once it has passed the dry run. Going back after a later refusal could undo its cause, such as a full quota, and
-/// so never end.
+/// A spec counts once it has passed the dry run. Going back after a later refusal could undo its
+/// cause, such as a full quota, and so never end.
 fn last_valid_spec(input: StatusInput<'_>, cluster: &ValidatedCluster) -> Option<String> {
     match cluster.spec.paused {
         true => input.prior?.last_valid_spec.clone(),

@@ -12,11 +12,12 @@ use super::conditions::{ConditionState, ConditionStates};
 use crate::observe::Observed;
 use crate::plan::{DesiredState, Mode};
 
-/// After this time a cluster has failed to wake. The alert for an unavailable cluster waits as long.
+/// After this time a cluster has failed to wake. The alert for an unavailable cluster waits as
+/// long.
 const WAKING_SECONDS_MAX: i64 = 120;
 
-/// The reasons of `Degraded` that a healthy cluster goes through while its nodes start. Others, such as a lost
-/// volume, are reported at once.
+/// The reasons of `Degraded` that a healthy cluster goes through while its nodes start. Others,
+/// such as a lost volume, are reported at once.
 const WHILE_STARTING: [&str; 5] = [
     reason::NODES_MISSING,
     reason::NODES_UNREACHABLE,

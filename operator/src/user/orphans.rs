@@ -1,11 +1,11 @@
 //! Deletes the managed users of a cluster that have no FlinUser.
 //!
-//! The finalizer misses a FlinUser that is deleted while its cluster is away, or whose finalizer is removed. A restore
-//! or a recovery can also bring a user back. So each cluster is compared as soon as it has a ready node, and then
-//! periodically.
+//! The finalizer misses a FlinUser that is deleted while its cluster is away, or whose finalizer is
+//! removed. A restore or a recovery can also bring a user back. So each cluster is compared as soon
+//! as it has a ready node, and then periodically.
 //!
-//! The users are listed first, and then the FlinUsers are read from the API server: a FlinUser exists before its user,
-//! so a new user is never taken for an orphan.
+//! The users are listed first, and then the FlinUsers are read from the API server: a FlinUser
+//! exists before its user, so a new user is never taken for an orphan.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -49,7 +49,8 @@ pub enum OrphanError {
     Node(#[from] NodeError),
 }
 
-/// Deletes the users of a cluster that a FlinUser has created, and that no FlinUser of this cluster asks for now.
+/// Deletes the users of a cluster that a FlinUser has created, and that no FlinUser of this cluster
+/// asks for now.
 ///
 /// # Errors
 /// [`OrphanError`]. A failed deletion does not keep the other orphans from being deleted.
@@ -85,8 +86,8 @@ pub async fn delete_orphans(
     result
 }
 
-/// Deletes the orphans of all `clusters`, so many at a time, until the future is dropped. The cached clusters decide
-/// only when to look.
+/// Deletes the orphans of all `clusters`, so many at a time, until the future is dropped. The
+/// cached clusters decide only when to look.
 pub async fn keep_deleting_orphans(
     client: &Client,
     users: &dyn Users,

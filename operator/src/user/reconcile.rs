@@ -66,7 +66,8 @@ impl Context {
     async fn sync(&self, user: &FlinUser) -> Result<Passwords, SyncError> {
         let endpoint = self.find_endpoint(user).await?;
         let result = self.apply(user, &endpoint).await;
-        // The cluster may still have the user of an earlier FlinUser of this name, with that one's password.
+        // The cluster may still have the user of an earlier FlinUser of this name, with that one's
+        // password.
         if let Err(SyncError::NotReady(problem)) = &result
             && problem.reason != reason::CLUSTER_NOT_AVAILABLE
             && !was_applied(user)
@@ -92,7 +93,8 @@ impl Context {
             return Ok(Action::await_change());
         }
         match self.delete(user).await {
-            // The user is gone or not ours, or the cluster is gone. If its data returns, the user is an orphan.
+            // The user is gone or not ours, or the cluster is gone. If its data returns, the user
+            // is an orphan.
             Ok(())
             | Err(SyncError::NotReady(NotReady {
                 reason: reason::CLUSTER_NOT_FOUND | reason::REFUSED_BY_NODES,
@@ -158,8 +160,9 @@ impl Context {
     }
 }
 
-/// The passwords that are to be valid, and why the given one cannot be read. The stored one then stays, so that a
-/// missing Secret neither locks applications out nor holds up a change of their rights.
+/// The passwords that are to be valid, and why the given one cannot be read. The stored one then
+/// stays, so that a missing Secret neither locks applications out nor holds up a change of their
+/// rights.
 async fn next_passwords(
     user: &FlinUser,
     stored: Option<Passwords>,

@@ -1,5 +1,5 @@
-//! The Secret of a user, which an application mounts as it is, and the Secret of another owner that may give its
-//! password.
+//! The Secret of a user, which an application mounts as it is, and the Secret of another owner that
+//! may give its password.
 
 use flin_crds::{FlinUser, PasswordSecretKey, names, reason};
 use flin_tls::CA_FILE;
@@ -80,8 +80,8 @@ fn metadata(user: &FlinUser) -> ObjectMeta {
     }
 }
 
-/// The passwords in the Secret of `user`. One that was set by hand begins a rotation, unless the password has
-/// another source.
+/// The passwords in the Secret of `user`. One that was set by hand begins a rotation, unless the
+/// password has another source.
 pub(super) fn passwords(user: &FlinUser, secret: &Secret, now: Timestamp) -> Option<Passwords> {
     // The Secret of a deleted FlinUser of this name stays until the garbage collector finds it.
     if !secret.owner_references().is_empty() && !is_owned_by(secret, user) {

@@ -112,8 +112,8 @@ impl FakeApiServer {
         self.0.lock().expect("no test panics while it holds this").forbidden = requests.to_vec();
     }
 
-    /// From now on admission refuses each write whose path and body contain a text, with these words. It refuses a deletion only
-    /// if the text begins with `DELETE`.
+    /// From now on admission refuses each write whose path and body contain a text, with these
+    /// words. It refuses a deletion only if the text begins with `DELETE`.
     pub fn refuse(&self, text_and_words: Option<(&'static str, &'static str)>) {
         self.0.lock().expect("no test panics while it holds this").admission = text_and_words;
     }

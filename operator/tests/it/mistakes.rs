@@ -1,4 +1,5 @@
-//! A mistake in the spec or in the operator's settings stops only that change, and can be corrected.
+//! A mistake in the spec or in the operator's settings stops only that change, and can be
+//! corrected.
 
 use flin_crds::{Phase, ScalePhase};
 use k8s_openapi::jiff::Timestamp;
@@ -10,7 +11,8 @@ fn mistype(spec: &mut Value) {
     spec["podTemplate"] = json!({"spec": {"nodeSelektor": {"disk": "ssd"}}});
 }
 
-/// A cluster whose pods exist and are not ready, and whose claims wait for volumes of the class `fast`.
+/// A cluster whose pods exist and are not ready, and whose claims wait for volumes of the class
+/// `fast`.
 async fn without_volumes() -> TestCluster {
     let test =
         TestCluster::with_spec(json!({"storage": {"size": "2Gi", "storageClassName": "fast"}}));

@@ -1,11 +1,12 @@
-//! Prints histories with the result of our checker, one JSON object per line, for comparison with Porcupine:
+//! Prints histories with the result of our checker, one JSON object per line, for comparison with
+//! Porcupine:
 //!
 //! ```text
 //! cargo run --release -p flin-check --example histories -- --seed 1 --count 5000 |
 //!     (cd testing/check/porcupine && go run .)
 //! ```
-//! The histories have no TTLs and every operation has a client of its own, because Porcupine knows neither TTLs
-//! nor the order of one client's requests.
+//! The histories have no TTLs and every operation has a client of its own, because Porcupine knows
+//! neither TTLs nor the order of one client's requests.
 
 mod store;
 

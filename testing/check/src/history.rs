@@ -5,9 +5,10 @@
 //! {"write":"k17","value":null,"from":400,"to":5400,"outcome":"maybe"}
 //! {"read":"k17","value":"17.0","from":9000,"to":9100}
 //! ```
-//! `from` is when the client invoked the operation, `to` when it completed or timed out, both from one clock in
-//! any unit. `value` is what was written or read; `null` is a delete or an absent key. Recorders may round
-//! times down: that only makes operations overlap more, which can hide an anomaly but never invent one.
+//! `from` is when the client invoked the operation, `to` when it completed or timed out, both from
+//! one clock in any unit. `value` is what was written or read; `null` is a delete or an absent key.
+//! Recorders may round times down: that only makes operations overlap more, which can hide an
+//! anomaly but never invent one.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -25,8 +26,8 @@ pub enum Record {
     Read(Read),
 }
 
-/// A write of one key. Values are unique among the writes of a key, so that a read identifies the write that it
-/// saw.
+/// A write of one key. Values are unique among the writes of a key, so that a read identifies the
+/// write that it saw.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Write {
@@ -50,8 +51,8 @@ pub struct Write {
 pub enum Outcome {
     /// The cluster acknowledged the write (`ok` in Jepsen).
     Acknowledged,
-    /// No response, or the response that the outcome is unknown (`info` in Jepsen): the write may take effect
-    /// at any later time, or never.
+    /// No response, or the response that the outcome is unknown (`info` in Jepsen): the write may
+    /// take effect at any later time, or never.
     #[serde(rename = "maybe")]
     Unknown,
     /// The cluster guaranteed that the write had no effect (`fail` in Jepsen).
@@ -191,7 +192,8 @@ impl From<Read> for Record {
     }
 }
 
-/// Deserializes a field that may be `null` but must be present: a missing value is a bug of the recorder.
+/// Deserializes a field that may be `null` but must be present: a missing value is a bug of the
+/// recorder.
 fn present<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     Option::deserialize(from)
 }

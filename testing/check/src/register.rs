@@ -1,17 +1,18 @@
 //! Checks that each key behaves like a linearizable register that starts absent.
 //!
-//! A write is *settled* once it is known to have taken effect: when it is acknowledged, or when the first read
-//! that returns its value completes. A settled write is *superseded* when another settled write was invoked
-//! after it had ended. A read may return
-//! - the value of a settled write that was invoked before the read completed, unless it was superseded by a
-//!   write that was settled before the read was invoked,
-//! - the value of a write of unknown outcome that was invoked before the read completed, since it may take
-//!   effect at any time,
+//! A write is *settled* once it is known to have taken effect: when it is acknowledged, or when the
+//! first read that returns its value completes. A settled write is *superseded* when another
+//! settled write was invoked after it had ended. A read may return
+//! - the value of a settled write that was invoked before the read completed, unless it was
+//!   superseded by a write that was settled before the read was invoked,
+//! - the value of a write of unknown outcome that was invoked before the read completed, since it
+//!   may take effect at any time,
 //! - nothing, if no write was settled before the read was invoked or a delete fits the rules above.
 //!
-//! For a single read this is exact (a test compares it with a search over all orders). Several reads are
-//! checked one by one and share only the settled writes. So every reported anomaly is real, but two reads that
-//! contradict each other about overlapping writes can pass; [`linear`](crate::linear) finds those.
+//! For a single read this is exact (a test compares it with a search over all orders). Several
+//! reads are checked one by one and share only the settled writes. So every reported anomaly is
+//! real, but two reads that contradict each other about overlapping writes can pass;
+//! [`linear`](crate::linear) finds those.
 
 use std::collections::BTreeMap;
 

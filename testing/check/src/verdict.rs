@@ -3,22 +3,25 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// How many anomalies the [`fmt::Display`] of a verdict lists; [`Verdict::anomalies`] has all of them.
+/// How many anomalies the [`fmt::Display`] of a verdict lists; [`Verdict::anomalies`] has all of
+/// them.
 pub const ANOMALIES_SHOWN: usize = 20;
 
 /// What is wrong with a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AnomalyKind {
-    /// The key is absent, although a write of a value is settled and no delete can explain the absence.
+    /// The key is absent, although a write of a value is settled and no delete can explain the
+    /// absence.
     Lost,
     /// A read returned a value that a later settled write had replaced or deleted.
     Stale,
     /// A read returned a value that was never written to this key, though other values were.
     Corrupted,
-    /// A read returned a value where none can be: its write failed or was invoked later, or the key was never
-    /// written.
+    /// A read returned a value where none can be: its write failed or was invoked later, or the key
+    /// was never written.
     Unexpected,
-    /// The key has an acknowledged write and was never read afterwards, so nothing is proven about it.
+    /// The key has an acknowledged write and was never read afterwards, so nothing is proven about
+    /// it.
     NeverRead,
 }
 
@@ -33,8 +36,8 @@ pub struct Anomaly {
     pub value: Option<String>,
     /// When the read was invoked; 0 for [`AnomalyKind::NeverRead`].
     pub at: u64,
-    /// The values that a linearizable register could have returned; `None` is an absent key. Empty for
-    /// [`AnomalyKind::NeverRead`].
+    /// The values that a linearizable register could have returned; `None` is an absent key. Empty
+    /// for [`AnomalyKind::NeverRead`].
     pub allowed: Vec<Option<String>>,
 }
 

@@ -12,7 +12,8 @@ use flin_storage::engine::{
     Visit, WriteBatch,
 };
 
-/// Above so many unflushed batches a write flushes, as a real engine does when its memtable is full.
+/// Above so many unflushed batches a write flushes, as a real engine does when its memtable is
+/// full.
 const UNFLUSHED_BATCHES_MAX: usize = 4_096;
 
 type Pairs = BTreeMap<Bytes, Bytes>;

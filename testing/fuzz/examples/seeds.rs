@@ -1,7 +1,7 @@
 //! Writes an initial corpus for all targets, created with the real encoders: `seeds <folder>`.
 //!
-//! The files in `corpus/` were derived from these. After a change of a format, create them again and let the
-//! fuzzer continue.
+//! The files in `corpus/` were derived from these. After a change of a format, create them again
+//! and let the fuzzer continue.
 
 use std::fs;
 use std::io::Read as _;

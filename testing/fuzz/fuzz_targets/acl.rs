@@ -1,4 +1,5 @@
-//! ACL rules: a user's own rules make the same user again, which is how users are stored, and no request breaks a check.
+//! ACL rules: a user's own rules make the same user again, which is how users are stored, and no
+//! request breaks a check.
 //!
 //! The first line has the rules, each further one a request; words are separated by spaces.
 

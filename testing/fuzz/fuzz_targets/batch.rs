@@ -1,5 +1,5 @@
-//! Batches of entries: every frame and every content is either opened within the limits or rejected, and an
-//! opened batch survives being packed again.
+//! Batches of entries: every frame and every content is either opened within the limits or
+//! rejected, and an opened batch survives being packed again.
 
 #![no_main]
 

@@ -1,5 +1,6 @@
-//! The meta state machine under any sequence of events: a node has at most one replica of a group, no id is
-//! reused, no member is lost, each partition has one owner, and the rules accept every planned move and hand-over.
+//! The meta state machine under any sequence of events: a node has at most one replica of a group,
+//! no id is reused, no member is lost, each partition has one owner, and the rules accept every
+//! planned move and hand-over.
 
 #![no_main]
 

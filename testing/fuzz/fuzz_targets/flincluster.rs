@@ -1,5 +1,5 @@
-//! FlinCluster specs: they survive a round trip, and the validation rules of the schema agree with the
-//! quantities that the operator parses.
+//! FlinCluster specs: they survive a round trip, and the validation rules of the schema agree with
+//! the quantities that the operator parses.
 //!
 //! The first byte selects what the rest is: the JSON of a spec, a quantity, or a name.
 

@@ -1,4 +1,5 @@
-//! Recorded histories of the end-to-end tests: they survive a round trip, and every valid one can be checked.
+//! Recorded histories of the end-to-end tests: they survive a round trip, and every valid one can
+//! be checked.
 
 #![no_main]
 

@@ -1,6 +1,6 @@
-//! A log after writes, a power failure and damage: it either reports corruption, or holds its content after one
-//! of the writes, which is not older than the last sync unless the disk was damaged. It never holds an entry
-//! that was not written.
+//! A log after writes, a power failure and damage: it either reports corruption, or holds its
+//! content after one of the writes, which is not older than the last sync unless the disk was
+//! damaged. It never holds an entry that was not written.
 
 #![no_main]
 
@@ -130,7 +130,8 @@ fn check_recovered(disk: &MemoryDisk, history: &WriteHistory, damaged: bool) {
             assert!(place.contains("/data/log") || place == "the log", "{place}");
             return;
         }
-        // The header contains the version of the format, so damage there looks like a newer version.
+        // The header contains the version of the format, so damage there looks like a newer
+        // version.
         Err(LogError::Disk { source, .. }) if damaged => {
             return assert_eq!(source.kind(), std::io::ErrorKind::Unsupported, "{source}");
         }

@@ -1,5 +1,5 @@
-//! Raft messages, snapshot heads and configuration changes: all bytes are decoded or rejected, and a head
-//! survives a round trip.
+//! Raft messages, snapshot heads and configuration changes: all bytes are decoded or rejected, and
+//! a head survives a round trip.
 //!
 //! The first byte selects what the rest is.
 

@@ -1,5 +1,5 @@
-//! Commands applied to a partition: state and replies do not depend on how the entries are batched, keys and
-//! indexes of the engine agree, and reads return exactly what is there.
+//! Commands applied to a partition: state and replies do not depend on how the entries are batched,
+//! keys and indexes of the engine agree, and reads return exactly what is there.
 
 #![no_main]
 
@@ -147,8 +147,8 @@ impl Partition {
     }
 }
 
-/// Executes every kind of read at a time that is `later` than that of the partition, and compares the results
-/// with `records`.
+/// Executes every kind of read at a time that is `later` than that of the partition, and compares
+/// the results with `records`.
 fn read(mut partition: Partition, records: BTreeMap<Bytes, Record>, later: Timestamp) {
     let now = partition.state.last_time.plus_ms(later.0);
     let there: BTreeMap<Bytes, Record> =

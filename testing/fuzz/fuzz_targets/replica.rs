@@ -1,5 +1,5 @@
-//! A replica whose peers send anything: it never panics or contradicts its log, returns each entry once and in
-//! order, and has the same state after a restart.
+//! A replica whose peers send anything: it never panics or contradicts its log, returns each entry
+//! once and in order, and has the same state after a restart.
 //!
 //! The surrounding code does what a node does, with the real log on a disk in memory.
 

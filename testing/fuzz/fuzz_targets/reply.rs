@@ -1,4 +1,5 @@
-//! Replies as our clients decode them: the chunks make no difference, and a decoded reply can be encoded again.
+//! Replies as our clients decode them: the chunks make no difference, and a decoded reply can be
+//! encoded again.
 //!
 //! The first byte selects the limits, the second how the rest is split.
 
@@ -18,8 +19,8 @@ const SMALL: Limits = Limits {
     inline_bytes_max: 40,
 };
 
-/// Larger than what our encoder makes of any decoded reply: invalid UTF-8 grows, and a double is written with
-/// all its digits.
+/// Larger than what our encoder makes of any decoded reply: invalid UTF-8 grows, and a double is
+/// written with all its digits.
 const LARGE: Limits = Limits {
     request_bytes_max: 1 << 30,
     bulk_bytes_max: 1 << 30,

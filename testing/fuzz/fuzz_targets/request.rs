@@ -29,7 +29,8 @@ const LIMITS: [Limits; 3] = [
     },
 ];
 
-/// The memory for one byte of input: a word of one letter in an inline request is an allocation and a handle.
+/// The memory for one byte of input: a word of one letter in an inline request is an allocation and
+/// a handle.
 const BYTES_PER_BYTE: usize = 128;
 const BYTES_ALWAYS: usize = 64 << 10;
 

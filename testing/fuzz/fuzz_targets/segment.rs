@@ -1,5 +1,5 @@
-//! Segments of the log with valid checksums and arbitrary content: they are opened or rejected, without large
-//! allocations, and have the same content when they are opened again.
+//! Segments of the log with valid checksums and arbitrary content: they are opened or rejected,
+//! without large allocations, and have the same content when they are opened again.
 
 #![no_main]
 
@@ -18,8 +18,8 @@ use libfuzzer_sys::fuzz_target;
 /// Larger indexes do not occur, and cannot be continued.
 const INDEX_END: LogIndex = LogIndex(1 << 56);
 
-/// The memory for opening two small segments: they are read as a whole, and each entry takes 24 bytes in the
-/// index.
+/// The memory for opening two small segments: they are read as a whole, and each entry takes 24
+/// bytes in the index.
 const BYTES_MAX: usize = 4 << 20;
 
 fuzz_target!(|data: &[u8]| {

@@ -1,5 +1,5 @@
-//! Settings from the configuration file, the environment and the flags: they are accepted, or rejected with a
-//! reason, and the printed effective settings can be read back.
+//! Settings from the configuration file, the environment and the flags: they are accepted, or
+//! rejected with a reason, and the printed effective settings can be read back.
 //!
 //! The input is split at zero bytes: first the file, then flags and variables (`NAME=value`).
 //!
@@ -18,8 +18,8 @@ use settings::{Given, Settings, SettingsError, effective, flags};
 #[path = "../../../node/src/settings/mod.rs"]
 mod settings;
 
-/// The settings whose files are read. They are emptied: a path could be a device without an end, and a default one is
-/// optional only until it is named.
+/// The settings whose files are read. They are emptied: a path could be a device without an end,
+/// and a default one is optional only until it is named.
 const FILES_READ: [&str; 5] = [
     "client_password_file",
     "peer_secret_file",

@@ -1,7 +1,7 @@
 //! Decodes the bytes of the fuzzer into choices, so that it can change a choice by changing a byte.
 
-/// The remaining bytes. Once they are used up every choice is the first option, so that every input is valid
-/// and a short one is a prefix of a longer one.
+/// The remaining bytes. Once they are used up every choice is the first option, so that every input
+/// is valid and a short one is a prefix of a longer one.
 #[derive(Clone, Debug)]
 pub struct Input<'a> {
     rest: &'a [u8],

@@ -1,10 +1,11 @@
-//! Limits the memory that a decoder may use: it must not allocate as much as a peer's length field claims.
+//! Limits the memory that a decoder may use: it must not allocate as much as a peer's length field
+//! claims.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// A larger allocation fails the target before the machine runs out of memory. It is four times the longest
-/// record of the log, which is the largest thing that any target may hold.
+/// A larger allocation fails the target before the machine runs out of memory. It is four times the
+/// longest record of the log, which is the largest thing that any target may hold.
 pub const ALLOCATION_BYTES_MAX: usize = 1 << 30;
 
 struct Meter;
@@ -20,7 +21,8 @@ fn grown(bytes: usize) {
     PEAK.fetch_max(held, Relaxed);
 }
 
-// SAFETY: every call is passed to the system's allocator unchanged; the accounting only touches two counters.
+// SAFETY: every call is passed to the system's allocator unchanged; the accounting only touches two
+// counters.
 unsafe impl GlobalAlloc for Meter {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if layout.size() > ALLOCATION_BYTES_MAX {
@@ -57,7 +59,8 @@ unsafe impl GlobalAlloc for Meter {
     }
 }
 
-/// Runs `task` and checks that it never held more than `bytes_max` beyond what was allocated before.
+/// Runs `task` and checks that it never held more than `bytes_max` beyond what was allocated
+/// before.
 ///
 /// # Panics
 /// If it did.

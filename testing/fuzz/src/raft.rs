@@ -122,7 +122,8 @@ impl RaftMessage {
         Message { group, from, to, bytes: Bytes::from(out) }
     }
 
-    /// Decodes a message that a replica has sent: its numbers, its context and the indexes of its entries.
+    /// Decodes a message that a replica has sent: its numbers, its context and the indexes of its
+    /// entries.
     ///
     /// # Panics
     /// If a replica would not send it.

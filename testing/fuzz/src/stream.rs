@@ -2,7 +2,8 @@
 
 /// Splits `bytes` into chunks whose lengths depend on `seed`; 0 means a single chunk.
 pub fn chunks(bytes: &[u8], seed: u8) -> Vec<&[u8]> {
-    // A decoder may scan its whole buffer again for every chunk, so long inputs are not split into tiny ones.
+    // A decoder may scan its whole buffer again for every chunk, so long inputs are not split into
+    // tiny ones.
     let least = bytes.len() / 512;
     let most = match seed {
         0 => return vec![bytes],

@@ -27,7 +27,8 @@ pub fn recorded_dir() -> Option<PathBuf> {
     std::env::var_os(DIR_VARIABLE).map(PathBuf::from)
 }
 
-/// Notes that the recorded process begins this step. From now on a power failure may leave its effect.
+/// Notes that the recorded process begins this step. From now on a power failure may leave its
+/// effect.
 pub fn step_begun(step: usize) {
     note(&format!("{BEGUN} {step}"));
 }
@@ -85,7 +86,8 @@ impl CrashTest {
     /// have begun, and no later one may have been durable.
     ///
     /// # Panics
-    /// If a durable step is lost, or anything is wrong. The message names a directory with what was left.
+    /// If a durable step is lost, or anything is wrong. The message names a directory with what was
+    /// left.
     pub fn check(&self, points: CrashPoints, mut open: impl FnMut(&Path) -> Result<usize, String>) {
         let mut disk = Disk::new(&self.initial);
         let mut steps = 0..=0;
@@ -153,7 +155,8 @@ impl CrashPoints {
     }
 }
 
-/// The steps that may be the last one after a crash: from the last durable one to the last that has begun.
+/// The steps that may be the last one after a crash: from the last durable one to the last that has
+/// begun.
 fn after_note(steps: RangeInclusive<usize>, text: &str) -> RangeInclusive<usize> {
     let (what, step) = text.split_once(' ').unwrap_or_default();
     match (what, step.parse::<usize>()) {

@@ -32,9 +32,11 @@ pub enum Persisted {
     Bytes,
     /// All, as after the end of a process.
     Everything,
-    /// All, but the last write to each file is torn: only its first sector is there, the rest is zeros.
+    /// All, but the last write to each file is torn: only its first sector is there, the rest is
+    /// zeros.
     TornEnd,
-    /// All, but the last write to each file is torn: only its last sector is there, the rest is zeros.
+    /// All, but the last write to each file is torn: only its last sector is there, the rest is
+    /// zeros.
     TornBegin,
     /// Random ones, chosen with this seed.
     Some(u64),

@@ -65,7 +65,8 @@ pub enum Change {
     Note(String),
 }
 
-/// The system calls that change files. Those with a question mark do not exist on all architectures.
+/// The system calls that change files. Those with a question mark do not exist on all
+/// architectures.
 const TRACED_CALLS: &str = "trace=?open,openat,?creat,write,writev,pwrite64,pwritev,pwritev2,truncate,ftruncate,fallocate,\
     ?mkdir,mkdirat,?rename,?renameat,renameat2,?link,linkat,?unlink,unlinkat,?rmdir,?symlink,symlinkat,\
     fsync,fdatasync,sync,syncfs,copy_file_range,sendfile,splice,io_uring_enter";
@@ -218,7 +219,8 @@ fn names(arguments: &[&str]) -> Vec<PathBuf> {
     names
 }
 
-/// The path of a descriptor: `3<\x2f\x74>`; `None` if the file was removed, as in `3<\x2f\x74>(deleted)`.
+/// The path of a descriptor: `3<\x2f\x74>`; `None` if the file was removed, as in
+/// `3<\x2f\x74>(deleted)`.
 fn open_file(argument: &str) -> Option<PathBuf> {
     let (_, name) = argument.strip_suffix('>')?.split_once('<')?;
     Some(PathBuf::from(OsString::from_vec(bytes(name))))

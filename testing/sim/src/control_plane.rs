@@ -1,4 +1,5 @@
-//! The state that the simulated operator and the simulator share, as operator and Kubernetes do through the API server.
+//! The state that the simulated operator and the simulator share, as operator and Kubernetes do
+//! through the API server.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

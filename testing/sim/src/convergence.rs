@@ -21,8 +21,9 @@ use crate::simulator::Simulator;
 impl Simulator {
     /// Why the cluster has not converged yet; `None` once it has.
     ///
-    /// It has converged when its members are the desired ones, no replica moves or has to move, and every group has a
-    /// leader and exactly the replicas of its placement, all of them at the same index.
+    /// It has converged when its members are the desired ones, no replica moves or has to move, and
+    /// every group has a leader and exactly the replicas of its placement, all of them at the same
+    /// index.
     pub(crate) fn convergence_error(&self) -> Option<String> {
         let Some(state) = self.newest_state() else {
             return Some("no node knows the meta state".into());
@@ -196,7 +197,8 @@ impl Simulator {
             .then(|| format!("the replicas of group {group} have applied up to {applied:?}"))
     }
 
-    /// Checks that replicas of a group or a partition at the same index hold the same state. This must hold at any time.
+    /// Checks that replicas of a group or a partition at the same index hold the same state. This
+    /// must hold at any time.
     pub(crate) fn compare_replicas(&mut self) {
         let mut states = BTreeMap::<(GroupId, LogIndex), (MachineId, u32)>::new();
         let mut partitions = BTreeMap::<(PartitionId, PartitionVersion), (MachineId, u32)>::new();

@@ -11,12 +11,12 @@ use crate::prng::Prng;
 /// The directory of the log.
 const LOG: &str = "/log";
 
-/// The last bytes of the log are not damaged: a power failure may truncate or tear them, so damage there looks like a write
-/// that was never acknowledged. A longer last record is spared completely.
+/// The last bytes of the log are not damaged: a power failure may truncate or tear them, so damage
+/// there looks like a write that was never acknowledged. A longer last record is spared completely.
 const END_BYTES: usize = 16 << 10;
 
-/// Flips a few bits of the log, or overwrites a sector with the content of another. Returns whether the log had anything to
-/// damage.
+/// Flips a few bits of the log, or overwrites a sector with the content of another. Returns whether
+/// the log had anything to damage.
 pub fn damage(disk: &MemoryDisk, seed: u64) -> bool {
     let mut prng = Prng::new(seed);
     let names = disk.list(Path::new(LOG)).unwrap_or_default();

@@ -7,7 +7,8 @@ use crate::fault::FaultEnd;
 use crate::ids::{MachineId, ProcessId};
 use crate::network::Packet;
 
-/// Something that happens at a certain time. An event for a process that has ended by then is ignored.
+/// Something that happens at a certain time. An event for a process that has ended by then is
+/// ignored.
 pub(crate) enum Event {
     /// A packet arrives.
     Deliver { to: MachineId, packet: Packet, sender: ProcessId, sent_us: u64 },
@@ -31,8 +32,8 @@ pub(crate) enum Event {
     SnapshotTimeout(ProcessId, u64),
     /// The node on a machine is started again.
     Restart(MachineId),
-    /// The planned fault with this index is injected. The second number is how long it has waited for a target, in
-    /// microseconds.
+    /// The planned fault with this index is injected. The second number is how long it has waited
+    /// for a target, in microseconds.
     InjectFault(usize, u64),
     /// A fault hits a machine that has just applied a step of a hand-over.
     DisturbHandover(MachineId),

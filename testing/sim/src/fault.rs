@@ -12,7 +12,8 @@ use crate::prng::Prng;
 pub enum Fault {
     /// Kills the process.
     Kill,
-    /// Cuts the power of a machine: of the writes that were not synced an arbitrary part is lost or torn.
+    /// Cuts the power of a machine: of the writes that were not synced an arbitrary part is lost or
+    /// torn.
     PowerLoss,
     /// Cuts the power after this many more disk operations, so in the middle of a raft round.
     PowerLossAfterWrites(u8),
@@ -38,7 +39,8 @@ pub enum Fault {
     Suspend(u16),
     /// Makes the wall clock jump, so that it is wrong by this many milliseconds.
     ClockJump(i32),
-    /// Makes the wall clock jump far ahead, and come back. All such faults of a run hit the same machine.
+    /// Makes the wall clock jump far ahead, and come back. All such faults of a run hit the same
+    /// machine.
     FarClockJump {
         /// How far it jumps, in seconds.
         ahead_s: u32,
@@ -151,7 +153,8 @@ impl Fault {
     /// The number of kinds that [`Fault::random`] chooses from.
     pub const KINDS: usize = 28;
 
-    /// A random fault. It makes wall clocks wrong by at most `clock_error_ms` in either direction; 0 means any amount.
+    /// A random fault. It makes wall clocks wrong by at most `clock_error_ms` in either direction;
+    /// 0 means any amount.
     pub fn random(prng: &mut Prng, clock_error_ms: u64) -> Fault {
         let ms = |prng: &mut Prng| u16::try_from(prng.range(50, 4_000)).unwrap_or(50);
         match prng.below(Fault::KINDS as u64) {
@@ -186,7 +189,8 @@ impl Fault {
         }
     }
 
-    /// A jump of 10 seconds to a day. Some end before the node gives its leaderships away, and some after that.
+    /// A jump of 10 seconds to a day. Some end before the node gives its leaderships away, and some
+    /// after that.
     pub fn far_jump(prng: &mut Prng) -> Fault {
         let ahead_s_max = *prng.pick(&[60, 3_600, 86_400]).unwrap_or(&60);
         Fault::FarClockJump {

@@ -13,7 +13,8 @@ use crate::ids::MachineId;
 use crate::network::{Packet, Payload};
 use crate::older_version;
 
-/// Checks what no single node can check: it knows the replicas, leaders and committed entries of all of them.
+/// Checks what no single node can check: it knows the replicas, leaders and committed entries of
+/// all of them.
 #[derive(Default)]
 pub struct Invariants {
     leaders: BTreeMap<(GroupId, Term), ReplicaId>,
@@ -240,7 +241,8 @@ impl Invariants {
         }
     }
 
-    /// Checks that a node of an earlier version, which knows levels up to `known`, can read a committed entry.
+    /// Checks that a node of an earlier version, which knows levels up to `known`, can read a
+    /// committed entry.
     pub(crate) fn check_readable(
         &mut self,
         machine_id: MachineId,
@@ -259,8 +261,9 @@ impl Invariants {
         }
     }
 
-    /// Checks that each partition has one owner: on this machine, and by the outcomes that all replicas have seen.
-    /// Returns whether a replica of the machine has applied a step since the last call.
+    /// Checks that each partition has one owner: on this machine, and by the outcomes that all
+    /// replicas have seen. Returns whether a replica of the machine has applied a step since the
+    /// last call.
     pub(crate) fn check_ownership(
         &mut self,
         machine_id: MachineId,

@@ -263,8 +263,8 @@ impl Machine {
         self.identity.is_some() && !self.log_damaged
     }
 
-    /// Starts `node` on the data of the disk. On an empty disk an initial member creates its replica of the
-    /// meta group first.
+    /// Starts `node` on the data of the disk. On an empty disk an initial member creates its
+    /// replica of the meta group first.
     pub fn start(
         &mut self,
         node: NodeId,

@@ -24,7 +24,8 @@ const SHRINK_RUNS: u32 = 150;
 /// The command stops after this many failed seeds.
 const FAILURES_MAX: usize = 5;
 
-/// `println!` that goes on when the reader has left, as `head` does: the exit code and the recorded seeds still count.
+/// `println!` that goes on when the reader has left, as `head` does: the exit code and the recorded
+/// seeds still count.
 macro_rules! print_line {
     ($($argument:tt)*) => {
         if let Err(error) = writeln!(std::io::stdout(), $($argument)*) {

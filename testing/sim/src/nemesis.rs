@@ -1,8 +1,8 @@
 //! The nemesis: injects the faults of the plan, and ends them.
 //!
-//! Two things never happen, because no cluster can survive them: every group keeps a majority of voters with intact
-//! disks, and the last bytes of a log, which a power failure may cut anyway, are not damaged
-//! ([`damage`](crate::damage)).
+//! Two things never happen, because no cluster can survive them: every group keeps a majority of
+//! voters with intact disks, and the last bytes of a log, which a power failure may cut anyway, are
+//! not damaged ([`damage`](crate::damage)).
 
 use std::collections::BTreeSet;
 
@@ -66,7 +66,8 @@ impl Simulator {
         }
     }
 
-    /// A hand-over is over in milliseconds, so planned faults seldom meet one. Some of its steps get a fault of their own.
+    /// A hand-over is over in milliseconds, so planned faults seldom meet one. Some of its steps
+    /// get a fault of their own.
     pub(crate) fn plan_handover_fault(&mut self, machine_id: MachineId) {
         if self.control_plane.regroups() && self.prng.percent(self.handover_fault_percent) {
             let after_us = self.prng.below(HANDOVER_FAULT_US);

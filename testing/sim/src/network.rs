@@ -132,9 +132,11 @@ impl Network {
         }
     }
 
-    /// The times at which a packet that is sent at `sent_us` arrives: none if it is dropped, two if it is duplicated.
+    /// The times at which a packet that is sent at `sent_us` arrives: none if it is dropped, two if
+    /// it is duplicated.
     ///
-    /// Only raft messages are dropped on their own, duplicated or reordered: all others travel on streams.
+    /// Only raft messages are dropped on their own, duplicated or reordered: all others travel on
+    /// streams.
     pub fn arrivals(
         &mut self,
         (from, to): (MachineId, MachineId),

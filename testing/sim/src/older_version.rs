@@ -1,6 +1,7 @@
 //! Plays nodes of an earlier version, which know only lower feature levels.
 //!
-//! Their processes run the current code. What an earlier version would do differently is checked or done here.
+//! Their processes run the current code. What an earlier version would do differently is checked or
+//! done here.
 
 use bytes::Bytes;
 use flin_data::envelope::Envelope;
@@ -15,7 +16,8 @@ use flin_storage::log::{Entry, EntryKind};
 /// so old, but a cluster may stay at this level, and must then use nothing from a later one.
 pub(crate) const LEVEL: FeatureLevel = FeatureLevel::OLDEST_SERVED;
 
-/// The feature level that a node needs to read a committed entry; one that does not know it stops there.
+/// The feature level that a node needs to read a committed entry; one that does not know it stops
+/// there.
 pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
     match entry.kind {
         EntryKind::Command if entry.data.is_empty() => FeatureLevel::FIRST,
@@ -28,7 +30,8 @@ pub(crate) fn level_of_entry(group: GroupId, entry: &Entry) -> FeatureLevel {
     }
 }
 
-/// Whether an entry has the only write of level 4 that a leader logs although it does not know that level yet.
+/// Whether an entry has the only write of level 4 that a leader logs although it does not know that
+/// level yet.
 fn resets_time(entry: &Entry) -> bool {
     let Ok(envelope) = Envelope::decode(entry.data.clone()) else { return false };
     let mut writes = envelope.sections.iter().flat_map(|it| it.writes().unwrap_or_default());

@@ -1,5 +1,5 @@
-//! The simulated operator: it confirms that the cluster has formed, removes members, and lets machines with new
-//! disks join.
+//! The simulated operator: it confirms that the cluster has formed, removes members, and lets
+//! machines with new disks join.
 
 use std::collections::BTreeSet;
 

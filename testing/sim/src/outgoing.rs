@@ -13,14 +13,16 @@ use flin_storage::log::{Entry, GroupRecord, HardState, Log, LogEdit, LogError};
 
 use crate::network::{Packet, Payload};
 
-/// What a process has sent since the simulator last collected it, and the requests that it waits for.
+/// What a process has sent since the simulator last collected it, and the requests that it waits
+/// for.
 #[derive(Default)]
 pub struct Outgoing {
     /// Packets, and whether they were sent after the log was synced.
     pub packets: Vec<(Packet, bool)>,
     /// Snapshots to send.
     pub snapshots: Vec<Transfer>,
-    /// Forwarded requests without a response: the node that has them, and the channel for the outcome.
+    /// Forwarded requests without a response: the node that has them, and the channel for the
+    /// outcome.
     pub waiting: BTreeMap<u64, (NodeId, tokio::sync::oneshot::Sender<Result<Outcome, Lost>>)>,
     /// The id of the next request.
     pub next_request: u64,

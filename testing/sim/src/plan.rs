@@ -36,22 +36,24 @@ pub struct Plan {
     pub clients: u8,
     /// The number of additional clients that read from followers; 0 unless a test sets it.
     pub replica_readers: u8,
-    /// The number of additional workers for the queues, and as many for the stream, the topic, the sorted set, the
-    /// hashes and the blocking pops. They need clocks with a bounded error.
+    /// The number of additional workers for the queues, and as many for the stream, the topic, the
+    /// sorted set, the hashes and the blocking pops. They need clocks with a bounded error.
     pub workers: u8,
     /// The number of operations of all clients together, at least.
     pub operations: u32,
     /// The number of keys: few, so that operations conflict.
     pub keys: u8,
-    /// The largest error of wall clocks, apart from far jumps. 0 means any error; clients then use no TTLs.
+    /// The largest error of wall clocks, apart from far jumps. 0 means any error; clients then use
+    /// no TTLs.
     pub clock_error_ms: u64,
-    /// Whether some nodes run an earlier version until all faults have ended, as in an upgrade with ways back.
+    /// Whether some nodes run an earlier version until all faults have ended, as in an upgrade with
+    /// ways back.
     pub mixes_versions: bool,
     /// Whether the cluster begins with a group for each partition, as one of 0.2.0 does after its
     /// upgrade. It is then formed before its level is raised.
     pub has_old_groups: bool,
-    /// Whether some coordinators stall until the outcomes of their transactions are dropped. Such a run takes longer, and ends only
-    /// when no outcome is left.
+    /// Whether some coordinators stall until the outcomes of their transactions are dropped. Such a
+    /// run takes longer, and ends only when no outcome is left.
     pub stalls_coordinators: bool,
     /// Whether flushes race with transactions, unless versions are mixed.
     pub flushes: bool,
@@ -61,7 +63,8 @@ pub struct Plan {
     pub regroups: bool,
     /// How many steps of the hand-overs are then followed by a fault of their own.
     pub handover_fault_percent: u64,
-    /// The longest time that each frame of a snapshot takes, and its installation. With seconds, snapshots outlast leaderships.
+    /// The longest time that each frame of a snapshot takes, and its installation. With seconds,
+    /// snapshots outlast leaderships.
     pub snapshot_step_us: u64,
     /// How many snapshots find no room beside the old data of their receiver.
     pub no_room_percent: u64,
@@ -145,9 +148,11 @@ impl Plan {
         plan
     }
 
-    /// Spreads far jumps of a clock among the other faults, in half of the plans that have TTLs and leases.
+    /// Spreads far jumps of a clock among the other faults, in half of the plans that have TTLs and
+    /// leases.
     fn add_far_jumps(&mut self) {
-        // A generator of its own, so that the other faults of a recorded seed do not depend on these.
+        // A generator of its own, so that the other faults of a recorded seed do not depend on
+        // these.
         let mut prng = Prng::new(self.seed ^ 0xc10c);
         if self.clock_error_ms == 0 || self.faults.is_empty() || prng.percent(50) {
             return;
@@ -214,7 +219,8 @@ impl Plan {
 
     /// The largest error of the time that a node uses; `None` if it can have any error.
     ///
-    /// A node whose clock is far ahead takes the time from the reports of its peers, which are late by the delay of packets.
+    /// A node whose clock is far ahead takes the time from the reports of its peers, which are late
+    /// by the delay of packets.
     pub fn clock_error_us(&self) -> Option<u64> {
         let delay_us = if self.has_far_jumps() { self.packet_delay_max_us() } else { 0 };
         (self.clock_error_ms > 0).then_some(self.clock_error_ms * 1_000 + delay_us)

@@ -1,5 +1,5 @@
-//! A deterministic random number generator. Its output never changes between versions: recorded seeds must
-//! replay.
+//! A deterministic random number generator. Its output never changes between versions: recorded
+//! seeds must replay.
 
 /// A pseudorandom number generator (SplitMix64).
 #[derive(Clone, Debug)]

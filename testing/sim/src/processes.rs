@@ -30,7 +30,8 @@ use crate::simulator::Simulator;
 const EXECUTORS_MAX: u64 = 4;
 
 impl Simulator {
-    /// Handles a process that has ended itself. That is a violation unless a fault was injected into its disk.
+    /// Handles a process that has ended itself. That is a violation unless a fault was injected
+    /// into its disk.
     pub(crate) fn fail(&mut self, machine_id: MachineId, fatal: &Fatal) {
         let machine = self.machines.get_mut(&machine_id).expect("its process has just run");
         let error = with_sources(fatal);

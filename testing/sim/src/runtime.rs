@@ -1,8 +1,8 @@
-//! Virtual time and a deterministic task executor: what an operating system and an async runtime are to the
-//! product.
+//! Virtual time and a deterministic task executor: what an operating system and an async runtime
+//! are to the product.
 //!
-//! Nothing here runs by itself. The simulator advances the time from one event to the next and lets the woken
-//! tasks run until all of them wait again.
+//! Nothing here runs by itself. The simulator advances the time from one event to the next and lets
+//! the woken tasks run until all of them wait again.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,8 +155,8 @@ impl Tasks {
         self.spawner.clone()
     }
 
-    /// Runs woken tasks, in random order, until all of them wait; tasks of `paused` owners do not run. Returns
-    /// the owners of the tasks that ran.
+    /// Runs woken tasks, in random order, until all of them wait; tasks of `paused` owners do not
+    /// run. Returns the owners of the tasks that ran.
     pub fn run(&mut self, prng: &mut Prng, paused: &BTreeSet<Owner>) -> BTreeSet<Owner> {
         let mut ran = BTreeSet::new();
         loop {

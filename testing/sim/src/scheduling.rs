@@ -1,5 +1,5 @@
-//! Runs the steps of processes: the raft worker, the executor, the installer and the periodic tasks. After each step it collects what the
-//! process has sent, and schedules the next one.
+//! Runs the steps of processes: the raft worker, the executor, the installer and the periodic
+//! tasks. After each step it collects what the process has sent, and schedules the next one.
 
 use flin_groups::clock::Clock;
 use flin_groups::routing::forward::Lost;
@@ -79,7 +79,8 @@ impl Simulator {
         }
     }
 
-    /// Follows up a step of the process on a machine: sends its packets and schedules its next steps.
+    /// Follows up a step of the process on a machine: sends its packets and schedules its next
+    /// steps.
     pub(crate) fn after_step(&mut self, machine_id: MachineId) {
         // Before the packets are sent, so that the replicas that send them are known.
         self.check_invariants(machine_id);

@@ -1,5 +1,5 @@
-//! The file of seeds that have failed once: one per line, with a comment that says why. They are replayed in
-//! every test.
+//! The file of seeds that have failed once: one per line, with a comment that says why. They are
+//! replayed in every test.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! What the commands of a simulated node use: its own runner of transactions, and a record in place of a broker.
+//! What the commands of a simulated node use: its own runner of transactions, and a record in place
+//! of a broker.
 
 use std::sync::{Arc, Mutex};
 

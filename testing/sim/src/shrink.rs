@@ -3,8 +3,8 @@
 use crate::plan::Plan;
 use crate::run::{Outcome, run};
 
-/// Returns the smallest failing plan that was found, with its outcome. Every step costs a run; there are at
-/// most `runs_max`.
+/// Returns the smallest failing plan that was found, with its outcome. Every step costs a run;
+/// there are at most `runs_max`.
 pub fn shrink(failed: Outcome, runs_max: u32) -> Outcome {
     let mut search = Search { best: failed, runs: runs_max };
     search.fewer_faults();

@@ -1,7 +1,8 @@
 //! The simulator: machines, the network between them, and the events that advance the time.
 //!
-//! Events happen one at a time, ordered by time and then by creation. After each event the tasks that it woke run until
-//! all of them wait again. Every random choice comes from the seed, so a run is a function of its plan.
+//! Events happen one at a time, ordered by time and then by creation. After each event the tasks
+//! that it woke run until all of them wait again. Every random choice comes from the seed, so a run
+//! is a function of its plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -144,7 +145,8 @@ impl Simulator {
         self.events.insert((at_us, self.next_event), event);
     }
 
-    /// Runs until `done` returns true, an invariant is violated or the time is `until_us`; returns whether it was done.
+    /// Runs until `done` returns true, an invariant is violated or the time is `until_us`; returns
+    /// whether it was done.
     pub(crate) fn run_until(
         &mut self,
         until_us: u64,

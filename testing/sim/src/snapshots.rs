@@ -134,8 +134,8 @@ impl Simulator {
         let machine = self.machines.get_mut(&machine_id).expect("the machine received a frame");
         let process = machine.process.as_mut().expect("the process received a frame");
         if matches!(frame.frame, Some(Frame::Head(_))) {
-            // Each group has one incoming transfer. A new one replaces an incomplete one, whose sender may be gone, but is
-            // refused while raft decides about a complete one.
+            // Each group has one incoming transfer. A new one replaces an incomplete one, whose
+            // sender may be gone, but is refused while raft decides about a complete one.
             let current = process.incoming_snapshots.get(&group);
             if current.is_some_and(|incoming| incoming.staging.is_none()) {
                 return Err(StageError::Malformed);
@@ -162,7 +162,8 @@ impl Simulator {
         }
     }
 
-    /// Gives the message of a complete snapshot to raft, and tells the sender once raft has decided.
+    /// Gives the message of a complete snapshot to raft, and tells the sender once raft has
+    /// decided.
     fn install_snapshot(
         &mut self,
         machine_id: MachineId,

@@ -11,7 +11,8 @@ use crate::machine::Machine;
 use crate::simulator::Simulator;
 
 impl Simulator {
-    /// A machine whose node has the role. If there is none and `or_any` is set, any running node counts as a follower.
+    /// A machine whose node has the role. If there is none and `or_any` is set, any running node
+    /// counts as a follower.
     pub(crate) fn target(
         &self,
         role: Role,
@@ -42,7 +43,8 @@ impl Simulator {
 
     /// The machine whose clock jumps far ahead, once it leads a partition or if `or_any` is set.
     ///
-    /// The first jump selects a leader. The others hit the same machine, since a majority of the clocks has to be right.
+    /// The first jump selects a leader. The others hit the same machine, since a majority of the
+    /// clocks has to be right.
     pub(crate) fn far_jump_target(&self, choice: u64, or_any: bool) -> Option<(MachineId, Role)> {
         let Some(machine_id) = self.jumping_machine else {
             return self.target(Role::Leader, choice, or_any);
@@ -88,8 +90,8 @@ impl Simulator {
         self.machines.keys().filter_map(learns).collect()
     }
 
-    /// Whether every group keeps a majority of voters with intact disks if the disk of `machine_id` is lost, in every
-    /// configuration that a replica knows or that a move leads to.
+    /// Whether every group keeps a majority of voters with intact disks if the disk of `machine_id`
+    /// is lost, in every configuration that a replica knows or that a move leads to.
     pub(crate) fn can_lose_disk(&self, machine_id: MachineId) -> bool {
         let Some(state) = self.newest_state() else { return false };
         let is_intact = |node: NodeId| {

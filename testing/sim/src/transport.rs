@@ -1,4 +1,5 @@
-//! Delivers packets to processes, and publishes their state to each other, as the transport of the product does.
+//! Delivers packets to processes, and publishes their state to each other, as the transport of the
+//! product does.
 
 use flin_dispatch::part::serve_part;
 use flin_fakes::Crash;
@@ -34,7 +35,8 @@ impl Simulator {
             }
             return;
         };
-        // In the product each connection begins with a report, so a node knows the clock of a peer before it gets its vote.
+        // In the product each connection begins with a report, so a node knows the clock of a peer
+        // before it gets its vote.
         if process.connected.insert(sender) {
             process.clock.observe(from, sender_clock.now().0);
         }
@@ -107,8 +109,8 @@ impl Simulator {
         }
     }
 
-    /// Publishes changes of a process: a new meta state to its raft worker and to the other nodes, and its report to the
-    /// other nodes.
+    /// Publishes changes of a process: a new meta state to its raft worker and to the other nodes,
+    /// and its report to the other nodes.
     pub(crate) fn publish_changes(&mut self, machine_id: MachineId) {
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
         let Some(process) = &mut machine.process else { return };

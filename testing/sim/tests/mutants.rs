@@ -1,4 +1,5 @@
-//! Mutation tests: the simulation has to detect each deliberate bug within the seeds that a normal test runs.
+//! Mutation tests: the simulation has to detect each deliberate bug within the seeds that a normal
+//! test runs.
 //!
 //! `cargo xtask sim --mutants` builds and runs these.
 

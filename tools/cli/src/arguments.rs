@@ -35,23 +35,26 @@ enum Task {
     Backup(backup::Options),
     /// Type commands of this program and of Redis over one connection
     ///
-    /// Commands of this program are written without the leading `flin`, those of Redis as in redis-cli: set greeting hello EX 60
+    /// Commands of this program are written without the leading `flin`, those of Redis as in
+    /// redis-cli: set greeting hello EX 60
     ///
-    /// If the standard input is not a terminal it is a script with one command per line. It ends at the first that fails, with
-    /// the exit code of that command.
+    /// If the standard input is not a terminal it is a script with one command per line. It ends at
+    /// the first that fails, with the exit code of that command.
     Shell(shell::Options),
     /// Show the health, load, queues and consumer groups of a cluster, live
     ///
-    /// Tab selects a table, the arrow keys scroll it, s sorts it by the next column, / filters all tables, and q quits. If the
-    /// output is not a terminal, or is JSON or YAML, it gets one summary for each interval.
+    /// Tab selects a table, the arrow keys scroll it, s sorts it by the next column, / filters all
+    /// tables, and q quits. If the output is not a terminal, or is JSON or YAML, it gets one
+    /// summary for each interval.
     Top(top::Options),
     /// Repeat a command until you interrupt it
     Watch(Watch),
     /// Measure throughput and latency of Flin or of any Redis
     ///
-    /// Without --rate each connection sends its next requests once it has its answers, which measures the highest throughput.
-    /// With --rate each request has a time at which it is due, and its latency counts from there, so that a stall shows in the
-    /// latency of every request that was due meanwhile.
+    /// Without --rate each connection sends its next requests once it has its answers, which
+    /// measures the highest throughput. With --rate each request has a time at which it is due, and
+    /// its latency counts from there, so that a stall shows in the latency of every request that
+    /// was due meanwhile.
     Bench(bench::Options),
     /// Copy all data of a Redis server, a Redis Cluster or an RDB file into Flin
     Import(migration::Import),
@@ -91,8 +94,8 @@ pub(crate) fn run() -> Result<()> {
     }
 }
 
-/// Parses the command line. `--address` together with the servers of `bench` is an error: a load must not go to one
-/// address if it may have been meant for the other.
+/// Parses the command line. `--address` together with the servers of `bench` is an error: a load
+/// must not go to one address if it may have been meant for the other.
 fn parse(matches: &ArgMatches) -> Result<Flin, clap::Error> {
     let flin = Flin::from_arg_matches(matches)?;
     let named = matches.value_source("address") == Some(ValueSource::CommandLine);
@@ -103,8 +106,8 @@ fn parse(matches: &ArgMatches) -> Result<Flin, clap::Error> {
     Ok(flin)
 }
 
-/// Runs `task` on this thread. The task may block while it waits for input, because the thread of the runtime keeps its
-/// connection alive.
+/// Runs `task` on this thread. The task may block while it waits for input, because the thread of
+/// the runtime keeps its connection alive.
 fn block_on(task: impl Future<Output = Result<()>>) -> Result<()> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.worker_threads(1).enable_all().build()?.block_on(task)

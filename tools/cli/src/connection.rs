@@ -44,12 +44,13 @@ const NODES_TLS_DIR: &str = "/etc/flin/tls";
 /// The node to connect to, and the credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct Target {
-    /// The gRPC port of any node, or the URL of the RESP port below it: `rediss://USER:PASSWORD@HOST:6380`
+    /// The gRPC port of any node, or the URL of the RESP port below it:
+    /// `rediss://USER:PASSWORD@HOST:6380`
     #[arg(long, global = true, env = "FLIN_ADDRESS", hide_env_values = true)]
     #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:6381")]
     address: String,
-    /// A file that holds the client password; else the password in FLIN_PASSWORD or REDISCLI_AUTH, or in the
-    /// file that FLIN_CLIENT_PASSWORD_FILE names
+    /// A file that holds the client password; else the password in FLIN_PASSWORD or REDISCLI_AUTH,
+    /// or in the file that FLIN_CLIENT_PASSWORD_FILE names
     #[arg(long, global = true, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// The user that the password belongs to; without it the default user
@@ -235,8 +236,9 @@ fn endpoint(address: &str) -> Result<Endpoint> {
     Ok(endpoint.map_err(|_| Failure::Address(address.to_owned()))?.timeout(CALL_TIMEOUT))
 }
 
-/// The password to send: that of the URL; else of the file that was given; else of the first of two variables; else of the file that a
-/// third one names, as it does in the pods of a cluster. A variable that is empty is none.
+/// The password to send: that of the URL; else of the file that was given; else of the first of two
+/// variables; else of the file that a third one names, as it does in the pods of a cluster. A
+/// variable that is empty is none.
 ///
 /// # Errors
 /// Those of a password that cannot be used.

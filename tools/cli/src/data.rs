@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// A name, a value or a payload.
 ///
-/// An argument is taken byte by byte. People see what cannot be printed escaped. Programs get text as a string and
-/// anything else as `{"base64": "..."}`, so that nothing is lost.
+/// An argument is taken byte by byte. People see what cannot be printed escaped. Programs get text
+/// as a string and anything else as `{"base64": "..."}`, so that nothing is lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "Written", try_from = "Written")]
 pub(crate) struct Data(pub(crate) Bytes);

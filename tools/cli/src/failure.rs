@@ -1,4 +1,5 @@
-//! Everything that can go wrong, with what to do about it and the exit code for scripts: see [`EXIT_CODES`].
+//! Everything that can go wrong, with what to do about it and the exit code for scripts: see
+//! [`EXIT_CODES`].
 
 use std::error::Error;
 use std::io::ErrorKind;
@@ -28,7 +29,8 @@ pub(crate) const TLS_REMEDY: &str =
 /// The result of a command, or of a step of it.
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// Why the program ends with another code than 0. The first line of a message is what is wrong, the second what to do.
+/// Why the program ends with another code than 0. The first line of a message is what is wrong, the
+/// second what to do.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The command line is wrong, or asks for help.
@@ -197,7 +199,8 @@ impl Failure {
     /// The failure that a status of the node at `address` means.
     pub(crate) fn of(status: &Status, address: &str) -> Failure {
         let (address, words) = (address.to_owned(), status.message().to_owned());
-        // A status with a source does not come from the node but from the connection: it failed or broke.
+        // A status with a source does not come from the node but from the connection: it failed or
+        // broke.
         if let Some(reason) = status.source().map(innermost) {
             return match status.code() {
                 Code::Unavailable => Failure::Connect { address, reason },
@@ -219,7 +222,8 @@ impl Failure {
         }
     }
 
-    /// Prints the message. Help goes to the standard output; when a reader closed the pipe early, like `head`, nothing is printed.
+    /// Prints the message. Help goes to the standard output; when a reader closed the pipe early,
+    /// like `head`, nothing is printed.
     pub(crate) fn report(&self) {
         match self {
             // If this cannot be written, neither can an error.

@@ -51,7 +51,8 @@ pub(crate) struct GroupName {
 /// Runs a command, and prints its result.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for a group that is not there, [`Failure::Unconfirmed`], and those of the connection.
+/// [`Failure::Invalid`] for a group that is not there, [`Failure::Unconfirmed`], and those of the
+/// connection.
 pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut streams = connection.streams();
     match task {

@@ -16,7 +16,8 @@ use crate::units;
 const BUFFER_BYTES: usize = 256 << 10;
 /// The largest value or field that nodes accept.
 pub(crate) const VALUE_BYTES_MAX: usize = 16 << 20;
-/// The longest line, with its end. The largest request of a node has 48 MiB, which is this much in base64.
+/// The longest line, with its end. The largest request of a node has 48 MiB, which is this much in
+/// base64.
 const LINE_BYTES_MAX: usize = 64 << 20;
 
 /// A file, or `-` for the standard input.
@@ -72,12 +73,14 @@ pub(crate) fn read_at_most(input: impl Read, bytes_max: usize, what: &str) -> io
     Ok(bytes)
 }
 
-/// Text as editors and shells save it, in UTF-8: a byte order mark is dropped, and announces UTF-16.
+/// Text as editors and shells save it, in UTF-8: a byte order mark is dropped, and announces
+/// UTF-16.
 pub(crate) fn text(input: impl Read) -> impl Read {
     DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input)
 }
 
-/// The lines of a [`text`] that are not blank, without their line ends. A line above [`LINE_BYTES_MAX`] is an error.
+/// The lines of a [`text`] that are not blank, without their line ends. A line above
+/// [`LINE_BYTES_MAX`] is an error.
 pub(crate) struct Lines<'a> {
     input: BufReader<Box<dyn Read + 'a>>,
     number: u64,

@@ -25,7 +25,8 @@ const PAGE_PAIRS: u32 = 1_000;
 pub(crate) enum Task {
     /// Print the value of a key
     ///
-    /// A terminal shows what cannot be printed escaped; a file or another program gets the value byte by byte.
+    /// A terminal shows what cannot be printed escaped; a file or another program gets the value
+    /// byte by byte.
     Get {
         /// Its name
         key: Data,
@@ -83,8 +84,8 @@ pub(crate) struct Scan {
 /// Runs a command, and prints its result.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for a key that is not there, [`Failure::Refused`] when a condition does not hold,
-/// [`Failure::Input`], and those of the connection.
+/// [`Failure::Invalid`] for a key that is not there, [`Failure::Refused`] when a condition does not
+/// hold, [`Failure::Input`], and those of the connection.
 pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut keys = connection.keys();
     match task {

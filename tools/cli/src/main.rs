@@ -1,8 +1,8 @@
-//! The program `flin`: administers Flin clusters through the gRPC port of any node, reads and changes keys, queues and topics,
-//! and measures throughput and latency ([`bench`]).
+//! The program `flin`: administers Flin clusters through the gRPC port of any node, reads and
+//! changes keys, queues and topics, and measures throughput and latency ([`bench`]).
 //!
-//! Output is a table, or JSON or YAML (`-o json`, `-o yaml`) whose names are stable. It goes to the standard output, everything
-//! else to the standard error. [`failure`] has the exit codes.
+//! Output is a table, or JSON or YAML (`-o json`, `-o yaml`) whose names are stable. It goes to the
+//! standard output, everything else to the standard error. [`failure`] has the exit codes.
 
 // A test that unwraps fails with the line it stands on, which is all that a test needs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -37,7 +37,8 @@ use std::process::ExitCode;
 
 use tikv_jemallocator::Jemalloc;
 
-/// The C library's allocator returns the large buffers of a backup to the system each time, and has to fault them in again (ADR 16).
+/// The C library's allocator returns the large buffers of a backup to the system each time, and has
+/// to fault them in again (ADR 16).
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 

@@ -40,7 +40,8 @@ pub(crate) struct Import {
 pub(crate) struct Export {
     #[command(flatten)]
     options: Options,
-    /// The server that will load the file; without it, streams that some servers would crash on are left out
+    /// The server that will load the file; without it, streams that some servers would crash on are
+    /// left out
     #[arg(long = "for", value_name = "SERVER")]
     server: Option<Server>,
 }
@@ -71,7 +72,8 @@ impl From<Server> for Flavor {
 /// What both directions take.
 #[derive(Debug, Args)]
 struct Options {
-    /// An RDB file, or a server as `redis://USER:PASSWORD@HOST:PORT` or `rediss://...`; the password may be in FLIN_REDIS_PASSWORD
+    /// An RDB file, or a server as `redis://USER:PASSWORD@HOST:PORT` or `rediss://...`; the
+    /// password may be in FLIN_REDIS_PASSWORD
     #[arg(value_name = "FILE_OR_URL")]
     location: String,
     /// Accept a target that has data, and overwrite what has the same name

@@ -37,7 +37,8 @@ pub(crate) fn print(answer: &impl Printable, format: Format) -> Result<()> {
     write(render(answer, format)?.as_bytes())
 }
 
-/// Writes one of many answers, which begin to come before the last is known: a line of JSON, or a document of YAML.
+/// Writes one of many answers, which begin to come before the last is known: a line of JSON, or a
+/// document of YAML.
 ///
 /// # Errors
 /// [`Failure::Output`](crate::failure::Failure::Output).

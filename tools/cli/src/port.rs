@@ -13,7 +13,8 @@ use tonic::Code;
 /// How long a port may take to answer. It answered something before.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A port of a node other than its gRPC port. The discriminant is how far above it the gRPC port is.
+/// A port of a node other than its gRPC port. The discriminant is how far above it the gRPC port
+/// is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Port {
     #[display("the RESP port, for Redis clients")]
@@ -65,7 +66,8 @@ async fn first_answer(address: &str, request: &[u8]) -> Option<Vec<u8>> {
     timeout(ANSWER_TIMEOUT, exchange).await.ok()?
 }
 
-/// Whether the gRPC service for other nodes is there: it refuses whoever does not say which cluster it belongs to.
+/// Whether the gRPC service for other nodes is there: it refuses whoever does not say which cluster
+/// it belongs to.
 async fn is_peer(address: &str) -> bool {
     let Ok(endpoint) = grpc_endpoint(address, ANSWER_TIMEOUT) else { return false };
     let channel = Connector::plain().lazy_channel(&endpoint.timeout(ANSWER_TIMEOUT));

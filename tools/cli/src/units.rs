@@ -63,7 +63,8 @@ pub(crate) fn parse_ms(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a time, as in 500ms, 10s, 5m, 2h or 7d".to_owned())
 }
 
-/// Reads bytes as in `1048576`, `1Mi` or `1MiB` (binary), or `1MB` (decimal). The units are those of a node's settings.
+/// Reads bytes as in `1048576`, `1Mi` or `1MiB` (binary), or `1MB` (decimal). The units are those
+/// of a node's settings.
 ///
 /// # Errors
 /// What is expected, for a text that is no such amount or more than 64 bits hold.

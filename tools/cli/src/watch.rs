@@ -31,7 +31,8 @@ pub(crate) fn parse_every(text: &str) -> Result<u64, &'static str> {
     parse_ms(text).ok().filter(|ms| *ms >= 100).ok_or("expected a time of at least 100ms")
 }
 
-/// Takes `name` and its value out of the words of a command, wherever it stands there. A name without a value stays.
+/// Takes `name` and its value out of the words of a command, wherever it stands there. A name
+/// without a value stays.
 fn take_option(words: &mut Vec<String>, name: &str) -> Option<String> {
     let with_value = format!("{name}=");
     if let Some(at) = words.iter().position(|word| word.starts_with(&with_value)) {
@@ -43,7 +44,8 @@ fn take_option(words: &mut Vec<String>, name: &str) -> Option<String> {
 }
 
 impl Watch {
-    /// Repeats the command until it is interrupted. When the cluster does not answer, that is printed and it goes on.
+    /// Repeats the command until it is interrupted. When the cluster does not answer, that is
+    /// printed and it goes on.
     ///
     /// # Errors
     /// Those of a command that is wrong.

@@ -7,7 +7,8 @@ use crate::cluster::{Cluster, choose};
 
 const LABEL_CLASS: &str = "flin.io/operator-class";
 
-/// Creates a FlinBackup with the store and the pod of a schedule. It has no retention, so it deletes no other backup.
+/// Creates a FlinBackup with the store and the pod of a schedule. It has no retention, so it
+/// deletes no other backup.
 pub(crate) fn start(cluster: &Cluster, schedule: Option<String>) -> Result<String> {
     let Cluster { name, namespace, .. } = cluster;
     let schedules = cluster.dependents("flinbackupschedules")?;

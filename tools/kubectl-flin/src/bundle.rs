@@ -15,7 +15,8 @@ const WORKLOADS: [&str; 3] = ["statefulsets", "deployments", "jobs"];
 const OWNED: [&str; 5] =
     ["pods", "services", "configmaps", "persistentvolumeclaims", "poddisruptionbudgets"];
 
-/// Writes the bundle. It is needed most when something is broken, so a part that cannot be read has the error as its content.
+/// Writes the bundle. It is needed most when something is broken, so a part that cannot be read has
+/// the error as its content.
 pub(crate) fn write(cluster: &Cluster, folder: Option<PathBuf>) -> Result<String> {
     let time = Timestamp::now().strftime("%Y%m%d-%H%M%S");
     let folder = folder.unwrap_or_else(|| format!("flin-{}-{time}", cluster.name).into());

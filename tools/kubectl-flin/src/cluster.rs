@@ -40,7 +40,8 @@ impl Cluster {
         self.kubectl.list(&[resource, &selector])
     }
 
-    /// The objects that create its pods. Those of backups name the cluster only in their pod template.
+    /// The objects that create its pods. Those of backups name the cluster only in their pod
+    /// template.
     pub(crate) fn workloads(&self, resource: &str) -> Result<Vec<Value>> {
         let selector = "--selector=app.kubernetes.io/managed-by=flin-operator";
         let mut objects = self.kubectl.list(&[resource, selector])?;

@@ -1,4 +1,5 @@
-//! Reads fields of objects. Any may be missing: the operator can be older or newer than this program.
+//! Reads fields of objects. Any may be missing: the operator can be older or newer than this
+//! program.
 
 use serde_json::Value;
 

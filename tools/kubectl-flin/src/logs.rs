@@ -63,7 +63,8 @@ impl MergedLog<'_> {
     }
 }
 
-/// Text without a level, such as that of a panic, counts as a warning. JSON without one is the audit log.
+/// Text without a level, such as that of a panic, counts as a warning. JSON without one is the
+/// audit log.
 fn is_warning(line: &str) -> bool {
     match serde_json::from_str::<Value>(line) {
         Ok(record) => record["level"] == "WARN" || record["level"] == "ERROR",

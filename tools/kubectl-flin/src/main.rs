@@ -38,7 +38,8 @@ enum Command {
         /// The FlinCluster; optional if the namespace has only one
         cluster: Option<String>,
     },
-    /// Show warnings and errors of nodes and operator, and the last lines of crashed nodes, ordered by time
+    /// Show warnings and errors of nodes and operator, and the last lines of crashed nodes, ordered
+    /// by time
     Logs {
         /// The FlinCluster; optional if the namespace has only one
         cluster: Option<String>,

@@ -4,7 +4,8 @@ use serde_json::Value;
 
 const REDACTED: &str = "REDACTED";
 
-/// Fields with free text: of variables and HTTP headers, command lines, ACL rules, and options of volume drivers.
+/// Fields with free text: of variables and HTTP headers, command lines, ACL rules, and options of
+/// volume drivers.
 const FREE_TEXT: [&str; 6] = ["value", "command", "args", "rules", "volumeAttributes", "options"];
 
 pub(crate) fn object(value: &mut Value) {

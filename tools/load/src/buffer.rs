@@ -27,8 +27,8 @@ impl Incoming {
         self.start += count;
     }
 
-    /// Reads once, and returns whether more may be available: then it has to be called again before the next
-    /// poll.
+    /// Reads once, and returns whether more may be available: then it has to be called again before
+    /// the next poll.
     ///
     /// # Errors
     /// Those of the socket; the end of the stream is [`ErrorKind::UnexpectedEof`].

@@ -83,8 +83,8 @@ impl Connection {
         }
     }
 
-    /// Handles an event of the socket, and sends what is due. `closed` says that the server has closed its
-    /// side, which is reported only once.
+    /// Handles an event of the socket, and sends what is due. `closed` says that the server has
+    /// closed its side, which is reported only once.
     pub(crate) fn serve(&mut self, closed: bool, workload: &mut Workload<'_>) {
         if let Err(error) = self.advance(closed, workload) {
             self.disconnect(&error, workload);
@@ -193,7 +193,8 @@ impl Connection {
     }
 }
 
-/// Begins TLS and authentication, once the server with this `name` has accepted the socket. Returns the next state.
+/// Begins TLS and authentication, once the server with this `name` has accepted the socket. Returns
+/// the next state.
 fn greet(socket: &mut Socket, plan: &Plan, name: &str) -> io::Result<State> {
     socket.stream.set_nodelay(true)?;
     let mut request = plan.auth();

@@ -12,8 +12,9 @@ pub const KEYS_MAX: u64 = 1_000_000_000_000;
 /// The skew of the Zipfian distribution, as in YCSB.
 const EXPONENT: f64 = 0.99;
 
-/// Scatters the popular keys over the key space. As a prime above [`KEYS_MAX`] it maps the ranks to different
-/// keys for every number of keys; it starts like the golden ratio, which puts neighbours far apart.
+/// Scatters the popular keys over the key space. As a prime above [`KEYS_MAX`] it maps the ranks to
+/// different keys for every number of keys; it starts like the golden ratio, which puts neighbours
+/// far apart.
 const SCATTER: u128 = 1_618_033_988_749;
 
 /// How keys are chosen.
@@ -22,8 +23,8 @@ pub enum KeyDistribution {
     /// All keys are equally likely.
     #[default]
     Uniform,
-    /// Few keys are chosen often (Zipf's law with exponent 0.99); the popular ones are scattered over the key
-    /// space.
+    /// Few keys are chosen often (Zipf's law with exponent 0.99); the popular ones are scattered
+    /// over the key space.
     Zipfian,
     /// All keys in order, repeatedly.
     Sequential,
@@ -72,8 +73,9 @@ impl KeyChooser {
 
 /// Zipf's law: the frequency of rank r is proportional to r to the power of -[`EXPONENT`].
 ///
-/// It uses rejection sampling: a point is drawn below a curve that is 1 up to 1 and then falls as x^-EXPONENT,
-/// which lies above the steps of the distribution. A point between the curve and the steps is rejected.
+/// It uses rejection sampling: a point is drawn below a curve that is 1 up to 1 and then falls as
+/// x^-EXPONENT, which lies above the steps of the distribution. A point between the curve and the
+/// steps is rejected.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Zipf {
     ranks: u64,

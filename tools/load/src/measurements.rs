@@ -46,8 +46,8 @@ pub struct Measurements {
     pub writes: OperationStats,
     /// Reads of absent keys. They count as answered.
     pub misses: u64,
-    /// Requests that were due before the end but never sent, because the pipelines were full. The latencies
-    /// include them with the time that they had waited.
+    /// Requests that were due before the end but never sent, because the pipelines were full. The
+    /// latencies include them with the time that they had waited.
     pub late: u64,
     /// Errors by kind.
     pub errors: Errors,

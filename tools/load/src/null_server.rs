@@ -1,5 +1,5 @@
-//! A server that does almost nothing, to measure the generator itself: it looks only at the first letter of a
-//! request, and keeps no data.
+//! A server that does almost nothing, to measure the generator itself: it looks only at the first
+//! letter of a request, and keeps no data.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -90,7 +90,8 @@ fn serve(client: &mut Socket, value: &[u8]) -> io::Result<()> {
     }
 }
 
-/// The first letter of the first request in `input`, and the length of the request; `None` if it is incomplete.
+/// The first letter of the first request in `input`, and the length of the request; `None` if it is
+/// incomplete.
 fn first(input: &[u8]) -> Option<(u8, usize)> {
     let (arguments, mut at) = header(input, 0)?;
     let mut letter = None;

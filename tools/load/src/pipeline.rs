@@ -1,4 +1,5 @@
-//! The pipeline of one connection: when it may send, and which request the next response belongs to.
+//! The pipeline of one connection: when it may send, and which request the next response belongs
+//! to.
 
 use std::collections::VecDeque;
 
@@ -35,8 +36,8 @@ pub(crate) struct Pipeline {
 
 #[derive(Debug)]
 enum Pacing {
-    /// Closed loop: a full pipeline is sent once all responses have arrived. The number is what is left of this
-    /// one.
+    /// Closed loop: a full pipeline is sent once all responses have arrived. The number is what is
+    /// left of this one.
     ClosedLoop(usize),
     /// Open loop: requests are sent as scheduled, up to the depth of the pipeline.
     OpenLoop(Schedule),
@@ -111,8 +112,8 @@ mod tests {
 
     const MS: u64 = 1_000_000;
 
-    /// Simulates ten seconds against a server that responds after a millisecond, but stalls from the fifth to the sixth
-    /// second.
+    /// Simulates ten seconds against a server that responds after a millisecond, but stalls from
+    /// the fifth to the sixth second.
     fn latencies(mut pipeline: Pipeline) -> Measurements {
         let mut measurements = Measurements::default();
         for now_ns in (0..10_000).map(|ms| ms * MS) {
@@ -136,7 +137,8 @@ mod tests {
     fn open_loop_shows_a_stall_in_the_percentiles() {
         let schedule = Schedule::new(0, 500.0);
         let latency = latencies(Pipeline::new(1, Some(schedule))).writes.latency_ns;
-        // A tenth of the requests falls into the stall and waits for half a second on average, and as many are delayed after it.
+        // A tenth of the requests falls into the stall and waits for half a second on average, and
+        // as many are delayed after it.
         assert!(latency.value_at_quantile(0.5) < 3 * MS);
         let p95 = latency.value_at_quantile(0.95) / MS;
         assert!((400..900).contains(&p95), "{p95} ms");

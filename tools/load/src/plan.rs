@@ -16,10 +16,11 @@ const VERIFIED_KEYS_MAX: u64 = 100_000_000;
 /// A workload and its target.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The servers as `host:port`. Connections are distributed over them; in a cluster they are only used to
-    /// get the topology.
+    /// The servers as `host:port`. Connections are distributed over them; in a cluster they are
+    /// only used to get the topology.
     pub servers: Vec<String>,
-    /// Whether to get the leaders of all hash slots, and to send each request to the leader of its key.
+    /// Whether to get the leaders of all hash slots, and to send each request to the leader of its
+    /// key.
     pub cluster: bool,
     /// Whether connections have TLS, and which CAs they trust.
     pub connector: Connector,
@@ -43,8 +44,8 @@ pub struct Plan {
     pub distribution: KeyDistribution,
     /// The length of values.
     pub value_bytes: usize,
-    /// Requests per second of all connections (open loop). `None`: each connection sends when it has its
-    /// responses (closed loop).
+    /// Requests per second of all connections (open loop). `None`: each connection sends when it
+    /// has its responses (closed loop).
     pub rate: Option<u32>,
     /// Whether to write every key once before the measured stage.
     pub fill: bool,

@@ -83,8 +83,8 @@ pub fn run(plan: &Plan, mut watch: impl FnMut(Progress)) -> Result<Outcome, Load
     Ok(outcome)
 }
 
-/// Measures the generator itself: runs the same workload against a server in this process that keeps no data.
-/// No real server on this machine can be measured to be faster.
+/// Measures the generator itself: runs the same workload against a server in this process that
+/// keeps no data. No real server on this machine can be measured to be faster.
 ///
 /// # Errors
 /// Those of the machine, and [`LoadError::Plan`].

@@ -19,7 +19,8 @@ pub(crate) struct Socket {
 
 struct Session {
     tls: ClientConnection,
-    /// A short read into this buffer shows that the socket is empty, which saves a system call for each response.
+    /// A short read into this buffer shows that the socket is empty, which saves a system call for
+    /// each response.
     encrypted: Incoming,
 }
 
@@ -80,7 +81,8 @@ impl Socket {
     }
 }
 
-/// Sends a single record with `send`, as requests without TLS are sent. rustls always calls `writev`, which takes longer.
+/// Sends a single record with `send`, as requests without TLS are sent. rustls always calls
+/// `writev`, which takes longer.
 struct Records<'a>(&'a mut TcpStream);
 
 impl Write for Records<'_> {

@@ -29,7 +29,8 @@ mod precise {
             Ok(Timer(timer))
         }
 
-        /// Ends the next poll after `wait`. The timer need not be read, because the poll is edge-triggered.
+        /// Ends the next poll after `wait`. The timer need not be read, because the poll is
+        /// edge-triggered.
         pub(crate) fn set(&self, wait: Duration) -> io::Result<()> {
             let never = Timespec { tv_sec: 0, tv_nsec: 0 };
             // Zero would disarm the timer.

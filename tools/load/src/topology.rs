@@ -99,8 +99,8 @@ fn slot_of(key: &[u8]) -> usize {
     usize::from(crc16::State::<crc16::XMODEM>::calculate(key)) % SLOTS
 }
 
-/// The first slot, the last slot and the leader of each range. An empty host stands for the server that was
-/// asked.
+/// The first slot, the last slot and the leader of each range. An empty host stands for the server
+/// that was asked.
 fn ranges(answer: &Value, asked: &str) -> Option<Vec<(usize, usize, String)>> {
     let Value::Array(ranges) = answer else { return None };
     let asked_host = asked.rsplit_once(':').map_or(asked, |(host, _)| host);

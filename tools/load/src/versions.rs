@@ -1,9 +1,9 @@
 //! Verifies the values that are read.
 //!
-//! Each value contains its run, its key, its version and a checksum. A key has one write in flight at a time,
-//! so its versions take effect in order, and a read must not return a version older than the last one that was
-//! acknowledged before the read was sent. A write of unknown outcome (an error, a broken connection) may take
-//! effect at any later time, so its version is always allowed.
+//! Each value contains its run, its key, its version and a checksum. A key has one write in flight
+//! at a time, so its versions take effect in order, and a read must not return a version older than
+//! the last one that was acknowledged before the read was sent. A write of unknown outcome (an
+//! error, a broken connection) may take effect at any later time, so its version is always allowed.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -34,7 +34,8 @@ struct Key {
     acknowledged: AtomicU32,
 }
 
-/// What is wrong with a value that was read. It converts into the name of its kind, by which anomalies are counted.
+/// What is wrong with a value that was read. It converts into the name of its kind, by which
+/// anomalies are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, strum::IntoStaticStr)]
 pub(crate) enum ReadAnomaly {
     /// It is not a verified value, or its checksum is wrong.

@@ -1,4 +1,5 @@
-//! The workload of one thread: chooses the next requests for all of its connections, and records the responses.
+//! The workload of one thread: chooses the next requests for all of its connections, and records
+//! the responses.
 
 use std::time::Instant;
 
@@ -21,7 +22,8 @@ const KEY_ATTEMPTS: usize = 10_000;
 pub(crate) struct Workload<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) topology: Topology,
-    /// Whether a node has responded with MOVED, or a connection broke, since the topology was requested.
+    /// Whether a node has responded with MOVED, or a connection broke, since the topology was
+    /// requested.
     pub(crate) topology_is_stale: bool,
     pub(crate) measurements: Measurements,
     /// Requests of all connections without a response.
@@ -179,8 +181,8 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Records the requests that were due on a connection before the end and never sent, with the time that
-    /// they had waited.
+    /// Records the requests that were due on a connection before the end and never sent, with the
+    /// time that they had waited.
     pub(crate) fn record_unsent(&mut self, pipeline: &mut Pipeline) {
         while let Some(start_ns) = pipeline.skip_unsent(self.end_ns) {
             let is_read = self.choose_read();

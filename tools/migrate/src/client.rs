@@ -161,7 +161,8 @@ impl Client {
                 return Ok(databases);
             }
         }
-        // Flin's INFO leaves out partitions that do not reply, and some proxies have no such section.
+        // Flin's INFO leaves out partitions that do not reply, and some proxies have no such
+        // section.
         let mut databases = Vec::new();
         for database in 0..DATABASES {
             match self.call(database, request!["DBSIZE"])? {
@@ -183,7 +184,8 @@ impl Client {
         self.walk(|cursor| request!["SCAN", cursor, "COUNT", SCAN_KEYS], reply::scan_page, visit)
     }
 
-    /// Visits the pages of a command with a cursor, in all databases. `parse` returns the next cursor and the page.
+    /// Visits the pages of a command with a cursor, in all databases. `parse` returns the next
+    /// cursor and the page.
     pub(crate) fn walk<T>(
         &mut self,
         request: impl Fn(Bytes) -> Request,

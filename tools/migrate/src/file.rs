@@ -20,7 +20,8 @@ const WRITEBACK_BYTES: usize = 32 << 20;
 /// The hexadecimal digits that end a transfer from Redis. `redis-cli --rdb -` cannot cut them off.
 const END_MARK_BYTES: usize = 40;
 
-/// Copies the content of an RDB file to a server. Nothing is written unless all of the file is intact.
+/// Copies the content of an RDB file to a server. Nothing is written unless all of the file is
+/// intact.
 ///
 /// # Errors
 /// [`Error`]; keys that were written before it stay.

@@ -14,7 +14,8 @@ const REMEMBERED_MAX: usize = 1 << 20;
 /// Longer names of keys are shortened in notices.
 const NAME_BYTES_MAX: usize = 256;
 
-/// Shows the progress of a migration, and ends one that follows its source. The default one drops its notices.
+/// Shows the progress of a migration, and ends one that follows its source. The default one drops
+/// its notices.
 #[derive(Default)]
 pub struct Monitor {
     notify: Option<Box<dyn Fn(Notice) + Send + Sync>>,

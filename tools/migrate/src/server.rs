@@ -76,7 +76,8 @@ fn require_same_shards(client: &mut Client, before: &[Shard]) -> Result {
     if before.len() > 1 && shards(client)? != before { Err(Error::Resharding) } else { Ok(()) }
 }
 
-/// Fails if a source may have lost data meanwhile. Returns whether all are known to have had no writes.
+/// Fails if a source may have lost data meanwhile. Returns whether all are known to have had no
+/// writes.
 fn check_again(sources: &[Endpoint], before: &[Health]) -> Result<bool> {
     let mut is_unwritten = true;
     for (source, before) in sources.iter().zip(before) {
@@ -85,7 +86,8 @@ fn check_again(sources: &[Endpoint], before: &[Health]) -> Result<bool> {
     Ok(is_unwritten)
 }
 
-/// A large key would be deleted while it is read. The ids of Flin's nodes do not tell their cluster.
+/// A large key would be deleted while it is read. The ids of Flin's nodes do not tell their
+/// cluster.
 fn may_be_same_server(source: &mut Client, target: &mut Client) -> Result<bool> {
     let id = source.info("server", "run_id")?;
     let has_same_id = id.is_some() && id == target.info("server", "run_id")?;

@@ -1,6 +1,7 @@
 //! One connection to a RESP server, with or without TLS, for the commands of `flin`.
 //!
-//! It returns replies as they are, and neither reconnects nor retries. Applications use `flin-client`.
+//! It returns replies as they are, and neither reconnects nor retries. Applications use
+//! `flin-client`.
 
 use std::io;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 const READ_BYTES: usize = 256 << 10;
 
-/// A connection to a server. After an [`Error`] or a cancelled call, replies no longer match requests.
+/// A connection to a server. After an [`Error`] or a cancelled call, replies no longer match
+/// requests.
 pub struct Connection {
     stream: Stream,
     options: Options,
@@ -55,7 +57,8 @@ impl Connection {
         Ok(Connection { stream: stream.await??, options, input: BytesMut::new() })
     }
 
-    /// Logs in, as the default user without `user`. Returns the reply, which is an error if the server refuses.
+    /// Logs in, as the default user without `user`. Returns the reply, which is an error if the
+    /// server refuses.
     pub async fn log_in(&mut self, user: Option<Bytes>, password: Bytes) -> Result<Value, Error> {
         let request: Vec<_> = ["AUTH".into()].into_iter().chain(user).chain([password]).collect();
         self.call(&request).await

@@ -1,4 +1,5 @@
-//! The table of values in the chart's README: descriptions from the schema, defaults from `values.yaml`.
+//! The table of values in the chart's README: descriptions from the schema, defaults from
+//! `values.yaml`.
 
 use std::fs::read_to_string;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Runs one scenario with client libraries of five languages: against a Redis, to check the scenario itself, and against
-//! Flin, which must give the same results.
+//! Runs one scenario with client libraries of five languages: against a Redis, to check the
+//! scenario itself, and against Flin, which must give the same results.
 
 mod library;
 mod reply_matcher;
@@ -19,7 +19,8 @@ use crate::workspace::Workspace;
 pub(crate) use library::{LIBRARIES, Library};
 use scenario::Scenario;
 
-/// A run takes a few seconds. A library without a timeout of its own may wait for ever for a missing answer.
+/// A run takes a few seconds. A library without a timeout of its own may wait for ever for a
+/// missing answer.
 const RUN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Which libraries run which parts of the scenario, against which servers.
@@ -77,7 +78,8 @@ pub(crate) fn run(workspace: &Workspace, step: &Step, selection: &Selection) -> 
     let start =
         |kind: &Kind| Server::start(workspace, *kind, &selection.options, &data.join(kind.name()));
     let servers = selection.servers.iter().map(start).collect::<Result<Vec<_>>>()?;
-    // The servers are tested in parallel; on each, one run follows the other because all use the same keys.
+    // The servers are tested in parallel; on each, one run follows the other because all use the
+    // same keys.
     let results: Vec<Result<Tests>> = std::thread::scope(|scope| {
         let run_all = |(kind, server)| {
             let (scenario, data) = (&scenario, data.join(Kind::name(kind)));
@@ -140,7 +142,8 @@ fn run_all(
     Ok(tests)
 }
 
-/// Runs the steps with one library. Returns their number, and the mismatches or the failure of the program.
+/// Runs the steps with one library. Returns their number, and the mismatches or the failure of the
+/// program.
 fn run_client(
     workspace: &Workspace,
     scenario: &Scenario,

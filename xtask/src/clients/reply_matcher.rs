@@ -6,7 +6,8 @@ use serde_json::{Map, Value};
 
 use super::scenario::Step;
 
-/// The mismatches between the steps and the replies in `said`, which has one line of JSON for each step among other output.
+/// The mismatches between the steps and the replies in `said`, which has one line of JSON for each
+/// step among other output.
 pub(super) fn mismatches(steps: &[&Step], said: &str) -> Vec<String> {
     let mut matcher = ReplyMatcher::default();
     let mut answers = said.lines().filter_map(|line| serde_json::from_str(line).ok());
@@ -39,8 +40,8 @@ struct ReplyMatcher {
 /// How strictly a reply is compared.
 #[derive(Clone, Copy)]
 struct Comparison {
-    /// The library returned the reply as it came: hashes are flat lists in RESP2. Otherwise it converted types, and may
-    /// return true for 1 and for OK.
+    /// The library returned the reply as it came: hashes are flat lists in RESP2. Otherwise it
+    /// converted types, and may return true for 1 and for OK.
     raw: bool,
     /// Maps may hold more than is expected.
     some: bool,

@@ -1,4 +1,5 @@
-//! The scenario: files of steps, each with the expected reply. `e2e/clients/README.md` describes the format.
+//! The scenario: files of steps, each with the expected reply. `e2e/clients/README.md` describes
+//! the format.
 
 use std::path::Path;
 
@@ -36,8 +37,8 @@ impl Scenario {
         names.iter().map(chapter).collect::<Result<_>>().map(Self)
     }
 
-    /// The steps for a library that is connected in this way to this server. `client_run` names the library first, then
-    /// the mode and the protocol; steps may leave out any beginning of that.
+    /// The steps for a library that is connected in this way to this server. `client_run` names the
+    /// library first, then the mode and the protocol; steps may leave out any beginning of that.
     pub(super) fn steps_for(&self, server: &str, mode: &str, client_run: &str) -> Vec<&Step> {
         let is = |wanted: Option<&str>, found: &str| wanted.is_none_or(|wanted| wanted == found);
         let left_out =

@@ -1,4 +1,5 @@
-//! `cargo xtask bench`: benchmarks of Flin and its peers, in the kind cluster, on loopback, or of the embedded library.
+//! `cargo xtask bench`: benchmarks of Flin and its peers, in the kind cluster, on loopback, or of
+//! the embedded library.
 
 use std::fs;
 use std::path::PathBuf;
@@ -52,7 +53,8 @@ pub(crate) struct Options {
     /// Measure nodes and a Redis on loopback, without Kubernetes
     #[arg(long)]
     local: bool,
-    /// Measure commands, scripts and BullMQ on one node and three, beside Redis 8, PostgreSQL and the least that a synced write costs
+    /// Measure commands, scripts and BullMQ on one node and three, beside Redis 8, PostgreSQL and
+    /// the least that a synced write costs
     #[arg(long, conflicts_with = "peers")]
     redis: bool,
     /// Measure the commands that name one element on small and large keys, beside Redis 8
@@ -85,7 +87,8 @@ pub(crate) struct Options {
     /// Measure the embedded library beside RocksDB; there is nothing else to choose but --rounds
     #[arg(long, conflicts_with_all = ["peers", "only", "seconds", "out"])]
     embedded: bool,
-    /// Also measure clusters of these in the same run: etcd, nats, and with --local also rabbitmq (Q1) and kafka (T1, T2)
+    /// Also measure clusters of these in the same run: etcd, nats, and with --local also rabbitmq
+    /// (Q1) and kafka (T1, T2)
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
     /// Only this subject (`flin-e2e bench --help` names them), or workload: S1 to S3, C1 to C3, Q1,
@@ -118,8 +121,9 @@ pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
     bench.shown()
 }
 
-/// Runs the benchmarks in a kind cluster that is up, as a test: they fail if a write is lost. The figures go to the cache, and
-/// the published ones stay as they are. So the nodes of the tests will do.
+/// Runs the benchmarks in a kind cluster that is up, as a test: they fail if a write is lost. The
+/// figures go to the cache, and the published ones stay as they are. So the nodes of the tests will
+/// do.
 pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<()> {
     let folder = workspace.cache.join("benchmarks");
     fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;

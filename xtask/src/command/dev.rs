@@ -20,7 +20,8 @@ pub(crate) struct Options {
     options: Vec<String>,
 }
 
-/// Builds the node and `flin`, links both into the folder of tools, and replaces this process by the node.
+/// Builds the node and `flin`, links both into the folder of tools, and replaces this process by
+/// the node.
 pub(crate) fn dev(workspace: &Workspace, options: Options) -> Result<()> {
     {
         let _lock = workspace.lock()?;

@@ -61,7 +61,8 @@ pub(crate) fn down(workspace: &Workspace, options: Options) -> Result<()> {
     Ok(())
 }
 
-/// Go makes the folders of its cache read-only, so they are first made writable by their own command.
+/// Go makes the folders of its cache read-only, so they are first made writable by their own
+/// command.
 fn remove_caches(workspace: &Workspace) -> Result<()> {
     gotools::go(workspace).args(["clean", "-cache"]).succeeds();
     for entry in std::fs::read_dir(&workspace.cache)? {

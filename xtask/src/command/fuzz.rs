@@ -1,8 +1,9 @@
 //! `cargo xtask fuzz`: runs the fuzz targets of all decoders.
 //!
-//! The targets are in `testing/fuzz/`, a package outside of the workspace, because everything below them is compiled
-//! with the counters that guide the fuzzer. That needs neither nightly Rust nor cargo-fuzz: the flags are those
-//! that cargo-fuzz passes for a build without a sanitizer, and `libfuzzer-sys` brings libFuzzer.
+//! The targets are in `testing/fuzz/`, a package outside of the workspace, because everything below
+//! them is compiled with the counters that guide the fuzzer. That needs neither nightly Rust nor
+//! cargo-fuzz: the flags are those that cargo-fuzz passes for a build without a sanitizer, and
+//! `libfuzzer-sys` brings libFuzzer.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -137,8 +138,8 @@ fn targets(workspace: &Workspace) -> Result<Vec<String>> {
 /// Builds targets, and returns the folder that they are in.
 fn build(workspace: &Workspace, step: &Step, chosen: &[String]) -> Result<PathBuf> {
     let host = host()?;
-    // Only with a named target are build scripts and macros compiled without the counters, which they could
-    // not be linked with. A rewritten lock file would end the record of the long tier.
+    // Only with a named target are build scripts and macros compiled without the counters, which
+    // they could not be linked with. A rewritten lock file would end the record of the long tier.
     let mut cargo = cargo(workspace).env("CARGO_ENCODED_RUSTFLAGS", RUSTFLAGS.join("\x1F")).args([
         "build",
         "--locked",

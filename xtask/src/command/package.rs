@@ -24,7 +24,8 @@ pub(crate) struct Options {
     /// Add the images that this command wrote on a machine with another architecture
     #[arg(long, value_name = "FOLDER")]
     merge: Vec<PathBuf>,
-    /// Take the programs from here instead of building them; they must be built from this checkout, for this machine
+    /// Take the programs from here instead of building them; they must be built from this checkout,
+    /// for this machine
     #[arg(long, value_name = "FOLDER", conflicts_with = "architecture")]
     programs: Option<PathBuf>,
 }

@@ -1,8 +1,9 @@
 //! `cargo xtask record-release`: everything that follows a release (docs/internals/formats.md).
 //!
-//! The tests of stored data write the samples. They are taken from this checkout and compiled against the crates of the release:
-//! the release's code stores every byte, and the content is what today's tests read. The release enters the list last, so the
-//! command can be repeated after a failure.
+//! The tests of stored data write the samples. They are taken from this checkout and compiled
+//! against the crates of the release: the release's code stores every byte, and the content is what
+//! today's tests read. The release enters the list last, so the command can be repeated after a
+//! failure.
 
 use std::fs;
 use std::path::Path;
@@ -116,7 +117,8 @@ fn check_is_new(release: &Release, recorded: &[Release]) -> Result<()> {
     Ok(())
 }
 
-/// The version of the workspace after a release: the next minor version, unless the workspace is ahead already.
+/// The version of the workspace after a release: the next minor version, unless the workspace is
+/// ahead already.
 fn next_version(released: &str, current: &str) -> Result<String> {
     let (numbers, current_numbers) = (version_numbers(released)?, version_numbers(current)?);
     ensure!(
@@ -172,7 +174,8 @@ fn samples(release: &Release) -> Vec<Sample> {
     backup.into_iter().chain([cluster, embedded]).collect()
 }
 
-/// The samples of a release that have no file yet. It is an error if a sample has only some of its files.
+/// The samples of a release that have no file yet. It is an error if a sample has only some of its
+/// files.
 fn missing_samples(root: &Path, release: &Release) -> Result<Vec<Sample>> {
     let mut missing = Vec::new();
     for sample in samples(release) {
@@ -210,7 +213,8 @@ fn write_samples(root: &Path, step: &Step, checkout: &Checkout, samples: &[Sampl
     Ok(())
 }
 
-/// Names `next` wherever the released version stood for that of the workspace, and opens its section of the changelog.
+/// Names `next` wherever the released version stood for that of the workspace, and opens its
+/// section of the changelog.
 fn move_version(root: &Path, released: &str, next: &str) -> Result<()> {
     for (file, before, after) in VERSION_MENTIONS {
         let [old, new] = [released, next].map(|version| format!("{before}{version}{after}"));

@@ -77,8 +77,8 @@ pub(crate) fn sim(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     Ok(if program.shown().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Simulates every seed that ever failed and `seeds` new ones. Each counts as a test, and each batch
-/// is a unit.
+/// Simulates every seed that ever failed and `seeds` new ones. Each counts as a test, and each
+/// batch is a unit.
 pub(crate) fn stage(workspace: &Workspace, step: &Step, seeds: u64, units: Units) -> Result<Tests> {
     let mut all = Tests::default();
     for (index, batch) in batches(seeds).enumerate() {

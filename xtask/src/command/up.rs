@@ -71,7 +71,8 @@ pub(crate) fn bring_up(workspace: &Workspace, progress: &Progress, profile: Prof
 
 /// Does both at the same time if there is enough memory, else one after the other.
 ///
-/// That is faster even on two cores: each side waits for downloads, for single threads such as linkers, and for programs to start.
+/// That is faster even on two cores: each side waits for downloads, for single threads such as
+/// linkers, and for programs to start.
 pub(super) fn both<A: Send, B>(
     one: impl FnOnce() -> A + Send,
     other: impl FnOnce() -> B,

@@ -1,4 +1,5 @@
-//! `cargo xtask with-server`: runs a program while a new server runs. The suites call it in their network namespace.
+//! `cargo xtask with-server`: runs a program while a new server runs. The suites call it in their
+//! network namespace.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! What a release consists of: the chart, and the images with their SBOMs, as files that any registry client can push.
+//! What a release consists of: the chart, and the images with their SBOMs, as files that any
+//! registry client can push.
 
 mod oci;
 mod sbom;
@@ -36,8 +37,8 @@ pub(crate) struct Build {
     pub(crate) folder: PathBuf,
 }
 
-/// Writes the image of a program and its SBOM for each build. The images in `others`, which are outputs of other machines,
-/// get the same tag.
+/// Writes the image of a program and its SBOM for each build. The images in `others`, which are
+/// outputs of other machines, get the same tag.
 pub(crate) fn write_image(
     workspace: &Workspace,
     program: Program,

@@ -1,4 +1,5 @@
-//! The software bill of materials of an image, in CycloneDX: its crates, and the Debian packages of its shared libraries.
+//! The software bill of materials of an image, in CycloneDX: its crates, and the Debian packages of
+//! its shared libraries.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -39,7 +40,8 @@ pub(super) fn of_image(
     }))
 }
 
-/// Reads lines such as `serde v1.0.0|MIT|`. Crates of this workspace have their folder after the version, and no package URL.
+/// Reads lines such as `serde v1.0.0|MIT|`. Crates of this workspace have their folder after the
+/// version, and no package URL.
 fn crates(tree: &str) -> Vec<Value> {
     let lines: BTreeSet<_> = tree.lines().map(|line| line.trim_end_matches(" (*)")).collect();
     let component = |line: &str| {

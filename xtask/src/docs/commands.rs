@@ -1,6 +1,7 @@
 //! Runs the commands of the README and of the pages in `docs/start`, as a reader would type them.
 //!
-//! All blocks of a page run in one shell, in an empty folder. The language of a block says what it is:
+//! All blocks of a page run in one shell, in an empty folder. The language of a block says what it
+//! is:
 //!
 //! | block | meaning |
 //! |---|---|
@@ -9,7 +10,8 @@
 //! | `js` | a file, named in its first line |
 //! | `rust` | code that `crates/flin/tests/it/guide.rs` runs |
 //!
-//! Only the ports of local clusters are changed, to free ones. `prelude.sh` has the commands that the test has to stand in for.
+//! Only the ports of local clusters are changed, to free ones. `prelude.sh` has the commands that
+//! the test has to stand in for.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -106,7 +108,8 @@ fn pages(root: &Path) -> Result<Vec<String>> {
 /// A shell that finds the programs in the folder `programs`.
 fn shell(workspace: &Workspace, programs: &Path) -> Result<Run> {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
-    // Not `current_exe`: the stages before this one may have compiled xtask again, and replaced its file.
+    // Not `current_exe`: the stages before this one may have compiled xtask again, and replaced its
+    // file.
     let xtask = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
     ensure!(xtask.exists(), "{} does not exist", xtask.display());
     Ok(run("bash").env("PATH", path).env("ROOT", &workspace.root).env("XTASK", xtask))

@@ -17,7 +17,8 @@ pub(crate) fn resolve(from: &str, link: &str) -> String {
     parts.join("/")
 }
 
-/// The page at `from` with links for the site, which has only the files for which `is_on_site` holds.
+/// The page at `from` with links for the site, which has only the files for which `is_on_site`
+/// holds.
 pub(super) fn for_site(from: &str, text: &str, is_on_site: impl Fn(&str) -> bool) -> String {
     let target = |link: &str| {
         let (file, anchor) = link.split_at(link.find('#').unwrap_or(link.len()));

@@ -1,4 +1,5 @@
-//! The manual in `docs/`: builds it as a [site], and runs the [commands] that it shows to newcomers.
+//! The manual in `docs/`: builds it as a [site], and runs the [commands] that it shows to
+//! newcomers.
 //!
 //! The links between the pages, and their paths into the code, are checked in `tidy/docs.rs`.
 

@@ -1,5 +1,5 @@
-//! Runs programs that use frameworks such as Celery and Sidekiq. The same checks must pass on Redis, on Flin, and on Flin
-//! when it loses a node, has six nodes, or grows to six.
+//! Runs programs that use frameworks such as Celery and Sidekiq. The same checks must pass on
+//! Redis, on Flin, and on Flin when it loses a node, has six nodes, or grows to six.
 
 mod catalog;
 mod process;
@@ -16,7 +16,8 @@ use crate::workspace::Workspace;
 pub(crate) use catalog::Framework;
 use process::Process;
 
-/// For the start of all programs, and again for their end. Longer than their own timeouts, which say what is missing.
+/// For the start of all programs, and again for their end. Longer than their own timeouts, which
+/// say what is missing.
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// What the programs run against.

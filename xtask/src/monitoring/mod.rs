@@ -1,4 +1,5 @@
-//! Tests the alerts and dashboards of the chart with `promtool` and with a Prometheus that scrapes a node.
+//! Tests the alerts and dashboards of the chart with `promtool` and with a Prometheus that scrapes
+//! a node.
 
 mod prometheus;
 

@@ -1,4 +1,5 @@
-//! A Prometheus that scrapes a node as the PodMonitor of a cluster with TLS tells it to: over HTTPS and with a password.
+//! A Prometheus that scrapes a node as the PodMonitor of a cluster with TLS tells it to: over HTTPS
+//! and with a password.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -64,7 +65,8 @@ impl Prometheus {
 
     pub(super) fn await_data(&self, query: &str) -> Result<()> {
         self.wait_for(query, || {
-            // A write with an error as its reply, so that the rates of commands and errors are above zero.
+            // A write with an error as its reply, so that the rates of commands and errors are
+            // above zero.
             self.request(&["incr", "key"])?;
             self.has_data(query)
         })

@@ -1,4 +1,5 @@
-//! The node image itself: the base, the programs, our files, and the images of the cluster preloaded.
+//! The node image itself: the base, the programs, our files, and the images of the cluster
+//! preloaded.
 
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -30,7 +31,8 @@ const PACKET_FILTER_NAMES: [&str; 6] = [
 const NODE_AGENT: &str = "kind.local/node-agent:v1";
 /// Where containerd keeps the blobs of images.
 const BLOBS: &str = "var/lib/containerd/io.containerd.content.v1.content/blobs/sha256";
-/// Blobs up to this size are configurations and manifests, which a node reads; larger ones are layers.
+/// Blobs up to this size are configurations and manifests, which a node reads; larger ones are
+/// layers.
 const BLOB_BYTES_KEPT: u64 = 64 * 1024;
 /// How long containerd may take until it answers.
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -168,7 +170,8 @@ fn arrange_units(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The defaults of every container: as containerd makes them, without limits that this machine may refuse.
+/// The defaults of every container: as containerd makes them, without limits that this machine may
+/// refuse.
 fn write_container_defaults(root: &Path) -> Result<()> {
     let said = chroot(root, "ctr").args(["oci", "spec"]).output()?;
     let mut spec: Value = serde_json::from_str(&said).context("read the default of containers")?;
@@ -179,7 +182,8 @@ fn write_container_defaults(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The images that run in the cluster, as one archive: a static program each, and kube-proxy's tools.
+/// The images that run in the cluster, as one archive: a static program each, and kube-proxy's
+/// tools.
 fn cluster_images(work: &Path, root: &Path, parts: &Parts, names: &ImageNames) -> Result<PathBuf> {
     let single = [
         ("etcd", names.of("etcd")?, "usr/local/bin/etcd"),

@@ -14,7 +14,8 @@ pub(super) struct WorkDir {
 }
 
 impl WorkDir {
-    /// Creates `parent/work-name`, empty. Callers hold the lock of the workspace, so the name is free.
+    /// Creates `parent/work-name`, empty. Callers hold the lock of the workspace, so the name is
+    /// free.
     pub(super) fn make(parent: &Path, name: &str) -> Result<Self> {
         let path = parent.join(format!("work-{name}"));
         unmount_below(&path);

@@ -73,7 +73,8 @@ pub(super) fn build(
         .dir(inputs(workspace).join("gomod"))
         .arg("build")
         .args(GO_FLAGS)
-        // The state of our own repository would be linked in and change the programs at every commit.
+        // The state of our own repository would be linked in and change the programs at every
+        // commit.
         .args(["-buildvcs=false", "-ldflags"])
         .arg(linker_flags(&Versions::read(workspace)?.kubernetes))
         .arg("-o")

@@ -17,7 +17,8 @@ use crate::workspace::{Key, Workspace, files_below, remove_older};
 const LIBRARY: &str = "librocksdb.a";
 /// The package's list of the source files to compile, which its build script reads.
 const SOURCE_LIST: &str = "rocksdb_lib_sources.txt";
-/// The number of files that the unity build compiles: enough to keep several cores busy, and each needs less than 2 GB.
+/// The number of files that the unity build compiles: enough to keep several cores busy, and each
+/// needs less than 2 GB.
 const UNITY_FILES: usize = 8;
 
 /// The folder that the library is kept in, whether or not it is there yet.
@@ -37,7 +38,8 @@ pub(super) fn is_compiled(workspace: &Workspace, architecture: Architecture) -> 
     Ok(folder(workspace, architecture)?.join(LIBRARY).is_file())
 }
 
-/// The features that the workspace selects; the package that compiles the library has the same names for them.
+/// The features that the workspace selects; the package that compiles the library has the same
+/// names for them.
 fn features(workspace: &Workspace) -> Result<Vec<String>> {
     workspace.manifest_value(&["workspace", "dependencies", "rocksdb", "features"])
 }
@@ -79,7 +81,8 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step, architecture: Architect
     Ok(())
 }
 
-/// Copies the package with RocksDB's sources out of cargo's registry, as a workspace with the locked dependencies.
+/// Copies the package with RocksDB's sources out of cargo's registry, as a workspace with the
+/// locked dependencies.
 fn copy_package(workspace: &Workspace, to: &Path) -> Result<()> {
     let from = &package_folder(workspace)?;
     for file in files_below(from)? {

@@ -1,7 +1,7 @@
 //! Runs the frameworks' own test suites, and compares their failures with the expected ones.
 //!
-//! The suites have fixed addresses and delete what they find there. So each runs in a network namespace of its own, in which
-//! there is nothing but its server.
+//! The suites have fixed addresses and delete what they find there. So each runs in a network
+//! namespace of its own, in which there is nothing but its server.
 
 mod report;
 mod suite;
@@ -33,8 +33,9 @@ pub(crate) struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Runs one suite on each core: they mostly wait, but some of their tests fail on a busy machine. Expected failures are not
-    /// counted, and a suite that cannot run counts as one failure.
+    /// Runs one suite on each core: they mostly wait, but some of their tests fail on a busy
+    /// machine. Expected failures are not counted, and a suite that cannot run counts as one
+    /// failure.
     pub(crate) fn run(self, suites: &[Suite], units: Units) -> Result<Tests> {
         suites.iter().try_for_each(|suite| suite.install(self.workspace, self.step))?;
         let mut all = Tests::default();
@@ -72,7 +73,8 @@ impl Runner<'_> {
         Ok(Tests { passed, failed, failures, programs: 1, ..Tests::default() })
     }
 
-    /// Runs failed tests again as often as the suite allows, and returns those that have never passed.
+    /// Runs failed tests again as often as the suite allows, and returns those that have never
+    /// passed.
     fn rerun(self, suite: &Suite, mut failed: Vec<String>) -> Result<Vec<String>> {
         for _ in 0..suite.reruns {
             if !failed.is_empty() {

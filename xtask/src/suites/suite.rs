@@ -1,4 +1,5 @@
-//! The description of a suite in `e2e/frameworks/suites`: its source, its tests, and those that are expected to fail.
+//! The description of a suite in `e2e/frameworks/suites`: its source, its tests, and those that are
+//! expected to fail.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -27,8 +28,8 @@ const PYTEST: &str = "import os, sys, pytest; sys.path[0] = os.getcwd(); \
 pub(crate) struct Suite {
     #[serde(skip)]
     pub(super) name: String,
-    /// A source distribution on PyPI, as `name==version`. Without one, the tests are Go packages that
-    /// `e2e/frameworks/go` depends on.
+    /// A source distribution on PyPI, as `name==version`. Without one, the tests are Go packages
+    /// that `e2e/frameworks/go` depends on.
     sdist: Option<String>,
     /// Files of pytest, or Go packages.
     tests: Vec<String>,

@@ -1,6 +1,8 @@
-//! The documentation: every link leads somewhere, and every path and name of the code that a page mentions exists.
+//! The documentation: every link leads somewhere, and every path and name of the code that a page
+//! mentions exists.
 //!
-//! The other direction is checked too: code, charts and released versions name only pages and headings that exist.
+//! The other direction is checked too: code, charts and released versions name only pages and
+//! headings that exist.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -60,7 +62,8 @@ fn read_pages(root: &Path) -> Result<Vec<Page>> {
     let mut pages = Vec::new();
     for file in files.iter().filter(|file| file.extension().is_some_and(|end| end == "md")) {
         let path = file.strip_prefix(root).unwrap_or(file).to_string_lossy().into_owned();
-        // Parts of generated pages lie beside the code, and their links are those of the whole page.
+        // Parts of generated pages lie beside the code, and their links are those of the whole
+        // page.
         if !path.contains("/src/") {
             pages.push(Page { path, text: std::fs::read_to_string(file)? });
         }
@@ -96,7 +99,8 @@ impl Tree<'_> {
         problems
     }
 
-    /// Whether a word in code type exists, if it looks like a path in this tree or like a path of Rust.
+    /// Whether a word in code type exists, if it looks like a path in this tree or like a path of
+    /// Rust.
     fn knows(&self, code: &str) -> bool {
         if let Some((_, name)) = code.rsplit_once("::")
             && code.chars().all(|c| is_part_of_name(c) || c == ':')
@@ -163,7 +167,8 @@ mod tests {
     /// A page of the manual, as a file that is no page names it.
     const MENTION: &str = "docs/[A-Za-z0-9/_-]+\\.md(#[a-z0-9-]+)?";
 
-    /// What matches `pattern` in the files at `paths`: those of a commit, or without one those of the work tree.
+    /// What matches `pattern` in the files at `paths`: those of a commit, or without one those of
+    /// the work tree.
     fn grep(
         workspace: &Workspace,
         pattern: &str,
@@ -219,7 +224,8 @@ mod tests {
         assert_eq!(broken(&workspace.root, &targets).unwrap(), [""; 0]);
     }
 
-    /// `helm upgrade --reuse-values` combines the alerts of this version with the `runbookUrl` of 0.2.0.
+    /// `helm upgrade --reuse-values` combines the alerts of this version with the `runbookUrl` of
+    /// 0.2.0.
     #[test]
     fn every_alert_has_a_runbook_at_the_old_and_the_new_address() {
         let workspace = Workspace::open().unwrap();

@@ -1,4 +1,5 @@
-//! Which package may import which (docs/internals/architecture.md), and libraries that only one crate may use.
+//! Which package may import which (docs/internals/architecture.md), and libraries that only one
+//! crate may use.
 
 use anyhow::{Context, Result};
 use toml::Table;

@@ -1,5 +1,5 @@
-//! Rules that no compiler checks: which package may import which, what pure code may not use, how long files may be, and no
-//! import cycles.
+//! Rules that no compiler checks: which package may import which, what pure code may not use, how
+//! long files may be, and no import cycles.
 
 mod cycles;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! What pure code may not use: clocks, randomness, files, sockets, threads, unordered maps.
 //!
-//! The state machine must come to the same result on every replica, and a simulation must be able to run a
-//! whole cluster from one seed. Neither works with code that depends on the machine.
+//! The state machine must come to the same result on every replica, and a simulation must be able
+//! to run a whole cluster from one seed. Neither works with code that depends on the machine.
 
 use super::source::{code, line_with};
 use super::{PURE, SourceFile};

@@ -1,10 +1,13 @@
-//! Runs the producers, workers and consumers of all languages at once, while the leader is killed and some of them are stopped.
+//! Runs the producers, workers and consumers of all languages at once, while the leader is killed
+//! and some of them are stopped.
 //!
-//! Each language has a program `conformance ROLE LANGUAGE PROCESS COUNT`, with a queue and a topic of its own:
+//! Each language has a program `conformance ROLE LANGUAGE PROCESS COUNT`, with a queue and a topic
+//! of its own:
 //!
-//! - `produce` pushes and publishes the numbers below `COUNT`. The last digit is the FIFO group and the key.
-//! - `work` runs four jobs at once with leases of 8 seconds. A job takes as long as its header `ms` says, and some fail once. It
-//!   prints `start PROCESS NUMBER` and `done PROCESS NUMBER`.
+//! - `produce` pushes and publishes the numbers below `COUNT`. The last digit is the FIFO group and
+//!   the key.
+//! - `work` runs four jobs at once with leases of 8 seconds. A job takes as long as its header `ms`
+//!   says, and some fail once. It prints `start PROCESS NUMBER` and `done PROCESS NUMBER`.
 //! - `consume` prints `entry PROCESS NUMBER`.
 
 use std::collections::BTreeMap;
@@ -62,7 +65,8 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// A worker that reaches no node says so, and still ends on SIGTERM. Rust's example ends at once, because it connects first.
+    /// A worker that reaches no node says so, and still ends on SIGTERM. Rust's example ends at
+    /// once, because it connects first.
     pub(super) fn without_a_node(&self, package: &Installed) -> Result<()> {
         if package.language == Language::Rust {
             return Ok(());
@@ -196,8 +200,8 @@ fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
     Ok(())
 }
 
-/// Every job is done, in the order of its group, and begins again only after it has failed or its worker was killed. Every entry
-/// is handled once, in the order of its key.
+/// Every job is done, in the order of its group, and begins again only after it has failed or its
+/// worker was killed. Every entry is handled once, in the order of its key.
 fn judge(output: &str) -> Result<()> {
     let mut events = BTreeMap::<(&str, usize), Vec<&str>>::new();
     let mut last = BTreeMap::<(bool, usize), usize>::new();

@@ -1,4 +1,5 @@
-//! The client packages in `clients/`, and the worker of `flin-client`: checks them, installs them as a user would, and runs them.
+//! The client packages in `clients/`, and the worker of `flin-client`: checks them, installs them
+//! as a user would, and runs them.
 
 mod conformance;
 mod packages;

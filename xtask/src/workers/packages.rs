@@ -1,4 +1,5 @@
-//! Runs the linter and the type checker of each package, builds it, and installs it with its examples outside the checkout.
+//! Runs the linter and the type checker of each package, builds it, and installs it with its
+//! examples outside the checkout.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! What Flin adds to the rules of Redis, and their limits. The tests of `flin-node` compare the rest with Redis.
+//! What Flin adds to the rules of Redis, and their limits. The tests of `flin-node` compare the
+//! rest with Redis.
 
 use bytes::Bytes;
 use flin_acl::{CATEGORIES, CommandInfo, PasswordHash, RULES_BYTES_MAX, RuleError, User};

@@ -1,4 +1,5 @@
-//! Encryption: AES-256-GCM, with a key for each backup that PBKDF2-HMAC-SHA256 derives from a passphrase and the backup's id.
+//! Encryption: AES-256-GCM, with a key for each backup that PBKDF2-HMAC-SHA256 derives from a
+//! passphrase and the backup's id.
 
 use std::num::NonZeroU32;
 
@@ -22,7 +23,8 @@ pub struct Passphrase {
 }
 
 impl Passphrase {
-    /// White space around `text` and a byte order mark do not count, so that a file and a variable give the same key.
+    /// White space around `text` and a byte order mark do not count, so that a file and a variable
+    /// give the same key.
     ///
     /// # Errors
     /// [`Error::Key`] unless it is one line of at least 12 bytes.
@@ -36,7 +38,8 @@ impl Passphrase {
         Ok(Passphrase { text: text.to_owned(), iterations: ITERATIONS })
     }
 
-    /// Derives the keys of new backups in a single iteration. Only for a passphrase that is too random to be guessed.
+    /// Derives the keys of new backups in a single iteration. Only for a passphrase that is too
+    /// random to be guessed.
     pub fn without_stretching(self) -> Passphrase {
         Passphrase { iterations: NonZeroU32::MIN, ..self }
     }

@@ -1,4 +1,5 @@
-//! The manifest of a backup. It is JSON and never encrypted, so that backups can be listed and deleted without their key.
+//! The manifest of a backup. It is JSON and never encrypted, so that backups can be listed and
+//! deleted without their key.
 
 use std::num::NonZeroU32;
 
@@ -30,7 +31,8 @@ pub struct Manifest {
     pub time_ms: u64,
     /// The number of keys in its snapshots.
     pub keys: u64,
-    /// The number of its users; `None` if the program, the nodes or the database could not include any.
+    /// The number of its users; `None` if the program, the nodes or the database could not include
+    /// any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<usize>,
     /// The size of its objects before compression, without the log that was archived later.
@@ -44,7 +46,8 @@ pub struct Manifest {
     /// Those of PBKDF2; `None` without encryption.
     pub(crate) key_iterations: Option<NonZeroU32>,
     pub(crate) snapshots: Vec<Snapshot>,
-    /// The index of each partition after all snapshots were taken. Every restore includes at least these entries.
+    /// The index of each partition after all snapshots were taken. Every restore includes at least
+    /// these entries.
     pub(crate) floors: Vec<u64>,
     /// The key families of the cluster. A backup with any has feature level 5 or higher.
     #[serde(default, skip_serializing_if = "KeyFamilies::is_empty")]
@@ -67,7 +70,8 @@ pub(crate) struct Snapshot {
     #[serde(default)]
     pub time_ms: u64,
     pub parts: u32,
-    /// The token of the demotion after which the partition was [promoted](flin_data::standby::Role::Promoted), if it was.
+    /// The token of the demotion after which the partition was
+    /// [promoted](flin_data::standby::Role::Promoted), if it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub succeeds: Option<u64>,
 }
@@ -105,7 +109,8 @@ impl Manifest {
         is_from_future(self.time_ms, now_ms)
     }
 
-    /// How many entries of all logs it includes. Unlike its time this depends on no clock, but a forced recovery can lower it.
+    /// How many entries of all logs it includes. Unlike its time this depends on no clock, but a
+    /// forced recovery can lower it.
     pub(crate) fn log_entries(&self) -> u128 {
         self.floors.iter().copied().map(u128::from).sum()
     }

@@ -1,4 +1,5 @@
-//! The format of backups. It is persisted, so later versions have to read it (docs/internals/formats.md).
+//! The format of backups. It is persisted, so later versions have to read it
+//! (docs/internals/formats.md).
 //!
 //! ```text
 //! CLUSTER/NAME.json                              the manifest; written last, deleted first
@@ -7,7 +8,8 @@
 //! CLUSTER/data/ID/users/RANDOM                   the users, for the checkpoints that name it; 0.2.0 ignores it
 //! ```
 //!
-//! Objects are a few MiB each, and no name is used for two contents, so a store needs no multipart or conditional writes.
+//! Objects are a few MiB each, and no name is used for two contents, so a store needs no multipart
+//! or conditional writes.
 
 pub(crate) mod key;
 pub(crate) mod manifest;

@@ -1,4 +1,5 @@
-//! The envelope of an object: a Zstandard frame, encrypted if there is a key, then its XXH3-64 (big endian).
+//! The envelope of an object: a Zstandard frame, encrypted if there is a key, then its XXH3-64 (big
+//! endian).
 //!
 //! Checksum and encryption cover the object's name, so that one object cannot stand in for another.
 

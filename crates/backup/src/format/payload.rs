@@ -48,10 +48,12 @@ pub(crate) struct Checkpoint {
     /// The last index of each partition that such a restore may include, read after that time.
     #[prost(uint64, repeated, tag = "1")]
     pub ceilings: Vec<u64>,
-    /// How far the chunks reach. These were read after all ceilings, so they include whatever an entry up to a ceiling depends on.
+    /// How far the chunks reach. These were read after all ceilings, so they include whatever an
+    /// entry up to a ceiling depends on.
     #[prost(message, repeated, tag = "2")]
     pub ends: Vec<Position>,
-    /// The object with the [`Users`] of that time; `None` from a program or a node of 0.2.0, and from an embedded database.
+    /// The object with the [`Users`] of that time; `None` from a program or a node of 0.2.0, and
+    /// from an embedded database.
     #[prost(string, optional, tag = "3")]
     pub users: Option<String>,
 }

@@ -1,7 +1,7 @@
 //! Keeps transactions whole where the logs are cut.
 //!
-//! The rule is that of the commit protocol (ADR-0035): **a transaction is restored if and only if all its partitions have
-//! prepared it before the cut.** It does not depend on clocks.
+//! The rule is that of the commit protocol (ADR-0035): **a transaction is restored if and only if
+//! all its partitions have prepared it before the cut.** It does not depend on clocks.
 
 use std::collections::BTreeSet;
 
@@ -12,10 +12,11 @@ use flin_storage::ids::PartitionId;
 use crate::error::Result;
 use crate::restore::log::{Log, Table};
 
-/// Moves the cut back until no partition commits a transaction that another prepares after the cut, as happens if clocks differ.
+/// Moves the cut back until no partition commits a transaction that another prepares after the cut,
+/// as happens if clocks differ.
 ///
-/// It never passes a snapshot: the floors were read after all snapshots, so a `Prepare` beyond them is later than every snapshot,
-/// and so is all that is cut off because of it.
+/// It never passes a snapshot: the floors were read after all snapshots, so a `Prepare` beyond them
+/// is later than every snapshot, and so is all that is cut off because of it.
 pub(crate) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
     let mut late = BTreeSet::new();
     loop {
@@ -39,10 +40,11 @@ pub(crate) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
     }
 }
 
-/// The transactions that one partition has forgotten at the cut, and another commits after it. `earlier` has those of the cut at which
-/// the log begins.
+/// The transactions that one partition has forgotten at the cut, and another commits after it.
+/// `earlier` has those of the cut at which the log begins.
 ///
-/// A transaction is forgotten only after all its partitions have committed it, so the log reaches that commit.
+/// A transaction is forgotten only after all its partitions have committed it, so the log reaches
+/// that commit.
 pub(crate) fn forgotten(
     log: &Log<'_>,
     earlier: &BTreeSet<TransactionId>,
@@ -64,7 +66,8 @@ pub(crate) fn forgotten(
     Ok(forgotten)
 }
 
-/// Which of the transactions that are prepared in `states`, those of the partitions at the cut, are committed.
+/// Which of the transactions that are prepared in `states`, those of the partitions at the cut, are
+/// committed.
 pub(crate) fn committed(
     states: &[PartitionState],
     forgotten: &BTreeSet<TransactionId>,

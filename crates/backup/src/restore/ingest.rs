@@ -12,7 +12,8 @@ use flin_storage::ids::FeatureLevel;
 use crate::cluster::Target;
 use crate::error::{Error, Result};
 
-/// One restore in one target. Attempts with the same id send the same rows, so they may follow or overlap each other.
+/// One restore in one target. Attempts with the same id send the same rows, so they may follow or
+/// overlap each other.
 pub(super) struct Ingest<'a> {
     target: &'a dyn Target,
     id: u64,
@@ -35,7 +36,8 @@ impl<'a> Ingest<'a> {
         Ingest { target, id, keys: AtomicU64::new(0) }
     }
 
-    /// A target with other keys is refused, and so is one that may not store the rows of a backup of `level`.
+    /// A target with other keys is refused, and so is one that may not store the rows of a backup
+    /// of `level`.
     pub fn inquire(&self, level: FeatureLevel) -> Result<EarlierAttempt> {
         let statuses = self.step(match level.0 {
             ..3 => RestoreWrite::Inquire,

@@ -27,7 +27,8 @@ pub(crate) struct Log<'a> {
     pub has_restore: bool,
 }
 
-/// What is stored by partition and index: commands, and the transactions that take each kind of step.
+/// What is stored by partition and index: commands, and the transactions that take each kind of
+/// step.
 #[derive(Clone, Copy)]
 pub(super) enum Table {
     Commands,
@@ -37,8 +38,8 @@ pub(super) enum Table {
 }
 
 impl<'a> Log<'a> {
-    /// Downloads `span`, and cuts each partition after its last entry that was proposed by `time_ms`. It calls `visit` with each
-    /// checkpoint.
+    /// Downloads `span`, and cuts each partition after its last entry that was proposed by
+    /// `time_ms`. It calls `visit` with each checkpoint.
     pub fn download(
         scratch: &'a Scratch<'a>,
         (objects, backup): (&Objects<'_>, &Manifest),

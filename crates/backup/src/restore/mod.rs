@@ -1,9 +1,12 @@
 //! Restores a backup into any number of partitions.
 //!
-//! Entries can only be applied to the partition that they were written for, so the log is replayed here and not in the target:
+//! Entries can only be applied to the partition that they were written for, so the log is replayed
+//! here and not in the target:
 //!
-//! 1. [`log`] downloads it into a temporary engine ([`scratch`]), and [`cut`] chooses the last entry of each partition.
-//! 2. [`replay`] loads the keys that the log touches into that engine, and applies the log. All other keys go straight on.
+//! 1. [`log`] downloads it into a temporary engine ([`scratch`]), and [`cut`] chooses the last
+//!    entry of each partition.
+//! 2. [`replay`] loads the keys that the log touches into that engine, and applies the log. All
+//!    other keys go straight on.
 //! 3. Transactions that are prepared at the cut are finished, in all their partitions alike.
 //! 4. [`ingest`] sends the rows to the target, and [`users`] adds the users that it lacks.
 
@@ -41,19 +44,21 @@ pub struct Restored {
     pub backup: Manifest,
     /// The time of the data, in milliseconds since 1970.
     pub time_ms: u64,
-    /// The number of keys that were sent, including those that have expired since; `None` if an earlier attempt had sent all.
+    /// The number of keys that were sent, including those that have expired since; `None` if an
+    /// earlier attempt had sent all.
     pub keys: Option<u64>,
     /// `None` if the backup has no users for that time. Empty if an earlier attempt had added them.
     pub users: Option<RestoredUsers>,
 }
 
 impl Repository {
-    /// Restores the newest selected backup that reaches `until`. It may be repeated, also after it has finished. The log and the
-    /// keys that it touches are kept in a temporary folder in `scratch`.
+    /// Restores the newest selected backup that reaches `until`. It may be repeated, also after it
+    /// has finished. The log and the keys that it touches are kept in a temporary folder in
+    /// `scratch`.
     ///
     /// # Errors
-    /// [`crate::Error::Refused`] if there is no such backup, or the target has other keys. After an error in the middle, the
-    /// target refuses writes until a restore finishes or it is emptied.
+    /// [`crate::Error::Refused`] if there is no such backup, or the target has other keys. After an
+    /// error in the middle, the target refuses writes until a restore finishes or it is emptied.
     pub fn restore(
         &self,
         selection: &Selection,
@@ -105,7 +110,8 @@ impl Repository {
     }
 }
 
-/// A partition with prepared transactions waits in the scratch engine until all others have been replayed.
+/// A partition with prepared transactions waits in the scratch engine until all others have been
+/// replayed.
 fn send_partitions(replay: &Replay<'_>, snapshots: &[Snapshot]) -> Result<()> {
     let waits = |state: &PartitionState| {
         state.transactions.entries.values().any(|entry| entry.phase == Phase::Prepared)

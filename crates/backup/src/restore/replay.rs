@@ -48,7 +48,8 @@ pub(super) struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    /// Sends the keys that the log does not touch, and leaves the others in the scratch engine. Returns the state at the cut.
+    /// Sends the keys that the log does not touch, and leaves the others in the scratch engine.
+    /// Returns the state at the cut.
     pub fn run(&self, snapshot: &Snapshot) -> Result<PartitionState> {
         let partition = snapshot.partition;
         let (mut touched, mut last_stamp) = (TouchedKeys::new(), Timestamp(0));
@@ -79,7 +80,8 @@ impl Replay<'_> {
         Ok(state)
     }
 
-    /// Ends the transactions that the partition has prepared, and makes the changes of those that are `committed`.
+    /// Ends the transactions that the partition has prepared, and makes the changes of those that
+    /// are `committed`.
     pub fn commit(
         &self,
         partition: PartitionId,
@@ -97,7 +99,8 @@ impl Replay<'_> {
         }
     }
 
-    /// Moves the keys of a partition from the scratch engine to the target. Intents, locks and staged elements stay behind.
+    /// Moves the keys of a partition from the scratch engine to the target. Intents, locks and
+    /// staged elements stay behind.
     pub fn send(&self, partition: PartitionId) -> Result<()> {
         read_pages(&self.scratch.engine, partition, |page| {
             let mut rows = decode("the scratch folder", page)?;
@@ -137,7 +140,8 @@ impl Replay<'_> {
         Ok(state)
     }
 
-    /// Returns the records and elements that the replay needs, and the others. It stores intents and removals.
+    /// Returns the records and elements that the replay needs, and the others. It stores intents
+    /// and removals.
     fn split(
         &self,
         rows: Vec<Row>,
@@ -154,7 +158,8 @@ impl Replay<'_> {
                         || state.transactions.is_locked(key);
                     if is_needed { needed.push(row) } else { others.push(row) }
                 }
-                // One entry removes a limited number of expired keys, so each of them decides what happens to the others.
+                // One entry removes a limited number of expired keys, so each of them decides what
+                // happens to the others.
                 Some(EngineKey::Expiry(at, key) | EngineKey::Timer(at, key))
                     if at <= last_stamp.max(state.last_time) =>
                 {

@@ -1,7 +1,7 @@
 //! Brings the users of a backup back.
 //!
-//! A restore only adds users. So it locks no user out of the target, not even its own caller, and it does not make a password valid
-//! again that was changed there.
+//! A restore only adds users. So it locks no user out of the target, not even its own caller, and
+//! it does not make a password valid again that was changed there.
 
 use crate::cluster::Target;
 use crate::error::{Error, Result};

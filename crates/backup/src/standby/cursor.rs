@@ -1,4 +1,5 @@
-//! How far a standby is. Its first partition stores this as Protocol Buffers: never use a tag twice.
+//! How far a standby is. Its first partition stores this as Protocol Buffers: never use a tag
+//! twice.
 
 use std::collections::BTreeSet;
 

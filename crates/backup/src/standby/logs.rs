@@ -1,7 +1,8 @@
 //! Finds the logs that could take a standby further.
 //!
-//! An archiver continues the log of a backup until after the next backup, and only then goes on with that one. So a standby that reads
-//! each log to its end finds its cut in the next, and needs no snapshots again.
+//! An archiver continues the log of a backup until after the next backup, and only then goes on
+//! with that one. So a standby that reads each log to its end finds its cut in the next, and needs
+//! no snapshots again.
 
 use std::sync::Arc;
 
@@ -12,11 +13,13 @@ use crate::format::manifest::{Manifest, is_from_future};
 use crate::objects::{ChunkName, LogSpan, Objects, checkpoints};
 use crate::repository::Repository;
 
-/// A round ends at the last checkpoint within so many chunks, or else at the first. This limits what the standby stages.
+/// A round ends at the last checkpoint within so many chunks, or else at the first. This limits
+/// what the standby stages.
 const ROUND_CHUNKS: usize = 32;
 /// How far the chunks of a second archiver may be behind those that were read.
 const OVERLAP_CHUNKS: u64 = 100;
-/// A manifest that cannot be read is reported once the standby is so far behind. It may be an old one, which does no harm.
+/// A manifest that cannot be read is reported once the standby is so far behind. It may be an old
+/// one, which does no harm.
 const STALLED_MS: u64 = 60_000;
 
 /// The backups of the source, as far as they have to be read again and again.
@@ -51,7 +54,8 @@ impl<'a> Backups<'a> {
         newest.ok_or_else(|| unreadable.pop().unwrap_or_else(missing))
     }
 
-    /// What is new for `cursor` in the log of its backup, and in those of later ones. The oldest is first.
+    /// What is new for `cursor` in the log of its backup, and in those of later ones. The oldest is
+    /// first.
     pub fn news(&mut self, cursor: &Cursor) -> Result<Vec<(Manifest, LogSpan)>> {
         self.newest_with_news = None;
         self.refresh(&cursor.cluster_id)?;
@@ -78,7 +82,8 @@ impl<'a> Backups<'a> {
         Ok(news.into_iter().rev().collect())
     }
 
-    /// The backup with which the standby can begin again if none of the last [news](Backups::news) continues `cursor`.
+    /// The backup with which the standby can begin again if none of the last [news](Backups::news)
+    /// continues `cursor`.
     pub fn replacement(&self, cursor: &Cursor) -> Option<Manifest> {
         self.newest_with_news.clone().filter(|backup| backup.time_ms > cursor.time_ms)
     }
@@ -91,7 +96,8 @@ impl<'a> Backups<'a> {
         Ok(self.open.insert(open).1.clone())
     }
 
-    /// Reads the manifests again at the next round. A backup may have been deleted and made again under the same name.
+    /// Reads the manifests again at the next round. A backup may have been deleted and made again
+    /// under the same name.
     pub fn forget(&mut self) {
         self.names.clear();
     }
@@ -116,7 +122,8 @@ impl<'a> Backups<'a> {
     }
 }
 
-/// What the round after `cursor` reads of `chunks`, the log of `backup`; `None` if they have no new checkpoint.
+/// What the round after `cursor` reads of `chunks`, the log of `backup`; `None` if they have no new
+/// checkpoint.
 pub(super) fn next_span(
     cursor: &Cursor,
     backup: &Manifest,

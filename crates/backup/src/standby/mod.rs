@@ -1,15 +1,17 @@
 //! Keeps a standby cluster up to date with the archive of another one, and promotes it (ADR 69).
 //!
-//! The partitions of the standby apply the entries themselves ([`flin_data::standby`]), and also keep all state of the protocol. So a
-//! follower may be killed at any moment, and two may run at once. A round takes the standby from one cut of the log to a later one:
+//! The partitions of the standby apply the entries themselves ([`flin_data::standby`]), and also
+//! keep all state of the protocol. So a follower may be killed at any moment, and two may run at
+//! once. A round takes the standby from one cut of the log to a later one:
 //!
 //! ```text
 //! download and cut  ->  Stage in each partition  ->  Decide in the first  ->  Apply in each, and the users
 //!   (as a restore)        nothing has changed yet       the new cursor          needs no store
 //! ```
 //!
-//! The invariant: **the standby can always reach the cut of its cursor by itself.** Whoever comes next completes that round first.
-//! [`load`] begins with the snapshots of a backup, [`logs`] finds the next piece of the log, and [`promote`] ends it all.
+//! The invariant: **the standby can always reach the cut of its cursor by itself.** Whoever comes
+//! next completes that round first. [`load`] begins with the snapshots of a backup, [`logs`] finds
+//! the next piece of the log, and [`promote`] ends it all.
 
 mod cursor;
 mod load;
@@ -94,8 +96,8 @@ enum OnGap {
 }
 
 impl<'a> Follower<'a> {
-    /// A follower that has done nothing yet. `own_user` is its login in the target, which it leaves as it is. The log of a round
-    /// is kept in a temporary folder in `scratch`.
+    /// A follower that has done nothing yet. `own_user` is its login in the target, which it leaves
+    /// as it is. The log of a round is kept in a temporary folder in `scratch`.
     pub fn new(
         repository: &'a Repository,
         cluster_id: Option<String>,
@@ -122,7 +124,8 @@ impl<'a> Follower<'a> {
         self.moment.as_ref()
     }
 
-    /// Why this follower has last discarded the data of the standby, and loaded a full backup again.
+    /// Why this follower has last discarded the data of the standby, and loaded a full backup
+    /// again.
     pub fn reloaded_because(&self) -> Option<&str> {
         self.reloaded_because.as_deref()
     }
@@ -132,7 +135,8 @@ impl<'a> Follower<'a> {
         &self.users.refused
     }
 
-    /// Completes the round that an earlier follower has decided, and so learns the [moment](Follower::moment). It needs no store.
+    /// Completes the round that an earlier follower has decided, and so learns the
+    /// [moment](Follower::moment). It needs no store.
     ///
     /// # Errors
     /// Those of the cluster.
@@ -144,17 +148,18 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// Takes the standby to a later moment of the archive, if there is one. An empty or demoted cluster becomes a standby.
+    /// Takes the standby to a later moment of the archive, if there is one. An empty or demoted
+    /// cluster becomes a standby.
     ///
     /// # Errors
-    /// Those of the store and of the cluster, and whatever keeps the archive from being followed. The standby keeps what it has, and
-    /// the next round tries again.
+    /// Those of the store and of the cluster, and whatever keeps the archive from being followed.
+    /// The standby keeps what it has, and the next round tries again.
     pub fn round(&mut self) -> Result<Round> {
         self.next_round(OnGap::Reload)
     }
 
-    /// Completes the round of `cursor`, unless that is known to be done. It clears `current`: a step that fails after it may have
-    /// been decided, so the next one has to ask the standby.
+    /// Completes the round of `cursor`, unless that is known to be done. It clears `current`: a
+    /// step that fails after it may have been decided, so the next one has to ask the standby.
     fn reach(&mut self, partitions: &Partitions<'a>, cursor: &Cursor) -> Result<()> {
         let complete =
             self.current.take().map(|(partitions, cursor)| (partitions.id, cursor.round));

@@ -1,8 +1,9 @@
 //! Opens a standby for clients.
 //!
-//! It completes the last round, closes the first partition to further ones, and ends the transactions of the source by the rule of a
-//! restore. Only then do the partitions open. Each step may be repeated: a transaction that is finished in some partitions gets the
-//! same outcome in the others.
+//! It completes the last round, closes the first partition to further ones, and ends the
+//! transactions of the source by the rule of a restore. Only then do the partitions open. Each step
+//! may be repeated: a transaction that is finished in some partitions gets the same outcome in the
+//! others.
 
 use flin_data::keys::PartitionState;
 use flin_data::standby::{Role, StandbyPhase, StandbyStatus, StandbyWrite};
@@ -14,8 +15,8 @@ use super::{Follower, Found, Moment, OnGap, Round};
 use crate::error::{Error, Result};
 use crate::restore::cut;
 
-/// The source may have given out ids and versions after the moment of the standby. A promotion skips those of so many entries in each
-/// partition, which is an hour of writes without a pause.
+/// The source may have given out ids and versions after the moment of the standby. A promotion
+/// skips those of so many entries in each partition, which is an hour of writes without a pause.
 const SKIPPED_INDEXES: u64 = 1 << 24;
 
 impl Follower<'_> {
@@ -30,8 +31,8 @@ impl Follower<'_> {
         }
     }
 
-    /// Whether the source was demoted at the moment of the standby, which then has all its writes. A moment before `since_ms` does
-    /// not count, because that demotion may have been undone.
+    /// Whether the source was demoted at the moment of the standby, which then has all its writes.
+    /// A moment before `since_ms` does not count, because that demotion may have been undone.
     ///
     /// # Errors
     /// Those of the cluster.
@@ -55,10 +56,12 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Promotes the standby with what it has, and returns that moment. It needs no store, and may be repeated.
+    /// Promotes the standby with what it has, and returns that moment. It needs no store, and may
+    /// be repeated.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the cluster has no complete moment of a source, and those of the cluster.
+    /// [`Error::Refused`] if the cluster has no complete moment of a source, and those of the
+    /// cluster.
     pub fn promote(&mut self) -> Result<Moment> {
         let (partitions, cursor) = loop {
             match self.inquire()? {

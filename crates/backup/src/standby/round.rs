@@ -23,7 +23,8 @@ use crate::restore::{Log, Scratch, cut};
 const PIECE_BYTES: usize = 256 << 10;
 
 impl<'a> Follower<'a> {
-    /// Takes the round after `cursor`, in the first log that continues it. `completed` says whether the standby has reached `cursor`.
+    /// Takes the round after `cursor`, in the first log that continues it. `completed` says whether
+    /// the standby has reached `cursor`.
     pub(super) fn advance(
         &mut self,
         partitions: Partitions<'a>,
@@ -148,7 +149,8 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// The cursor at the cut of `log`, with the offsets and users of `last`; `None` if the last of the `checkpoints` is not ahead of that.
+/// The cursor at the cut of `log`, with the offsets and users of `last`; `None` if the last of the
+/// `checkpoints` is not ahead of that.
 fn next_cursor(
     last: &Cursor,
     backup: &Manifest,
@@ -210,7 +212,8 @@ fn next_cursor(
     }))
 }
 
-/// Stages the entries of a partition up to the cut from `offset` on, and returns the offset behind them.
+/// Stages the entries of a partition up to the cut from `offset` on, and returns the offset behind
+/// them.
 fn stage(
     partitions: &Partitions<'_>,
     log: &Log<'_>,

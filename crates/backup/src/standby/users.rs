@@ -1,6 +1,7 @@
 //! Gives a standby the users of its source.
 //!
-//! As in a restore, `default` and the users that have a manager stay as they are. So does the follower's own, which it needs to go on.
+//! As in a restore, `default` and the users that have a manager stay as they are. So does the
+//! follower's own, which it needs to go on.
 
 use crate::cluster::StandbyTarget;
 use crate::error::{Error, Result};
@@ -20,7 +21,8 @@ impl UserMirror {
         UserMirror { own_user, mirrored: None, refused: Vec::new() }
     }
 
-    /// Creates, changes and deletes users of `target` until it has those of the source. A user that it refuses does not hold the keys back.
+    /// Creates, changes and deletes users of `target` until it has those of the source. A user that
+    /// it refuses does not hold the keys back.
     pub fn mirror(&mut self, of_source: Option<&Users>, target: &dyn StandbyTarget) -> Result<()> {
         let Some(wanted) = of_source.filter(|it| Some(*it) != self.mirrored.as_ref()) else {
             return Ok(());

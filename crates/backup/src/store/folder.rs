@@ -96,7 +96,8 @@ impl Store for Folder {
     }
 }
 
-/// A call to the file system cannot be cancelled, so it runs on a thread that is left behind after `timeout`.
+/// A call to the file system cannot be cancelled, so it runs on a thread that is left behind after
+/// `timeout`.
 fn within<T: Send + 'static>(
     timeout: Duration,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,

@@ -10,7 +10,8 @@ use crate::error::Result;
 
 /// Objects with names like paths: `a/b/c`. Every call has a deadline.
 pub trait Store: Send + Sync {
-    /// Fails if there is no such store, as opposed to an empty one. A store that cannot tell them apart accepts both.
+    /// Fails if there is no such store, as opposed to an empty one. A store that cannot tell them
+    /// apart accepts both.
     fn check_exists(&self) -> Result<()> {
         Ok(())
     }
@@ -21,7 +22,8 @@ pub trait Store: Send + Sync {
     /// Reads an object; `None` if there is none.
     fn get(&self, name: &str) -> Result<Option<Bytes>>;
 
-    /// The last parts of the names of the objects and folders in `folder`, in any order. The top folder is `""`.
+    /// The last parts of the names of the objects and folders in `folder`, in any order. The top
+    /// folder is `""`.
     fn list(&self, folder: &str) -> Result<Vec<String>>;
 
     /// As [`Store::list`] for a folder of objects, without the names up to `after`.

@@ -21,16 +21,18 @@ use crate::store::Store;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long one request may take. It is not repeated after three minutes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// Amazon answers an upload that stalls with this code and the status 400, which the client does not repeat.
+/// Amazon answers an upload that stalls with this code and the status 400, which the client does
+/// not repeat.
 const STALLED: &str = "<Code>RequestTimeout<";
 /// How often such an upload is begun. The server has waited each time, so there is no pause.
 const UPLOAD_ATTEMPTS: usize = 5;
-/// What the errors of refused credentials contain. The client shows the status of a failed listing only in its text, and Amazon
-/// answers an outdated session token with 400.
+/// What the errors of refused credentials contain. The client shows the status of a failed listing
+/// only in its text, and Amazon answers an outdated session token with 400.
 const DENIALS: [&str; 4] =
     ["status code: 401", "status code: 403", "<Code>ExpiredToken<", "<Code>InvalidToken<"];
 
-/// The objects under a prefix of a bucket. Its methods must not be called on the threads of an asynchronous runtime.
+/// The objects under a prefix of a bucket. Its methods must not be called on the threads of an
+/// asynchronous runtime.
 #[derive(Debug)]
 pub struct S3 {
     client: AmazonS3,
@@ -39,8 +41,9 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// The store at `location`, which is `BUCKET` or `BUCKET/PREFIX`, with the settings in the `AWS_*` ones of `variables`.
-    /// Only with `ambient_credentials` may it ask the platform for credentials. Nothing is sent yet.
+    /// The store at `location`, which is `BUCKET` or `BUCKET/PREFIX`, with the settings in the
+    /// `AWS_*` ones of `variables`. Only with `ambient_credentials` may it ask the platform for
+    /// credentials. Nothing is sent yet.
     ///
     /// # Errors
     /// [`Error::Refused`] for missing credentials and malformed settings.
@@ -107,7 +110,8 @@ impl Store for S3 {
     fn get(&self, name: &str) -> Result<Option<Bytes>> {
         let path = self.path(name);
         let found = match self.run("read", &path, if_found(self.client.get(&path))) {
-            // Older Ceph answers 403 for a missing object if the right to list is limited to a prefix.
+            // Older Ceph answers 403 for a missing object if the right to list is limited to a
+            // prefix.
             Err(Error::Denied(_)) if self.is_unlisted(name) => None,
             found => found?,
         };
@@ -178,7 +182,8 @@ fn configure(
         if matches!(setting, Setting::Endpoint | Setting::S3Endpoint) {
             builder = match Url::parse(value).as_ref().map(Url::scheme) {
                 Ok("https") => builder,
-                // The client does not start without certificates of the system, unless it is told to need none.
+                // The client does not start without certificates of the system, unless it is told
+                // to need none.
                 Ok("http") => builder
                     .with_allow_http(true)
                     .with_config(Setting::Client(ClientConfigKey::NoSystemCertificates), "true"),

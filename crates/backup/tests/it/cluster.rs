@@ -173,7 +173,8 @@ impl Cluster {
         rows
     }
 
-    /// Checks that a follower, which applies many entries in one run, gets the digests and the rows of this leader.
+    /// Checks that a follower, which applies many entries in one run, gets the digests and the rows
+    /// of this leader.
     pub fn assert_follower_agrees(&self) {
         let engine = MemoryEngine::new();
         for (partition, (_, log)) in (0..).map(PartitionId).zip(&self.lock().groups) {

@@ -16,7 +16,8 @@ fn backed_up(field: &str) -> (Cluster, Repository) {
     (source, repository)
 }
 
-/// Two partitions take ten writes: two each to inquire, to begin, for the element and record of each key, and to finish.
+/// Two partitions take ten writes: two each to inquire, to begin, for the element and record of
+/// each key, and to finish.
 fn interrupted(repository: &Repository, writes: usize) -> Cluster {
     let target = Cluster::new(2);
     target.lock().restore_writes_left = Some(writes);

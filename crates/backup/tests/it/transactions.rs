@@ -1,4 +1,5 @@
-//! Transactions stay whole wherever the logs are cut, and whatever the clocks of their partitions say.
+//! Transactions stay whole wherever the logs are cut, and whatever the clocks of their partitions
+//! say.
 
 use flin_backup::{Archiver, Repository, Until};
 use flin_data::database::Database;
@@ -15,7 +16,8 @@ use crate::store::MemoryStore;
 
 pub type Step = (PartitionId, Write);
 
-/// The steps of a transaction over both of two partitions: prepare, finish and forget, each in partition 0 and then in 1.
+/// The steps of a transaction over both of two partitions: prepare, finish and forget, each in
+/// partition 0 and then in 1.
 pub fn steps(cluster: &Cluster, nonce: u64, keys: [&str; 2]) -> Vec<Step> {
     let mut writes = cluster.prepares(keys.map(|key| put_field(key, "new")));
     assert_eq!(writes.len(), 2, "{keys:?} are in different partitions");
@@ -91,7 +93,8 @@ fn transaction_in_the_snapshots_is_finished_or_dropped() {
 fn transaction_is_left_out_if_one_of_its_prepares_follows_a_commit_that_is_left_out() {
     let (source, repository) = (Cluster::new(3), Repository::new(MemoryStore::default()));
     repository.create(&source, None).unwrap();
-    // `b`, `c` and `a` are in partitions 0, 1 and 2. Only the clock of partition 0 is beyond the cut.
+    // `b`, `c` and `a` are in partitions 0, 1 and 2. Only the clock of partition 0 is beyond the
+    // cut.
     for (partition, write) in steps(&source, 1, ["b", "c"]) {
         source.at(if partition.0 == 0 { 30 } else { 10 }).write_to(partition, write);
     }
@@ -121,7 +124,8 @@ fn replay_validates_as_the_nodes_did_although_keys_expire_that_no_write_names() 
     assert_eq!(archive_and_restore(&source, &repository, 20).rows(), source.rows());
 }
 
-/// Two partitions that each take two steps to remove the keys of database 0, and keep one other key.
+/// Two partitions that each take two steps to remove the keys of database 0, and keep one other
+/// key.
 pub fn cluster_to_flush() -> Cluster {
     let cluster = Cluster::new(2);
     for tag in ["a", "b"] {
@@ -170,7 +174,8 @@ fn flush_at_the_cut_removes_the_transaction_that_it_waits_for() {
     }
 }
 
-/// The steps that rename `a`, in partition 1, to `b` with one field in each page; and how many lead to the second `Prepare`.
+/// The steps that rename `a`, in partition 1, to `b` with one field in each page; and how many lead
+/// to the second `Prepare`.
 pub fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
     let lock = |key: &'static str| TransactionWrite::Lock { keys: vec![key.into()] };
     let mut workspace = Workspace::new(Partitioner::new(2), Timestamp(0)).with_pages_of(1);

@@ -1,4 +1,5 @@
-//! The shards assigned to a group member, and its position in each. Pure state; the member's task does the requests.
+//! The shards assigned to a group member, and its position in each. Pure state; the member's task
+//! does the requests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -123,8 +124,8 @@ impl Assignments {
         Some((position, assignment.stream.clone(), entry))
     }
 
-    /// Handles an entry that the program has dropped. If it was not done it has to be delivered again, and its shard is released
-    /// for that.
+    /// Handles an entry that the program has dropped. If it was not done it has to be delivered
+    /// again, and its shard is released for that.
     pub(super) fn finish(&mut self, Finished { entry, is_done }: Finished) {
         let Some(assignment) = self.assignments.get_mut(&entry.shard) else { return };
         if assignment.generation != entry.generation {
@@ -158,7 +159,8 @@ impl Assignments {
         None
     }
 
-    /// The shards that can be released: the program holds none of their entries, and everything done is committed.
+    /// The shards that can be released: the program holds none of their entries, and everything
+    /// done is committed.
     pub(super) fn to_release(&self) -> Vec<Position> {
         let is_held =
             |assignment: &Assignment| assignment.out.iter().any(|(_, state)| *state == State::Held);
@@ -217,7 +219,8 @@ mod tests {
         Grant { shard: 7, stream: "s".into(), generation, position: START, wanted }
     }
 
-    /// A member with one shard, of which the program has the first three entries and does not have a fourth one.
+    /// A member with one shard, of which the program has the first three entries and does not have
+    /// a fourth one.
     fn assignments() -> Assignments {
         let mut assignments = Assignments::default();
         assert!(assignments.update(vec![grant(1, false)]).is_empty());

@@ -1,4 +1,5 @@
-//! The task of a group member: sends heartbeats, fetches and delivers entries, and commits positions.
+//! The task of a group member: sends heartbeats, fetches and delivers entries, and commits
+//! positions.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -18,10 +19,12 @@ use crate::request::{Effect, Request, WAIT_MAX, ms};
 use crate::stream::read;
 use crate::topic::Topic;
 
-/// The longest time between two heartbeats, which return the assigned shards. A change of members takes as long.
+/// The longest time between two heartbeats, which return the assigned shards. A change of members
+/// takes as long.
 const SHOW_EVERY: Duration = Duration::from_secs(3);
 
-/// The pause after a fetch with entries: fetching each entry by itself would be more work for the nodes than the entries.
+/// The pause after a fetch with entries: fetching each entry by itself would be more work for the
+/// nodes than the entries.
 const GATHER: Duration = Duration::from_millis(5);
 
 /// How often positions are committed.
@@ -34,7 +37,8 @@ pub(super) struct Member {
     assignments: Assignments,
     /// Shards that were lost, which the program has not been told yet.
     lost: VecDeque<Bytes>,
-    /// The time of the last successful heartbeat. Other members may have the shards one session later.
+    /// The time of the last successful heartbeat. Other members may have the shards one session
+    /// later.
     heard: Instant,
     /// How many entries the program has.
     held: usize,

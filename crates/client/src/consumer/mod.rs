@@ -22,11 +22,13 @@ const HELD_MAX: usize = 1_000;
 
 /// A member of a group, as a [`futures::Stream`] of the entries of its shards.
 ///
-/// Entries of one shard come in order. While a member has a shard no entry is delivered twice, unless the program drops it
-/// without [`done`](Delivery::done). A shard moves to another member once the program has dropped all entries of it.
+/// Entries of one shard come in order. While a member has a shard no entry is delivered twice,
+/// unless the program drops it without [`done`](Delivery::done). A shard moves to another member
+/// once the program has dropped all entries of it.
 ///
-/// [`Error::ShardLost`](crate::Error::ShardLost) means that the session of this member has expired; the stream continues.
-/// After any other error it ends. Dropping the consumer leaves the group too, but errors are not reported.
+/// [`Error::ShardLost`](crate::Error::ShardLost) means that the session of this member has expired;
+/// the stream continues. After any other error it ends. Dropping the consumer leaves the group too,
+/// but errors are not reported.
 #[derive(Debug)]
 pub struct Consumer {
     entries: mpsc::Receiver<Result<Delivery>>,
@@ -38,7 +40,8 @@ pub struct Consumer {
 pub struct Membership {
     /// A name that no other member has; random by default.
     pub member: String,
-    /// The session timeout, 1 second to 1 hour: a member that is not heard of for so long loses its shards to others.
+    /// The session timeout, 1 second to 1 hour: a member that is not heard of for so long loses its
+    /// shards to others.
     pub session: Duration,
     /// Where a new group starts.
     pub start: Start,
@@ -58,8 +61,8 @@ pub enum Start {
 
 /// An entry that was delivered to the program.
 ///
-/// Call [`done`](Delivery::done) when it is processed. If it is dropped before, its shard goes back to the group, which delivers
-/// again from the first entry that is not done.
+/// Call [`done`](Delivery::done) when it is processed. If it is dropped before, its shard goes back
+/// to the group, which delivers again from the first entry that is not done.
 #[derive(Debug)]
 pub struct Delivery {
     /// The shard that it is from.
@@ -119,7 +122,8 @@ impl futures::Stream for Consumer {
 impl Delivery {
     /// Marks the entry as processed.
     ///
-    /// This is committed within half a second; if the program ends before, the entry is delivered again.
+    /// This is committed within half a second; if the program ends before, the entry is delivered
+    /// again.
     pub fn done(mut self) {
         self.is_done = true;
     }
@@ -128,7 +132,8 @@ impl Delivery {
 impl Drop for Delivery {
     fn drop(&mut self) {
         let finished = Finished { entry: self.position, is_done: self.is_done };
-        // The channel has room for all entries that the program holds. If the member has left, there is nothing to do.
+        // The channel has room for all entries that the program holds. If the member has left,
+        // there is nothing to do.
         let _ = self.finished.try_send(finished);
     }
 }

@@ -1,4 +1,5 @@
-//! A server with one topic and one group, by the rules of docs/build/streams.md: what members of a group are tested against.
+//! A server with one topic and one group, by the rules of docs/build/streams.md: what members of a
+//! group are tested against.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

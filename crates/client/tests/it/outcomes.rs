@@ -12,7 +12,8 @@ async fn client_of(server: &Server) -> Client {
     Client::connect(&format!("redis://{}", server.address)).await.unwrap()
 }
 
-/// A server that does `act` with the first request that is about a key, and answers 7 to all others.
+/// A server that does `act` with the first request that is about a key, and answers 7 to all
+/// others.
 fn at_first(act: impl Fn() -> Action + Send + Sync + 'static) -> Server {
     let count = AtomicUsize::new(0);
     Server::start(move |request| match &request[0][..] {

@@ -1,4 +1,5 @@
-//! `docs/reference/commands.md`, written from the table so that it cannot drift from what the node does.
+//! `docs/reference/commands.md`, written from the table so that it cannot drift from what the node
+//! does.
 
 use std::fmt::Write;
 

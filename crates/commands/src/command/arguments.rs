@@ -138,7 +138,8 @@ pub(crate) fn natural(argument: &Bytes) -> Result<u32, Value> {
     }
 }
 
-/// The number of the keys, fields or ids that follow; `None` unless it is positive and fits into 31 bits.
+/// The number of the keys, fields or ids that follow; `None` unless it is positive and fits into 31
+/// bits.
 pub(crate) fn item_count(argument: &Bytes) -> Option<usize> {
     let count = i32::try_from(integer(argument).ok()?).ok()?;
     usize::try_from(count).ok().filter(|count| *count > 0)
@@ -190,8 +191,8 @@ pub(crate) fn unit_of(option: &str) -> TtlUnit {
     if option.starts_with("EX") { TtlUnit::Seconds } else { TtlUnit::Milliseconds }
 }
 
-/// One of several options that exclude each other. As in Redis it may be repeated, and its last value is parsed only after all
-/// options are read.
+/// One of several options that exclude each other. As in Redis it may be repeated, and its last
+/// value is parsed only after all options are read.
 #[derive(Default)]
 pub(crate) struct Choice<'a> {
     /// Empty if none is given.

@@ -22,7 +22,8 @@ pub trait Environment {
     /// Whether the request may become a transaction here. It is asked at most once.
     fn may_begin(&self) -> bool;
 
-    /// Whether a script that uses very many keys, or a large pop, may begin again as [`Scheduling::Bulk`].
+    /// Whether a script that uses very many keys, or a large pop, may begin again as
+    /// [`Scheduling::Bulk`].
     fn allows_bulk(&self) -> bool;
 
     /// The kind of the client's port.
@@ -55,8 +56,8 @@ pub trait Environment {
     /// Whether the client may read all keys and channels.
     fn reads_everything(&self) -> bool;
 
-    /// Checks the client's right to a `request` that its script makes, and records a refusal. `None`
-    /// if that needs the client's node.
+    /// Checks the client's right to a `request` that its script makes, and records a refusal.
+    /// `None` if that needs the client's node.
     fn authorize(&self, command: &'static Command, request: &[Bytes]) -> Option<Result<(), Value>>;
 
     /// Notes that a script's `command` uses `key`.
@@ -71,8 +72,8 @@ pub trait Environment {
 pub enum Mode {
     /// Port 6380: the command is forwarded to that node.
     Proxy,
-    /// Port 6384: the client is redirected with MOVED, as in Redis Cluster. After READONLY a replica on this node serves
-    /// reads.
+    /// Port 6384: the client is redirected with MOVED, as in Redis Cluster. After READONLY a
+    /// replica on this node serves reads.
     Redirect,
 }
 
@@ -95,7 +96,8 @@ pub enum Scheduling {
     /// On a thread of its own.
     Alone,
     /// In the executor again, for as long as a script may take. That is for a script that writes,
-    /// and uses so many keys that its workspace would be too slow, and always lose to other writers.
+    /// and uses so many keys that its workspace would be too slow, and always lose to other
+    /// writers.
     Bulk,
 }
 

@@ -1,8 +1,8 @@
 //! Pops that take a whole large collection.
 //!
-//! Their removal is constant work, but their reply is not. So they run on a thread of their own, where reading the elements holds up
-//! nobody. Other writers of the key can make that fail again and again, and the pop then returns to the executor like a
-//! [bulk script](Scheduling::Bulk).
+//! Their removal is constant work, but their reply is not. So they run on a thread of their own,
+//! where reading the elements holds up nobody. Other writers of the key can make that fail again
+//! and again, and the pop then returns to the executor like a [bulk script](Scheduling::Bulk).
 
 use flin_data::operation::{
     ListRead, ListWrite, MembersRead, MembersWrite, Read, SortedRange, SortedSetRead,
@@ -12,7 +12,8 @@ use flin_data::operation::{
 use super::environment::Scheduling;
 use super::tx::{Result, SHARED_ELEMENTS_MAX, Stop, Tx};
 
-/// No attempt begins on a thread of its own after so long. The locks of a slower one would not last.
+/// No attempt begins on a thread of its own after so long. The locks of a slower one would not
+/// last.
 const ATTEMPTS_MS_MAX: u64 = 1_000;
 
 impl Tx<'_, '_> {

@@ -84,7 +84,8 @@ impl Flag {
 pub enum Keys {
     /// None of them.
     None,
-    /// Every `step`-th from `first` to `last`; a negative `last` counts from the end (-1 is the last).
+    /// Every `step`-th from `first` to `last`; a negative `last` counts from the end (-1 is the
+    /// last).
     Range {
         /// The first key.
         first: usize,
@@ -113,10 +114,11 @@ pub enum Scope {
     Connection,
     /// One key, linearizable.
     Key,
-    /// Several keys at one moment, fastest if they are of one partition. Port 6384 answers CROSSSLOT unless all share a slot.
+    /// Several keys at one moment, fastest if they are of one partition. Port 6384 answers
+    /// CROSSSLOT unless all share a slot.
     Partition,
-    /// Several keys: the part in each partition is atomic, the whole is not. Port 6384 answers CROSSSLOT
-    /// unless all keys share a slot.
+    /// Several keys: the part in each partition is atomic, the whole is not. Port 6384 answers
+    /// CROSSSLOT unless all keys share a slot.
     PartitionEach,
     /// Every partition in turn: on port 6380 of the cluster, on 6384 those that the node leads.
     Partitions,
@@ -180,7 +182,8 @@ impl Command {
         self.subcommands.iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// The subcommand that `request` names, or this command if it has none; `None` for an unknown subcommand.
+    /// The subcommand that `request` names, or this command if it has none; `None` for an unknown
+    /// subcommand.
     pub fn innermost(&self, request: &[Bytes]) -> Option<&Command> {
         match request.get(1) {
             Some(name) if !self.subcommands.is_empty() => self.subcommand(name),
@@ -242,7 +245,8 @@ impl Command {
     }
 }
 
-/// The place behind the word `STREAMS` in a request of XREAD or XREADGROUP; the end if there is none.
+/// The place behind the word `STREAMS` in a request of XREAD or XREADGROUP; the end if there is
+/// none.
 fn behind_streams(arguments: &[Bytes]) -> usize {
     let mut at = 1;
     while let Some(option) = arguments.get(at) {

@@ -109,8 +109,8 @@ pub struct GroupMember {
     pub start: StartPosition,
 }
 
-/// What is done with whole databases. `Flush(None)` empties all of them. `Names` is `Keys` in order,
-/// without the shards of queues.
+/// What is done with whole databases. `Flush(None)` empties all of them. `Names` is `Keys` in
+/// order, without the shards of queues.
 #[expect(missing_docs, reason = "the table describes the commands")]
 pub enum DatabaseAction {
     Count(Database),

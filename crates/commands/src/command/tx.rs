@@ -29,7 +29,8 @@ use crate::errors;
 use crate::lookups::Lookups;
 use crate::reply::key_name;
 
-/// A lease fires a thousand timers. If it finds no message while more are due, it is repeated up to so many times in all.
+/// A lease fires a thousand timers. If it finds no message while more are due, it is repeated up to
+/// so many times in all.
 const LEASE_ATTEMPTS_MAX: usize = 16;
 
 /// More elements would outlast a time slice.
@@ -146,8 +147,8 @@ impl<'a, 't> Tx<'a, 't> {
         Tx { rows, database, shard: None, renames_events: false, monitored_bytes: 0, outcome }
     }
 
-    /// Executes a `request` as the client has sent it, with the right number of arguments. The error
-    /// of a command is its reply.
+    /// Executes a `request` as the client has sent it, with the right number of arguments. The
+    /// error of a command is its reply.
     pub(crate) fn call(&mut self, command: &'static Command, request: &[Bytes]) -> Result {
         // Scripts get the names of keys, and pass them on to their own commands.
         let mut stored = Cow::Borrowed(request);
@@ -239,7 +240,8 @@ impl<'a, 't> Tx<'a, 't> {
         self.write(write).map_err(|stop| stop.after_steps(true))
     }
 
-    /// Executes a `read` of one key. Unless the transaction has used that key, it does not conflict with later changes.
+    /// Executes a `read` of one key. Unless the transaction has used that key, it does not conflict
+    /// with later changes.
     pub(crate) fn read_committed(&mut self, read: Read) -> Result<Reply> {
         let (key, transaction) = (&read.keys()[0], self.transaction()?);
         let partition = transaction.partitioner().partition_of(key);
@@ -372,8 +374,9 @@ impl<'a, 't> Tx<'a, 't> {
         }
     }
 
-    /// Says that about so many elements will be read or written. Many would hold up the other requests of an executor or a batch,
-    /// and finding that out afterwards would mean doing it all twice.
+    /// Says that about so many elements will be read or written. Many would hold up the other
+    /// requests of an executor or a batch, and finding that out afterwards would mean doing it all
+    /// twice.
     pub(crate) fn expect_elements(&self, count: usize) -> Result<()> {
         let is_bulk = self.environment()?.scheduling() == Scheduling::Bulk;
         if count <= SHARED_ELEMENTS_MAX || is_bulk { Ok(()) } else { self.require_own_thread() }
@@ -387,7 +390,8 @@ impl<'a, 't> Tx<'a, 't> {
         Ok(reply.unwrap_or_else(|| errors::not_in_transaction(name)))
     }
 
-    /// Runs the `steps` of the command `name`, whose keyspace events are published after the commit.
+    /// Runs the `steps` of the command `name`, whose keyspace events are published after the
+    /// commit.
     pub fn with_events<T>(
         &mut self,
         name: &'static str,

@@ -160,7 +160,8 @@ fn range(arguments: &[Bytes]) -> Result<BitRange, Value> {
     Ok(BitRange { start, end, in_bits })
 }
 
-/// `[GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW WRAP|SAT|FAIL ...]`
+/// `[GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW
+/// WRAP|SAT|FAIL ...]`
 fn actions(args: &mut Args) -> Result<Vec<(BitField, BitFieldAction)>, Value> {
     let (mut actions, mut overflow) = (Vec::new(), Overflow::Wrap);
     while let Some(name) = args.option() {

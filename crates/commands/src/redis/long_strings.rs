@@ -1,4 +1,5 @@
-//! Reads and writes whole strings of any length, for `BITOP`, `DUMP` and `RESTORE`. One operation takes only a part of a long one.
+//! Reads and writes whole strings of any length, for `BITOP`, `DUMP` and `RESTORE`. One operation
+//! takes only a part of a long one.
 
 use std::ops::Range;
 

@@ -1,9 +1,10 @@
 //! Queues. One that a single partition cannot carry is spread over several shards.
 //!
-//! The first shard of the queue `jobs` is the key `jobs` itself, which also holds their number; the others are queues of their own,
-//! `jobs[1]`, `jobs[2]` and so on. A node that does not know of them yet works at the first one alone, which is slow but not wrong.
-//! So a node may cache the number of shards for a while. Only the messages of FIFO groups have to reach one certain shard, and
-//! any other refuses them.
+//! The first shard of the queue `jobs` is the key `jobs` itself, which also holds their number; the
+//! others are queues of their own, `jobs[1]`, `jobs[2]` and so on. A node that does not know of
+//! them yet works at the first one alone, which is slow but not wrong. So a node may cache the
+//! number of shards for a while. Only the messages of FIFO groups have to reach one certain shard,
+//! and any other refuses them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -37,7 +38,8 @@ pub struct DeadMessageCursor {
     pub after: u64,
 }
 
-/// A shard for the next request, in pseudo-random order: a client that pushes and takes in turn reaches every shard with both.
+/// A shard for the next request, in pseudo-random order: a client that pushes and takes in turn
+/// reaches every shard with both.
 pub fn pick_shard(shards: u32) -> u32 {
     static TURN: AtomicU64 = AtomicU64::new(0);
     let turn = if shards > 1 { TURN.fetch_add(1, Ordering::Relaxed) } else { 0 };
@@ -133,8 +135,9 @@ impl<S: Store> Queues<S> {
         Ok(Reply::of_count(counts.sum::<Result<u64, _>>()?))
     }
 
-    /// Adds messages. If a shard refuses some because it is the wrong one, they are divided again: by the current number of
-    /// shards, and at last to the first one. That creates a queue again which was deleted a moment ago.
+    /// Adds messages. If a shard refuses some because it is the wrong one, they are divided again:
+    /// by the current number of shards, and at last to the first one. That creates a queue again
+    /// which was deleted a moment ago.
     async fn push(
         &self,
         queue: &Bytes,
@@ -180,7 +183,8 @@ impl<S: Store> Queues<S> {
         }
     }
 
-    /// The ids of the `count` messages of `push`. As in one partition, one that did not fit has a refusal in place of its id.
+    /// The ids of the `count` messages of `push`. As in one partition, one that did not fit has a
+    /// refusal in place of its id.
     async fn push_to(
         &self,
         queue: &Bytes,
@@ -194,7 +198,8 @@ impl<S: Store> Queues<S> {
         }
     }
 
-    /// Leases messages of the first shard that has some. Each call begins at another one, so that none is starved.
+    /// Leases messages of the first shard that has some. Each call begins at another one, so that
+    /// none is starved.
     async fn lease(&self, queue: &Bytes, lease: QueueWrite) -> Result<Reply, S::Error> {
         let shards = self.store.queue_shards(queue).await?;
         let first = pick_shard(shards);
@@ -255,7 +260,8 @@ impl<S: Store> Queues<S> {
         Ok((redriven.count, Some(next).filter(|next| next.shard < shards)))
     }
 
-    /// Changes the settings of all shards in one transaction. New shards get all settings of the existing ones.
+    /// Changes the settings of all shards in one transaction. New shards get all settings of the
+    /// existing ones.
     async fn configure(
         &self,
         queue: &Bytes,

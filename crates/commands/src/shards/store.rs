@@ -14,8 +14,8 @@ pub trait Store {
     /// The refusal that `error` stands for, if it is one.
     fn refusal_in(error: &Self::Error) -> Option<Refusal>;
 
-    /// The error of a command whose step has failed with `error`. If an earlier step `has_changed` something, it must not say
-    /// that nothing was done.
+    /// The error of a command whose step has failed with `error`. If an earlier step `has_changed`
+    /// something, it must not say that nothing was done.
     fn step_failed(error: Self::Error, has_changed: bool) -> Self::Error;
 
     /// The results of writes that are steps of one command, or the error of that command.
@@ -27,8 +27,8 @@ pub trait Store {
     /// Executes a write.
     async fn write(&self, write: Write) -> Result<Reply, Self::Error>;
 
-    /// Executes `writes` as one transaction, if the reads of the `conditions` have the expected replies; else `None`. The
-    /// replies may be refusals.
+    /// Executes `writes` as one transaction, if the reads of the `conditions` have the expected
+    /// replies; else `None`. The replies may be refusals.
     async fn write_if(
         &self,
         conditions: Vec<(Read, Reply)>,

@@ -40,9 +40,11 @@ struct Destination {
     if_present: bool,
 }
 
-/// The shard of entries without a key. A retry has to reach the one that remembers the sequence number of its `producer`.
+/// The shard of entries without a key. A retry has to reach the one that remembers the sequence
+/// number of its `producer`.
 pub fn next_turn(topic: &[u8], producer: Option<&Producer>) -> u64 {
-    /// With one counter for all topics, a client that alternates between two would reach only every other shard of each.
+    /// With one counter for all topics, a client that alternates between two would reach only every
+    /// other shard of each.
     static TURNS: [AtomicU64; 1_024] = [const { AtomicU64::new(0) }; 1_024];
 
     let round_robin =
@@ -52,7 +54,8 @@ pub fn next_turn(topic: &[u8], producer: Option<&Producer>) -> u64 {
 
 /// The shard of an entry with this `key`, or without one in this `turn`.
 pub fn shard_of(key: &[u8], turn: u64, shards: u32) -> u32 {
-    // The CRC that assigns keys to hash slots would leave shards empty where keys are similar, such as numbers.
+    // The CRC that assigns keys to hash slots would leave shards empty where keys are similar, such
+    // as numbers.
     let number = if key.is_empty() { turn } else { xxh3_64(key) };
     (number % u64::from(shards)) as u32
 }
@@ -66,7 +69,8 @@ impl Destination {
 /// An entry to be added.
 #[derive(Clone)]
 pub struct Entry {
-    /// Entries with the same key go to the same shard, and a compacted topic keeps the last of them. Empty: any shard.
+    /// Entries with the same key go to the same shard, and a compacted topic keeps the last of
+    /// them. Empty: any shard.
     pub key: Bytes,
     /// Fields and values in turn.
     pub fields: Vec<Bytes>,
@@ -92,8 +96,8 @@ pub struct Published {
 pub struct PublishedBatch {
     /// The key of the shard.
     pub stream: Bytes,
-    /// The ids of the first and the last entry; those between them are consecutive. `None`: the producer had published the batch
-    /// before.
+    /// The ids of the first and the last entry; those between them are consecutive. `None`: the
+    /// producer had published the batch before.
     pub ids: Option<[Bytes; 2]>,
 }
 
@@ -116,7 +120,8 @@ pub struct Group {
 }
 
 impl<S: Store> Topics<S> {
-    /// Creates a topic with its shards; false if it exists already with as many. Shards that exist keep their limits.
+    /// Creates a topic with its shards; false if it exists already with as many. Shards that exist
+    /// keep their limits.
     pub async fn create(
         &self,
         name: &Bytes,
@@ -125,7 +130,8 @@ impl<S: Store> Topics<S> {
     ) -> Result<bool, S::Error> {
         let write = TopicWrite::Create { shards };
         let created = self.store.write(Write::Topic { key: name.clone(), write }).await?;
-        // The shards exist from now on, so that publishing never has to create one while the topic is being deleted.
+        // The shards exist from now on, so that publishing never has to create one while the topic
+        // is being deleted.
         let complete = |shard| async move {
             let key = shard_key(name, shard);
             match self.summary(&key).await? {
@@ -183,8 +189,8 @@ impl<S: Store> Topics<S> {
 
     /// Calls `append` with what `name` stands for.
     ///
-    /// A pipeline, or a client that knows the shards of a topic, names one of them. Then the topic need not be read, and a shard
-    /// that was deleted with its topic does not come back.
+    /// A pipeline, or a client that knows the shards of a topic, names one of them. Then the topic
+    /// need not be read, and a shard that was deleted with its topic does not come back.
     async fn publish_with<T, F: Future<Output = Result<T, S::Error>>>(
         &self,
         name: &Bytes,
@@ -345,7 +351,8 @@ impl<S: Store> Topics<S> {
         self.change(topic, group, TopicGroupWrite::Commit { positions }).await
     }
 
-    /// The positions in all shards that `since` stands for. Each shard returns its own last id, because clocks differ.
+    /// The positions in all shards that `since` stands for. Each shard returns its own last id,
+    /// because clocks differ.
     async fn start(&self, topic: &Bytes, since: StartPosition) -> Result<Start, S::Error> {
         if let StartPosition::After(id) = since
             && id.ms <= self.store.now().0 + CLOCK_TOLERANCE_MS

@@ -67,7 +67,8 @@ impl BufferedKey {
         }
     }
 
-    /// See [`Record::data_bytes`]. `None` for an absent key, and if neither its value nor its length was read.
+    /// See [`Record::data_bytes`]. `None` for an absent key, and if neither its value nor its
+    /// length was read.
     pub fn data_bytes(&self) -> Option<u64> {
         match self.without_value {
             true => self.stored_length.map(u64::from),
@@ -75,7 +76,8 @@ impl BufferedKey {
         }
     }
 
-    /// Notes that the log entry at `index` uses the key; returns whether it does so for the first time.
+    /// Notes that the log entry at `index` uses the key; returns whether it does so for the first
+    /// time.
     pub fn begin_use(&mut self, index: LogIndex) -> bool {
         let is_first = self.used_by != index;
         if is_first {
@@ -146,7 +148,8 @@ impl KeyEntry<'_> {
         self.ledger.version
     }
 
-    /// Replaces the record and returns the old one. Elements are kept only if the data type stays the same, and can have some.
+    /// Replaces the record and returns the old one. Elements are kept only if the data type stays
+    /// the same, and can have some.
     pub fn set(&mut self, record: Record) -> Option<Record> {
         self.set_with_version(Record { version: self.next_version(), ..record })
     }

@@ -39,8 +39,8 @@ pub(crate) struct Collection<'o> {
     pub is_changed: bool,
 }
 
-/// Whether the metadata of such a collection begin with the index of the log entry that changed it last. Without it, WATCH would miss
-/// changes that leave the extent as it was.
+/// Whether the metadata of such a collection begin with the index of the log entry that changed it
+/// last. Without it, WATCH would miss changes that leave the extent as it was.
 fn keeps_last_change(kind: Kind) -> bool {
     matches!(kind, Kind::Hash | Kind::Set | Kind::List)
 }
@@ -151,7 +151,8 @@ impl Collection<'_> {
         self.change(element, None);
     }
 
-    /// Removes the first elements from `start` on, which is the same in all calls. Each comes with its bytes and those of its value.
+    /// Removes the first elements from `start` on, which is the same in all calls. Each comes with
+    /// its bytes and those of its value.
     pub fn remove_first<T: Copy>(
         &mut self,
         start: Bytes,
@@ -171,12 +172,14 @@ impl Collection<'_> {
         self.remove_range(start..end.into(), first.len() as u64, bytes);
     }
 
-    /// Whether so many elements may be [removed as a range](Collection::remove_range). A `Prepare` names each element instead.
+    /// Whether so many elements may be [removed as a range](Collection::remove_range). A `Prepare`
+    /// names each element instead.
     pub fn removes_as_range(&self, count: u64) -> bool {
         count >= RANGE_ELEMENTS_MIN && !self.entry.ledger.is_workspace
     }
 
-    /// Removes the `count` elements in `range`, which have `bytes` with their values. All ranges of one key must have the same start.
+    /// Removes the `count` elements in `range`, which have `bytes` with their values. All ranges of
+    /// one key must have the same start.
     pub fn remove_range(&mut self, range: Range<Bytes>, count: u64, bytes: usize) {
         self.entry.key.element_changes.remove_range(range);
         self.extent.count = self.extent.count.saturating_sub(count);
@@ -213,13 +216,15 @@ impl Collection<'_> {
         self.finish();
     }
 
-    /// Updates the record. A collection without elements is removed, unless its data type has metadata to keep.
+    /// Updates the record. A collection without elements is removed, unless its data type has
+    /// metadata to keep.
     pub fn finish(mut self) {
         let version = self.version.filter(|_| self.is_changed);
         let field_expiries =
             self.field_expiries.map(|it| FieldExpiries { of_key: self.key_expiry, ..it });
         if self.layout == Layout::Blocks {
-            // Below level 3 the record has no version of its own, and must change with its blocks all the same.
+            // Below level 3 the record has no version of its own, and must change with its blocks
+            // all the same.
             if let Some(version) = version {
                 self.extent.first = if self.allows_format_3() { 0 } else { version.0 };
             }
@@ -236,7 +241,8 @@ impl Collection<'_> {
             self.extent.first = version.0;
         }
         if self.extent.count == 0 && self.metadata.is_empty() {
-            // The elements were removed one by one or all at once. Removing the record would clear them again, which costs a scan.
+            // The elements were removed one by one or all at once. Removing the record would clear
+            // them again, which costs a scan.
             let changes = std::mem::take(&mut self.entry.key.element_changes);
             self.entry.remove();
             self.entry.key.element_changes = changes;

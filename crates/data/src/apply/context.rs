@@ -31,8 +31,9 @@ pub(crate) enum WriteError {
 
 pub(crate) type WriteResult<T = Reply> = std::result::Result<T, WriteError>;
 
-/// The reply of a write, which may be a refusal. A collection needs this instead of `?`, because it has to be finished also after a
-/// refusal: expired elements or the first entries of the write may have changed it.
+/// The reply of a write, which may be a refusal. A collection needs this instead of `?`, because it
+/// has to be finished also after a refusal: expired elements or the first entries of the write may
+/// have changed it.
 pub(crate) fn reply_of(result: WriteResult) -> Result<Reply> {
     match result {
         Ok(reply) => Ok(reply),
@@ -159,7 +160,8 @@ impl ApplyContext<'_> {
         self.command.replies.with_rows(records, self.buffer.key_count())
     }
 
-    /// Sets the time back to that of the current command, if it is more than `tolerance_ms` ahead. Returns by how much.
+    /// Sets the time back to that of the current command, if it is more than `tolerance_ms` ahead.
+    /// Returns by how much.
     pub fn reset_time(&mut self, tolerance_ms: u64) -> u64 {
         let ahead_ms = self.state.last_time.0.saturating_sub(self.command.stamp.0);
         if ahead_ms <= tolerance_ms {
@@ -183,18 +185,21 @@ impl ApplyContext<'_> {
         self.state.last_time
     }
 
-    /// Counts a value of `bytes` bytes that stays in memory until the run is finished or its replies are sent.
+    /// Counts a value of `bytes` bytes that stays in memory until the run is finished or its
+    /// replies are sent.
     pub fn count_value_bytes(&mut self, bytes: usize) {
         self.command.value_bytes = self.command.value_bytes.saturating_add(bytes);
     }
 
-    /// Counts the new value of `key` in place of the one before, so that a command may change one large value many times.
+    /// Counts the new value of `key` in place of the one before, so that a command may change one
+    /// large value many times.
     pub fn count_replaced_value(&mut self, key: &Bytes, bytes: usize) {
         let before = self.command.replaced_bytes.insert(key.clone(), bytes).unwrap_or(0);
         self.count_value_bytes(bytes.saturating_sub(before));
     }
 
-    /// Counts `bytes` that were rewritten in the value of `key`, but no more than its `total_bytes` in all.
+    /// Counts `bytes` that were rewritten in the value of `key`, but no more than its `total_bytes`
+    /// in all.
     pub fn count_replaced_part(&mut self, key: &Bytes, bytes: usize, total_bytes: usize) {
         let before = self.command.replaced_bytes.get(key).copied().unwrap_or(0);
         self.count_replaced_value(key, total_bytes.min(before + bytes));
@@ -240,7 +245,8 @@ impl ApplyContext<'_> {
         self.state.due_from = timer.map_or(self.state.due_from, |at| at.min(self.state.due_from));
     }
 
-    /// Refuses a `key` that is a queue with several shards. Only `QueueWrite::Delete` may remove one: the other shards would stay.
+    /// Refuses a `key` that is a queue with several shards. Only `QueueWrite::Delete` may remove
+    /// one: the other shards would stay.
     pub fn check_removable(&mut self, key: &Bytes) -> WriteResult<()> {
         let is_sharded = self.entry_without_value(key)?.kind() == Some(Kind::Queue)
             && self.entry(key)?.record().map_or(Ok(false), has_several_shards)?;

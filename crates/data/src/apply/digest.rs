@@ -1,22 +1,27 @@
-//! A hash of what a command has computed. The leader logs it, and each follower compares it with its own.
+//! A hash of what a command has computed. The leader logs it, and each follower compares it with
+//! its own.
 //!
-//! Replicas that agree must get the same digest, however they cut the log into runs and whatever they have in memory. So it covers:
+//! Replicas that agree must get the same digest, however they cut the log into runs and whatever
+//! they have in memory. So it covers:
 //!
 //! - the reply of each write, in order. Reads in a batch change nothing and are left out;
-//! - each record that the command has changed, as it is at the end of the command, in any order. The record of a collection has
-//!   the number and the size of its elements;
+//! - each record that the command has changed, as it is at the end of the command, in any order.
+//!   The record of a collection has the number and the size of its elements;
 //! - the number of keys in the partition.
 //!
-//! It leaves out engine edits, which depend on the runs, and old values, which a replica reads only if they are cached.
+//! It leaves out engine edits, which depend on the runs, and old values, which a replica reads only
+//! if they are cached.
 //!
-//! The digest is persisted: to change what it covers, or the reply of a write, takes a new feature level.
+//! The digest is persisted: to change what it covers, or the reply of a write, takes a new feature
+//! level.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::keys::Record;
 use crate::reply::Reply;
 
-/// Of a longer byte string only the length and so many bytes count. Up to here XXH3 takes a few nanoseconds.
+/// Of a longer byte string only the length and so many bytes count. Up to here XXH3 takes a few
+/// nanoseconds.
 const HASHED_BYTES_MAX: usize = 240;
 
 /// A hash of what a command has computed.
@@ -46,7 +51,8 @@ impl Digest {
         }
     }
 
-    /// Ends a digest of replies with the sum of the digests of the changed records, and the number of keys.
+    /// Ends a digest of replies with the sum of the digests of the changed records, and the number
+    /// of keys.
     pub(crate) fn with_rows(self, records: impl Iterator<Item = Digest>, keys: u64) -> Digest {
         let sum = records.map(|digest| digest.0).fold(0, u64::wrapping_add);
         self.with_number(6, sum).with_number(7, keys)

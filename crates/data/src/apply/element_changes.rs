@@ -1,4 +1,5 @@
-//! Changes of a collection's elements that are not in the engine yet, and the elements as those changes leave them.
+//! Changes of a collection's elements that are not in the engine yet, and the elements as those
+//! changes leave them.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -11,7 +12,8 @@ use flin_storage::engine::{Edit, Reader, Result, Visit, WriteBatch};
 use flin_storage::ids::PartitionId;
 use flin_storage::merge::{Direction, merge};
 
-/// If a removed collection has more elements, they are deleted as one range; every range tombstone slows down later reads a little.
+/// If a removed collection has more elements, they are deleted as one range; every range tombstone
+/// slows down later reads a little.
 const ELEMENTS_DELETED_MAX: u64 = 64;
 
 /// What a run has changed about the elements of a key.

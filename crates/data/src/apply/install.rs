@@ -44,7 +44,8 @@ impl PartitionBuffer<'_> {
         Ok(())
     }
 
-    /// Removes `from`, and gives its elements to `to` without touching them. The record of `to` has to describe them already.
+    /// Removes `from`, and gives its elements to `to` without touching them. The record of `to` has
+    /// to describe them already.
     pub fn move_elements(&mut self, from: &Bytes, to: &Bytes, now: Timestamp) -> Result<()> {
         // The keys exchange their elements, and those of the target are removed with the source.
         let moved = mem::take(&mut self.entry(from, now)?.key.element_changes).detached(from);

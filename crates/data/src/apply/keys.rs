@@ -144,7 +144,8 @@ impl ApplyContext<'_> {
     }
 }
 
-/// What a new expiry counts against the limit of a command. A record with blocks is short, and no write of it counts.
+/// What a new expiry counts against the limit of a command. A record with blocks is short, and no
+/// write of it counts.
 fn counted_bytes(record: &Record) -> usize {
     if record.layout == Layout::Blocks { 0 } else { record.value.len() }
 }

@@ -1,4 +1,5 @@
-//! What each change of a record updates from feature level 3 on: its version and namespace, the partition's bytes, and the stamps of removals.
+//! What each change of a record updates from feature level 3 on: its version and namespace, the
+//! partition's bytes, and the stamps of removals.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +56,8 @@ impl Ledger {
         self.version.is_some()
     }
 
-    /// A namespace that the partition has never had. It looks like a key that neither clients nor nodes write.
+    /// A namespace that the partition has never had. It looks like a key that neither clients nor
+    /// nodes write.
     pub fn new_namespace(&mut self) -> Bytes {
         self.namespaces.1 += 1;
         let (index, number) = self.namespaces;

@@ -11,7 +11,8 @@ use flin_storage::merge::Direction;
 /// So many bytes of a value count as a step.
 pub(crate) const STEP_BYTES: usize = 256;
 
-/// A reader that counts a *step* for each row, about half a microsecond of work. It fails once a limit is exceeded.
+/// A reader that counts a *step* for each row, about half a microsecond of work. It fails once a
+/// limit is exceeded.
 pub struct MeteredReader<'a> {
     reader: &'a dyn Reader,
     steps: Cell<usize>,

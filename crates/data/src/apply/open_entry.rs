@@ -25,7 +25,8 @@ use crate::reply::Reply;
 use flin_storage::engine::{Result, WriteBatch};
 use flin_storage::ids::{FeatureLevel, GroupId, LogIndex, PartitionId, Timestamp};
 
-/// An entry is full after so many [steps](MeteredReader), so that its replies do not wait for more than a millisecond of other work.
+/// An entry is full after so many [steps](MeteredReader), so that its replies do not wait for more
+/// than a millisecond of other work.
 const STEPS_MAX: usize = 2_000;
 /// It is also full with so many bytes of writes, or of rows. A request is never split.
 const WRITE_BYTES_MAX: usize = 1 << 20;
@@ -36,7 +37,8 @@ const ENCODED_BYTES_MIN: usize = 2 << 10;
 /// The record of a partition before an entry; `None` unless the entry's group serves it.
 pub type PartitionStates<'a> = &'a dyn Fn(PartitionId) -> Option<&'a PartitionState>;
 
-/// The entry after the last one of a group's log. Its methods panic for a partition that it does not [have](OpenEntry::has).
+/// The entry after the last one of a group's log. Its methods panic for a partition that it does
+/// not [have](OpenEntry::has).
 pub struct OpenEntry<'a> {
     pub(crate) reader: &'a MeteredReader<'a>,
     before: PartitionStates<'a>,
@@ -49,7 +51,8 @@ pub struct OpenEntry<'a> {
     /// The writes of all partitions, in the order of their execution.
     writes: Vec<LoggedWrite>,
     encoded: Vec<u8>,
-    /// Whether it takes no further request, for example because it was replayed, which costs as much as all its writes.
+    /// Whether it takes no further request, for example because it was replayed, which costs as
+    /// much as all its writes.
     is_closed: bool,
 }
 
@@ -86,7 +89,8 @@ pub struct ExecutedSection {
 }
 
 impl<'a> OpenEntry<'a> {
-    /// Opens an entry of `level` at the time `stamp`, on what `reader` holds, of which `before` has the records.
+    /// Opens an entry of `level` at the time `stamp`, on what `reader` holds, of which `before` has
+    /// the records.
     pub fn new(
         reader: &'a MeteredReader<'a>,
         before: PartitionStates<'a>,
@@ -172,7 +176,8 @@ impl<'a> OpenEntry<'a> {
         (buffer.key_count(), buffer.ledger.size.total())
     }
 
-    /// Whether the last `ExpireDue` of `partition` has fired timers of queues or streams, and has left others that are due.
+    /// Whether the last `ExpireDue` of `partition` has fired timers of queues or streams, and has
+    /// left others that are due.
     pub fn take_has_more_timers(&mut self, partition: PartitionId) -> bool {
         std::mem::take(&mut self.context(partition).command.has_more_timers)
     }
@@ -187,7 +192,8 @@ impl<'a> OpenEntry<'a> {
         !self.apply.partitions.is_empty()
     }
 
-    /// Has the entry logged even without writes. Its commit proves the leadership, and moves the time of `partition` on.
+    /// Has the entry logged even without writes. Its commit proves the leadership, and moves the
+    /// time of `partition` on.
     pub fn require(&mut self, partition: PartitionId) {
         if self.apply.state(partition).is_none() {
             let before = self.state_before(partition).clone();
@@ -294,7 +300,8 @@ impl<'a> OpenEntry<'a> {
         Ok(())
     }
 
-    /// Closes the entry, which the leader of `group` proposes at `index`; `None` if there is nothing to log.
+    /// Closes the entry, which the leader of `group` proposes at `index`; `None` if there is
+    /// nothing to log.
     ///
     /// # Errors
     /// Those of the engine.

@@ -1,7 +1,8 @@
 //! Finds the writes that remove more rows than a node can hold in memory, before they are logged.
 //!
-//! Most writes name the rows that they change, or have a limit. A few short ones remove any number of rows one by one, all in one
-//! batch. Once such a write is committed, every replica has to apply it, also after a restart. So only the leader can refuse it.
+//! Most writes name the rows that they change, or have a limit. A few short ones remove any number
+//! of rows one by one, all in one batch. Once such a write is committed, every replica has to apply
+//! it, also after a restart. So only the leader can refuse it.
 
 use bytes::Bytes;
 
@@ -18,8 +19,9 @@ use flin_storage::ids::PartitionId;
 const ROWS_PER_PENDING_ENTRY: u64 = 2;
 
 impl OpenEntry<'_> {
-    /// About how many rows `write` would remove one by one without naming them: a range of a sorted set, pending entries of a
-    /// stream, or the elements of small collections that the entry has looked at. It changes no key.
+    /// About how many rows `write` would remove one by one without naming them: a range of a sorted
+    /// set, pending entries of a stream, or the elements of small collections that the entry has
+    /// looked at. It changes no key.
     ///
     /// # Errors
     /// Those of the engine.
@@ -60,7 +62,8 @@ impl OpenEntry<'_> {
     }
 }
 
-/// The entries of one `consumer`, or of all, in the reply to [`StreamRead::Pending`]; `None` if it has none.
+/// The entries of one `consumer`, or of all, in the reply to [`StreamRead::Pending`]; `None` if it
+/// has none.
 fn pending_entries(summary: Reply, consumer: Option<&Bytes>) -> Option<u64> {
     let [all, _, _, by_consumer] = summary.into_parts().ok()?;
     let Some(consumer) = consumer else { return all.to_integer().ok().map(i64::unsigned_abs) };

@@ -1,4 +1,5 @@
-//! Replaces the record of a key with one that the caller has made, as an embedded database sets and deletes keys (ADR 66).
+//! Replaces the record of a key with one that the caller has made, as an embedded database sets and
+//! deletes keys (ADR 66).
 
 use bytes::Bytes;
 
@@ -13,8 +14,9 @@ use crate::reply::Reply;
 use flin_storage::engine::{Edit, Engine, IndexEntry, Result, WriteBatch};
 use flin_storage::ids::PartitionId;
 
-/// Stores the `record` of a string at the engine key `key`, or none. Effect and reply are those of a `Set` or a `Delete` at the first
-/// feature level, but for the count after a blind write. `out` must have no edit of that key yet.
+/// Stores the `record` of a string at the engine key `key`, or none. Effect and reply are those of
+/// a `Set` or a `Delete` at the first feature level, but for the count after a blind write. `out`
+/// must have no edit of that key yet.
 ///
 /// # Errors
 /// Those of the engine.

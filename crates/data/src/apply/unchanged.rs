@@ -19,7 +19,8 @@ use flin_storage::ids::Timestamp;
 
 impl ApplyContext<'_> {
     /// Returns the reply of `write` if it must not be applied, because it would change nothing but
-    /// a version, or is newer than the command. This changes no row and no count, so followers need not know of it.
+    /// a version, or is newer than the command. This changes no row and no count, so followers need
+    /// not know of it.
     pub(crate) fn skip_if_unchanged(&mut self, write: &mut Write) -> Result<Option<Reply>> {
         if !self.allows_format_4() && write.is_of_level_4() {
             return Ok(Some(Refusal::NeedsUpgrade.into()));

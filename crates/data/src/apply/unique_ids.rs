@@ -19,8 +19,9 @@ impl<'a> UniqueIds<'a> {
         UniqueIds { log_index, first, given }
     }
 
-    /// Where the counter of `partition` begins from feature level 4 on, so that other partitions have other ids (ADR 64). With
-    /// its bits reversed, the numbers of any count of partitions spread evenly over the first half of the ids.
+    /// Where the counter of `partition` begins from feature level 4 on, so that other partitions
+    /// have other ids (ADR 64). With its bits reversed, the numbers of any count of partitions
+    /// spread evenly over the first half of the ids.
     pub fn first_of(partition: PartitionId) -> u64 {
         let reversed = partition.0.reverse_bits() >> (u16::BITS - PARTITIONS_MAX.ilog2());
         u64::from(reversed) * (IDS_PER_ENTRY / 2 / u64::from(PARTITIONS_MAX))

@@ -84,7 +84,8 @@ pub(crate) struct PartitionKeys {
     versions_all_kinds: bool,
     /// See [`crate::restore::RestoreState::index_offset`].
     index_offset: u64,
-    /// Restored elements whose records come later, and the rows of a standby. Reads of this run do not see them.
+    /// Restored elements whose records come later, and the rows of a standby. Reads of this run do
+    /// not see them.
     orphans: Vec<Edit>,
 }
 
@@ -428,7 +429,8 @@ fn load(
     parse(partition, reader.get(scratch)?)
 }
 
-/// The record of `key` if the engine has it in memory, or else a record without its value from the hash index.
+/// The record of `key` if the engine has it in memory, or else a record without its value from the
+/// hash index.
 fn load_header(
     reader: &dyn Reader,
     partition: PartitionId,

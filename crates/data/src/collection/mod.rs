@@ -1,6 +1,8 @@
-//! Collections: values of many elements, each with an engine key of its own. An element may be a block of values.
+//! Collections: values of many elements, each with an engine key of its own. An element may be a
+//! block of values.
 //!
-//! [`Elements`] is how lookups see a collection, whether it is being changed by a run of writes or read from the engine.
+//! [`Elements`] is how lookups see a collection, whether it is being changed by a run of writes or
+//! read from the engine.
 //!
 //! [`Stored`] is the typed form of what collections keep in their records and elements.
 
@@ -22,10 +24,11 @@ pub(crate) trait Elements {
     /// The value of an element.
     fn get(&self, element: &[u8]) -> Result<Option<Bytes>>;
 
-    /// Visits the elements with `from <= element < to` and their values in ascending order; without `to`, to the end.
+    /// Visits the elements with `from <= element < to` and their values in ascending order; without
+    /// `to`, to the end.
     ///
-    /// An engine skips the tombstones of everything that was removed in between, one by one. So callers that know where to stop
-    /// pass `to`.
+    /// An engine skips the tombstones of everything that was removed in between, one by one. So
+    /// callers that know where to stop pass `to`.
     fn visit_range(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()>;
 
     /// Visits the elements from `from` to the end.
@@ -49,7 +52,8 @@ pub(crate) trait Elements {
     }
 }
 
-/// What `convert` makes of the first `limit` elements with `from <= element < to`, and their values.
+/// What `convert` makes of the first `limit` elements with `from <= element < to`, and their
+/// values.
 pub(crate) fn map_range<T>(
     collection: &dyn Elements,
     (from, to): (&[u8], Option<&[u8]>),

@@ -1,6 +1,8 @@
-//! Pages of a scan in hash order, of the keys of a partition as well as of the members of a collection.
+//! Pages of a scan in hash order, of the keys of a partition as well as of the members of a
+//! collection.
 //!
-//! The order is that of the hashes, so a scan returns everything that is there all the while, whatever is written meanwhile.
+//! The order is that of the hashes, so a scan returns everything that is there all the while,
+//! whatever is written meanwhile.
 
 use std::ops::ControlFlow;
 
@@ -20,7 +22,8 @@ pub(crate) struct PageBuilder {
 }
 
 impl PageBuilder {
-    /// An empty page that examines about `count` items; `None` if `position` is behind the last hash.
+    /// An empty page that examines about `count` items; `None` if `position` is behind the last
+    /// hash.
     pub fn new(position: u64, count: u32) -> Option<Self> {
         (position < 1 << HASH_BITS).then(|| PageBuilder {
             page: KeyPage::default(),
@@ -31,8 +34,8 @@ impl PageBuilder {
         })
     }
 
-    /// Counts the next item, or ends the page before it. Items of one hash are never split between two pages, because a page begins
-    /// with a hash.
+    /// Counts the next item, or ends the page before it. Items of one hash are never split between
+    /// two pages, because a page begins with a hash.
     pub fn examine(&mut self, hash: u64) -> ControlFlow<()> {
         let is_full = self.examined >= self.examined_max || self.bytes >= PAGE_BYTES_MAX;
         if is_full && self.last_hash != Some(hash) {

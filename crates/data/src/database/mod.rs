@@ -1,4 +1,5 @@
-//! Numbered databases: one keyspace, in which the keys of all databases but the first have a prefix.
+//! Numbered databases: one keyspace, in which the keys of all databases but the first have a
+//! prefix.
 
 pub(crate) mod operation;
 pub(crate) mod results;
@@ -8,8 +9,9 @@ use bytes::Bytes;
 use crate::codec::{Decoder, Encoder, Malformed, Wire};
 use crate::refusal::Refusal;
 
-/// What the stored keys of databases from 1 on begin with, before the number. The bytes are random, so that no key of database 0
-/// has them by chance, and none of them is a brace, so that hash tags keep working.
+/// What the stored keys of databases from 1 on begin with, before the number. The bytes are random,
+/// so that no key of database 0 has them by chance, and none of them is a brace, so that hash tags
+/// keep working.
 const PREFIX: &[u8] = b"\xff\xdb\x9c\xe1\x87\xf4\xa6\xb3\xc8\x92\xee";
 
 /// What the names of staging keys begin with, in [`Database::SYSTEM`].
@@ -69,7 +71,8 @@ impl Database {
         [PREFIX, &[Self::SYSTEM.0, STAGING], name].concat().into()
     }
 
-    /// Whether a stored key holds elements that a transaction is still copying. Such a key means nothing outside of its partition.
+    /// Whether a stored key holds elements that a transaction is still copying. Such a key means
+    /// nothing outside of its partition.
     pub fn is_staging_key(key: &[u8]) -> bool {
         key.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with(&[Self::SYSTEM.0, STAGING]))
     }

@@ -17,7 +17,8 @@ pub const CLOCK_TOLERANCE_MS: u64 = 5_000;
 pub enum DatabaseRead {
     /// Returns `Int`: the number of keys.
     Count(Database) = 1,
-    /// As [`Read::ScanByHash`](crate::operation::Read::ScanByHash), in any database. Pattern and keys are without its prefix.
+    /// As [`Read::ScanByHash`](crate::operation::Read::ScanByHash), in any database. Pattern and
+    /// keys are without its prefix.
     Scan {
         database: Database,
         position: u64,
@@ -25,14 +26,15 @@ pub enum DatabaseRead {
         pattern: Option<Bytes>,
         kind: Option<Kind>,
     } = 2,
-    /// Returns an `Array` with three `Int`s for each database of clients: its keys, about how many of them expire, and about how
-    /// many milliseconds these have left in total.
+    /// Returns an `Array` with three `Int`s for each database of clients: its keys, about how many
+    /// of them expire, and about how many milliseconds these have left in total.
     Statistics = 3,
     /// Returns `Int`: the bytes of this key, its record and its elements; or `Nil`.
     Size(Bytes) = 4,
-    /// Returns an `Array` of where the next page begins (`Bytes`, or `Nil`) and an `Array` of keys and folders in ascending order.
-    /// Each is an `Array` of its name, its `Type` (`None`: a folder), its expiry or 0, and its size in bytes.
-    /// With [`Browse::with_values`] the value follows: `Bytes` for a string, else `Nil`.
+    /// Returns an `Array` of where the next page begins (`Bytes`, or `Nil`) and an `Array` of keys
+    /// and folders in ascending order. Each is an `Array` of its name, its `Type` (`None`: a
+    /// folder), its expiry or 0, and its size in bytes. With [`Browse::with_values`] the value
+    /// follows: `Bytes` for a string, else `Nil`.
     Browse(Box<Browse>) = 5,
     /// Finds the queues, streams and topics of all databases, in hash order and without loading
     /// other values. Returns an `Array` of where the next page begins (`Bytes`, or `Nil`), how many
@@ -43,7 +45,8 @@ pub enum DatabaseRead {
     Catalog { from: Bytes } = 6,
 }
 
-/// A page of the keys below a prefix, as if they were files in folders. Names are without the prefix of the database.
+/// A page of the keys below a prefix, as if they were files in folders. Names are without the
+/// prefix of the database.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Browse {
@@ -51,7 +54,8 @@ pub struct Browse {
     pub database: Database,
     /// What all names begin with.
     pub prefix: Bytes,
-    /// The names that have this byte behind the prefix are in a folder, whose name ends with the first such byte.
+    /// The names that have this byte behind the prefix are in a folder, whose name ends with the
+    /// first such byte.
     pub delimiter: Option<u8>,
     /// The first name.
     pub from: Bytes,
@@ -61,12 +65,14 @@ pub struct Browse {
     pub with_values: bool,
 }
 
-/// A step of emptying, measuring or shrinking the databases of one partition, or of setting its time. From feature level 3 on, a flush of all partitions is a transaction instead.
+/// A step of emptying, measuring or shrinking the databases of one partition, or of setting its
+/// time. From feature level 3 on, a flush of all partitions is a transaction instead.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DatabaseWrite {
-    /// Empties a database, or with `None` all those of clients, unless the partition has other keys too. Returns an `Array` with
-    /// the numbers of the databases that still have to be emptied key by key.
+    /// Empties a database, or with `None` all those of clients, unless the partition has other keys
+    /// too. Returns an `Array` with the numbers of the databases that still have to be emptied key
+    /// by key.
     Flush(Option<Database>) = 1 | 2,
     /// Removes these keys, even queues with several shards. Returns `Ok`.
     Remove(Vec<Bytes>) = 3,

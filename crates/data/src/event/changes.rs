@@ -1,4 +1,5 @@
-//! How a node asks the leader of a partition which keys were written. No part of it is stored (ADR-0047).
+//! How a node asks the leader of a partition which keys were written. No part of it is stored
+//! (ADR-0047).
 
 use bytes::Bytes;
 

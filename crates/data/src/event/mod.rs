@@ -1,4 +1,5 @@
-//! Keyspace events: what has happened to keys, under the names that Redis gives it. Recording them changes no state.
+//! Keyspace events: what has happened to keys, under the names that Redis gives it. Recording them
+//! changes no state.
 
 mod changes;
 pub(crate) mod of_write;

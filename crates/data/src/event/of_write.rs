@@ -1,4 +1,5 @@
-//! The events that follow from a write and its reply. Expiry and `Delete` are recorded where they happen.
+//! The events that follow from a write and its reply. Expiry and `Delete` are recorded where they
+//! happen.
 
 use super::EventLog;
 use crate::operation::{

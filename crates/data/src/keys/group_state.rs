@@ -1,4 +1,5 @@
-//! The record of a raft group: its applied index, its configuration, and the partitions that it owns.
+//! The record of a raft group: its applied index, its configuration, and the partitions that it
+//! owns.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -16,8 +17,8 @@ use flin_storage::membership::Configuration;
 /// The first byte of a separate record. Lower ones begin a [`PartitionState`].
 const VERSION: u8 = 64;
 
-/// The persisted state of a group besides its partitions. It is written in the same batch as the effects of the applied entries,
-/// so that a crash keeps both or neither.
+/// The persisted state of a group besides its partitions. It is written in the same batch as the
+/// effects of the applied entries, so that a crash keeps both or neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupState {
     /// The index of the last applied entry; zero while the replica waits for its first snapshot.
@@ -29,11 +30,12 @@ pub struct GroupState {
     /// Its partitions as of that entry.
     pub ownership: Ownership,
     /// Whether it is stored apart from its partitions. Until its first entry of feature level 3, a
-    /// [first group](PartitionId::first_group) is stored in the record of its partition, where older versions look for it. The
-    /// meta group keeps that form.
+    /// [first group](PartitionId::first_group) is stored in the record of its partition, where
+    /// older versions look for it. The meta group keeps that form.
     pub is_separate: bool,
-    /// Set while the replica has discarded the data of its partitions to make room for a snapshot: the index and term of a committed
-    /// entry that its log lacks. Only their records are left then. It needs a separate record, and feature level 4.
+    /// Set while the replica has discarded the data of its partitions to make room for a snapshot:
+    /// the index and term of a committed entry that its log lacks. Only their records are left
+    /// then. It needs a separate record, and feature level 4.
     pub needed_snapshot: Option<(LogIndex, Term)>,
 }
 
@@ -79,7 +81,8 @@ impl GroupState {
         GroupState::find(group, |key| reader.get(key))
     }
 
-    /// Reads the record that would survive a power failure now. Log entries up to its applied index are not needed any more.
+    /// Reads the record that would survive a power failure now. Log entries up to its applied index
+    /// are not needed any more.
     ///
     /// # Errors
     /// As [`GroupState::load`].
@@ -104,7 +107,8 @@ impl GroupState {
         records.into_iter().map(decode).collect()
     }
 
-    /// The partition's record is read first: the group may get its own meanwhile, but never loses it.
+    /// The partition's record is read first: the group may get its own meanwhile, but never loses
+    /// it.
     fn find(group: GroupId, get: impl Fn(&[u8]) -> Result<Option<Bytes>>) -> Result<Option<Self>> {
         if let Some(partition) = group.first_partition()
             && let Some(record) = get(&PartitionState::key(partition))?
@@ -146,7 +150,8 @@ impl GroupState {
         out.into()
     }
 
-    /// The inverse of [`GroupState::encode`]. A record that is not separate does not name its partition.
+    /// The inverse of [`GroupState::encode`]. A record that is not separate does not name its
+    /// partition.
     ///
     /// # Errors
     /// [`Malformed`] for anything that it does not produce, and for a later version.

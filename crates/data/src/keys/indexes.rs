@@ -1,12 +1,12 @@
 //! The indexes for `SCAN` and expiry, which follow from the records.
 //!
-//! A write of a key is one [`Edit::Record`]. Its rows in the indexes are computed when they are needed: when the record reaches
-//! the disk, or when a reader looks into an index before that. A key that is written a thousand times in between, or written
-//! and deleted, has cost no index row.
+//! A write of a key is one [`Edit::Record`]. Its rows in the indexes are computed when they are
+//! needed: when the record reaches the disk, or when a reader looks into an index before that. A
+//! key that is written a thousand times in between, or written and deleted, has cost no index row.
 //!
-//! The *entry* of a record is its header, and for a plain string with a version also its length (4 bytes, big endian). So a write
-//! can count the bytes that it frees without reading them. The hash index stores the entry. The expiry index stores it only for
-//! values with elements.
+//! The *entry* of a record is its header, and for a plain string with a version also its length (4
+//! bytes, big endian). So a write can count the bytes that it frees without reading them. The hash
+//! index stores the entry. The expiry index stores it only for values with elements.
 
 use bytes::{BufMut, Bytes};
 
@@ -54,7 +54,8 @@ pub fn hash_space(record_key: &[u8]) -> Space {
     }
 }
 
-/// Appends the engine key that the record at `record_key` has in the expiry index if it `expires`, or else in the hash index.
+/// Appends the engine key that the record at `record_key` has in the expiry index if it `expires`,
+/// or else in the hash index.
 pub fn write_key(record_key: &[u8], expires: Option<Timestamp>, out: &mut Vec<u8>) {
     let partition = partition_of_row(record_key).expect("a record belongs to a partition");
     let key = user_key_of_data(record_key);
@@ -64,7 +65,8 @@ pub fn write_key(record_key: &[u8], expires: Option<Timestamp>, out: &mut Vec<u8
     }
 }
 
-/// The engine key of the record from which the row at `engine_key` follows; `None` for rows of other key spaces.
+/// The engine key of the record from which the row at `engine_key` follows; `None` for rows of
+/// other key spaces.
 pub fn record_key_of(engine_key: &[u8]) -> Option<Bytes> {
     if !is_index_row(engine_key) {
         return None;
@@ -82,7 +84,8 @@ pub fn is_index_row(engine_key: &[u8]) -> bool {
     [Space::Hash, Space::DatabaseHash, Space::Expiry].iter().any(|space| space.has(engine_key))
 }
 
-/// About the length of the record that has this `entry` in the hash index; `None` for a string from before format 3.
+/// About the length of the record that has this `entry` in the hash index; `None` for a string from
+/// before format 3.
 pub fn record_bytes(entry: &[u8]) -> Option<usize> {
     let (header, start) = RecordHeader::parse(entry)?;
     let length = || Some(u32::from_be_bytes(*entry[start..].first_chunk()?) as usize);
@@ -99,7 +102,8 @@ pub fn value_at(engine_key: &[u8], record: Option<&[u8]>) -> Option<Bytes> {
     Some(Bytes::copy_from_slice(value))
 }
 
-/// Visits the edits of the indexes when the record at `record_key` goes from one entry to another. `scratch` is any buffer.
+/// Visits the edits of the indexes when the record at `record_key` goes from one entry to another.
+/// `scratch` is any buffer.
 pub fn for_each_change(
     record_key: &[u8],
     (old, new): (&IndexEntry, &IndexEntry),

@@ -7,21 +7,22 @@ use crate::database::Database;
 use flin_storage::engine::KeyRange;
 use flin_storage::ids::{GroupId, PARTITIONS_MAX, PartitionId, Timestamp};
 
-/// The number of bits of a key's hash, which is the position of a SCAN inside a partition. The node keeps the partition in the
-/// upper bits of the cursor.
+/// The number of bits of a key's hash, which is the position of a SCAN inside a partition. The node
+/// keeps the partition in the upper bits of the cursor.
 pub const HASH_BITS: u32 = 48;
 
 const HASH_BYTES: usize = 6;
 const MOMENT_BYTES: usize = 8;
-/// The user key of an element is preceded by its length, so that the elements of different collections are never mixed.
+/// The user key of an element is preceded by its length, so that the elements of different
+/// collections are never mixed.
 const LENGTH_BYTES: usize = 3;
 /// Partition and space.
 const PREFIX_BYTES: usize = 3;
 
 /// The position of `key` in hash order, below 2^48: the upper bits of its XXH3-64 with seed 0.
 ///
-/// The hash function is public, so clients can create keys that collide. A page of SCAN contains all keys of a hash, so it is
-/// then as long as there are such keys.
+/// The hash function is public, so clients can create keys that collide. A page of SCAN contains
+/// all keys of a hash, so it is then as long as there are such keys.
 pub fn hash_of(key: &[u8]) -> u64 {
     xxh3_64(key) >> (64 - HASH_BITS)
 }

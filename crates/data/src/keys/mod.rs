@@ -19,17 +19,18 @@
 //! FF FF G | group (2 bytes, big endian)                   -> GroupState
 //! ```
 //!
-//! The namespace of a collection is its user key, unless its record names another one. From feature level 3 on a collection gets a
-//! new id as its namespace with its first element, and keeps its namespace when it is renamed. The invariant: **no two records
-//! with elements have the same namespace, and a record without elements has none.** So the rows under the name of an absent or
+//! The namespace of a collection is its user key, unless its record names another one. From feature
+//! level 3 on a collection gets a new id as its namespace with its first element, and keeps its
+//! namespace when it is renamed. The invariant: **no two records with elements have the same
+//! namespace, and a record without elements has none.** So the rows under the name of an absent or
 //! empty key may belong to another key.
 //!
-//! The elements of hashes and sets are ordered by hash too: hash (6 bytes, big endian) and member. Those of lists are
-//! ids of nodes, or before format 3 positions (8 bytes, big endian).
+//! The elements of hashes and sets are ordered by hash too: hash (6 bytes, big endian) and member.
+//! Those of lists are ids of nodes, or before format 3 positions (8 bytes, big endian).
 //!
-//! Every `D` has exactly one `H` or `I`, and one `T` if and only if it has an expiry. The engine keeps these
-//! [indexes], in an embedded database of format 4 only `T`. A partition is one contiguous range,
-//! whichever group owns it.
+//! Every `D` has exactly one `H` or `I`, and one `T` if and only if it has an expiry. The engine
+//! keeps these [indexes], in an embedded database of format 4 only `T`. A partition is one
+//! contiguous range, whichever group owns it.
 
 mod group_state;
 pub mod indexes;

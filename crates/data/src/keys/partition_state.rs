@@ -15,17 +15,20 @@ use flin_storage::ids::{GroupId, HandoverId, LogIndex, PartitionId, Term, Timest
 use flin_storage::log::{INITIAL_INDEX, INITIAL_TERM};
 use flin_storage::membership::Configuration;
 
-/// The newest version of the record. Version 1 has no [`PartitionState::due_from`]. Version 2 is that of feature level 1, and is
-/// written as long as it can hold everything. Up to version 3 it is also the record of a group. Version 5 is that of feature level 4,
-/// and version 6 adds a role other than the first.
+/// The newest version of the record. Version 1 has no [`PartitionState::due_from`]. Version 2 is
+/// that of feature level 1, and is written as long as it can hold everything. Up to version 3 it is
+/// also the record of a group. Version 5 is that of feature level 4, and version 6 adds a role
+/// other than the first.
 const VERSION: u8 = 6;
 
-/// The persisted state of a partition besides its data. It is written in the same batch as the effects of the applied entries, so
-/// that a crash keeps both or neither. The default is [`PartitionState::blank`], which is not the state of a new partition.
+/// The persisted state of a partition besides its data. It is written in the same batch as the
+/// effects of the applied entries, so that a crash keeps both or neither. The default is
+/// [`PartitionState::blank`], which is not the state of a new partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionState {
-    /// The partition's index. It counts the log entries that have a section for it, so it goes on when another group takes the
-    /// partition over. While the record is also that of its first group, it is the index of that group's last applied entry.
+    /// The partition's index. It counts the log entries that have a section for it, so it goes on
+    /// when another group takes the partition over. While the record is also that of its first
+    /// group, it is the index of that group's last applied entry.
     pub applied: LogIndex,
     /// The term of that entry. Later it changes only when a recovery takes entries back.
     pub applied_term: Term,
@@ -39,9 +42,11 @@ pub struct PartitionState {
     pub database_keys: BTreeMap<Database, u64>,
     /// See [`PartitionState::data_bytes`].
     pub size: DataSize,
-    /// No key expires before this time, so that a search for expired keys can skip the tombstones of removed ones.
+    /// No key expires before this time, so that a search for expired keys can skip the tombstones
+    /// of removed ones.
     pub due_from: Timestamp,
-    /// The queues and streams before this position, in the order of [`DataSize`], are in the index of timers (ADR 63).
+    /// The queues and streams before this position, in the order of [`DataSize`], are in the index
+    /// of timers (ADR 63).
     pub timers_indexed_until: u64,
     /// The transactions that the partition takes part in.
     pub transactions: TransactionTable,
@@ -103,7 +108,8 @@ impl PartitionState {
         PartitionState::found(partition, reader.get(&PartitionState::key(partition))?)
     }
 
-    /// Reads the record that would survive a power failure now. Log entries up to its applied index are not needed any more.
+    /// Reads the record that would survive a power failure now. Log entries up to its applied index
+    /// are not needed any more.
     ///
     /// # Errors
     /// As [`PartitionState::load`].
@@ -129,7 +135,8 @@ impl PartitionState {
         !matches!(self.owner, Owner::FirstGroup(_))
     }
 
-    /// Whether it takes the writes of clients, and those with which a leader removes or indexes keys.
+    /// Whether it takes the writes of clients, and those with which a leader removes or indexes
+    /// keys.
     pub fn is_writable(&self) -> bool {
         !self.restore.is_running && self.role.refusal().is_none()
     }
@@ -144,8 +151,8 @@ impl PartitionState {
         PartitionVersion { epoch, is_thawed, index: self.applied }
     }
 
-    /// The bytes of all keys, values and elements; `None` until the keys from before feature level 3 are
-    /// [counted](crate::operation::DatabaseWrite::CountBytes).
+    /// The bytes of all keys, values and elements; `None` until the keys from before feature level
+    /// 3 are [counted](crate::operation::DatabaseWrite::CountBytes).
     pub fn data_bytes(&self) -> Option<u64> {
         if self.keys == 0 { Some(0) } else { self.size.total() }
     }
@@ -262,7 +269,8 @@ impl PartitionState {
 
 /// The bytes of a partition's keys, values and elements.
 ///
-/// Entries below feature level 3 count nothing, so the keys that they have left are counted in steps, by database and hash.
+/// Entries below feature level 3 count nothing, so the keys that they have left are counted in
+/// steps, by database and hash.
 ///
 /// The invariant: **`bytes` is the size of exactly the keys before `counted_until`**, other than
 /// [staging keys](Database::is_staging_key).

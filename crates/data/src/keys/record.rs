@@ -53,8 +53,8 @@ impl Kind {
         matches!(self, Kind::Hash | Kind::Set)
     }
 
-    /// Whether every change of such a value changes its record. The others do so only from a partition's first transaction on,
-    /// because version 0.1.0 stores them without a version.
+    /// Whether every change of such a value changes its record. The others do so only from a
+    /// partition's first transaction on, because version 0.1.0 stores them without a version.
     pub(crate) fn is_always_versioned(self) -> bool {
         !matches!(self, Kind::Queue | Kind::Stream | Kind::Topic)
     }
@@ -77,9 +77,11 @@ pub enum Layout {
     /// As in all formats: a string is in its record, and each element of a collection has a row.
     #[default]
     Plain,
-    /// From format 3 on, in blocks of limited size: a hash or set in its record, a list in a tree, a string in chunks.
+    /// From format 3 on, in blocks of limited size: a hash or set in its record, a list in a tree,
+    /// a string in chunks.
     Blocks,
-    /// A string whose record has a [pointer](super::ValuePointer) in place of its value. No node has such a record.
+    /// A string whose record has a [pointer](super::ValuePointer) in place of its value. No node
+    /// has such a record.
     Pointer,
 }
 
@@ -101,8 +103,8 @@ pub struct Record {
     pub layout: Layout,
     /// Identifies the last write of the key, if that was of feature level 3 or later.
     pub version: Option<u64>,
-    /// What the engine keys of its elements have in place of the user key, from format 3 on. It never leaves the partition:
-    /// transactions and backups see all elements under their user keys.
+    /// What the engine keys of its elements have in place of the user key, from format 3 on. It
+    /// never leaves the partition: transactions and backups see all elements under their user keys.
     pub namespace: Option<Bytes>,
     /// The value of a plain string; of anything else its [`Extent`](super::Extent).
     pub value: Bytes,
@@ -120,7 +122,8 @@ pub struct RecordHeader {
 }
 
 impl RecordHeader {
-    /// Whether the value begins with an [`Extent`](super::Extent), and may have rows beside the record.
+    /// Whether the value begins with an [`Extent`](super::Extent), and may have rows beside the
+    /// record.
     pub fn has_elements(self) -> bool {
         self.kind.is_collection() || self.layout == Layout::Blocks
     }
@@ -159,7 +162,8 @@ impl RecordHeader {
         record
     }
 
-    /// The header of a record, and the offset of its value; `None` for bytes that no build has written.
+    /// The header of a record, and the offset of its value; `None` for bytes that no build has
+    /// written.
     pub fn parse(bytes: &[u8]) -> Option<(RecordHeader, usize)> {
         let (tag, rest) = bytes.split_first()?;
         let number = (tag & !(HAS_VERSION | HAS_BLOCKS | HAS_NAMESPACE)).div_ceil(2);
@@ -195,8 +199,9 @@ impl Record {
         self.expires.is_some_and(|moment| moment <= now)
     }
 
-    /// Whether a full cache may remove this record of `key`. Without an expiry that takes a policy for `all_keys`, and even that
-    /// spares queues, streams, topics and what nodes store for themselves.
+    /// Whether a full cache may remove this record of `key`. Without an expiry that takes a policy
+    /// for `all_keys`, and even that spares queues, streams, topics and what nodes store for
+    /// themselves.
     pub fn is_evictable(&self, key: &[u8], all_keys: bool) -> bool {
         let has_messages = matches!(self.kind, Kind::Queue | Kind::Stream | Kind::Topic);
         self.expires.is_some()
@@ -243,9 +248,10 @@ impl Record {
             + self.value.len()
     }
 
-    /// Appends the persisted form to `out`: twice the number of the data type, less one if the key has no expiry, else followed by
-    /// the expiry (8 bytes, big endian); then the version (likewise), the namespace behind its length (4 bytes), and the value.
-    /// The first byte also has the flags.
+    /// Appends the persisted form to `out`: twice the number of the data type, less one if the key
+    /// has no expiry, else followed by the expiry (8 bytes, big endian); then the version
+    /// (likewise), the namespace behind its length (4 bytes), and the value. The first byte also
+    /// has the flags.
     pub fn write(&self, out: &mut impl BufMut) {
         let flags = self.version.map_or(0, |_| HAS_VERSION)
             | self.namespace.as_ref().map_or(0, |_| HAS_NAMESPACE);
@@ -258,8 +264,8 @@ impl Record {
         out.put_slice(&self.value);
     }
 
-    /// The inverse of [`Record::write`], sharing the memory of `bytes`; `None` for bytes that it never
-    /// wrote.
+    /// The inverse of [`Record::write`], sharing the memory of `bytes`; `None` for bytes that it
+    /// never wrote.
     pub fn parse(bytes: &Bytes) -> Option<Record> {
         let (header @ RecordHeader { kind, expires, layout }, start) = RecordHeader::parse(bytes)?;
         let mut rest = &bytes[header.size_bytes()..start];
@@ -313,9 +319,10 @@ pub struct Extent {
     pub count: u64,
     /// The bytes of their keys within the collection and of their values.
     pub bytes: u64,
-    /// The position of a list's first element; the others follow it without a gap. Data types with metadata of their own keep
-    /// their version here: the index of the log entry that changed them last. From format 3 on, a hash or set counts the
-    /// elements that were removed from its namespace.
+    /// The position of a list's first element; the others follow it without a gap. Data types with
+    /// metadata of their own keep their version here: the index of the log entry that changed them
+    /// last. From format 3 on, a hash or set counts the elements that were removed from its
+    /// namespace.
     pub first: u64,
 }
 
@@ -347,7 +354,8 @@ pub(crate) struct FieldExpiries {
     pub count: u64,
     pub earliest: Timestamp,
     pub latest: Timestamp,
-    /// The expiry that clients have given to the key. That of the record is earlier if all fields expire before it.
+    /// The expiry that clients have given to the key. That of the record is earlier if all fields
+    /// expire before it.
     pub of_key: Option<Timestamp>,
 }
 

@@ -1,8 +1,9 @@
 //! How WATCH notices that an absent key has existed meanwhile.
 //!
-//! An absent key has no record that could hold a version. So the keys of a partition are divided into buckets, and from feature
-//! level 3 on each removal leaves a new stamp in the row of its bucket. The mark of an absent key is made of that stamp and of the
-//! stamp of the last flush. It also changes when another key of the bucket is removed: one in 4,096 of the partition.
+//! An absent key has no record that could hold a version. So the keys of a partition are divided
+//! into buckets, and from feature level 3 on each removal leaves a new stamp in the row of its
+//! bucket. The mark of an absent key is made of that stamp and of the stamp of the last flush. It
+//! also changes when another key of the bucket is removed: one in 4,096 of the partition.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,8 @@ pub(crate) fn bucket_of(key: &[u8]) -> u16 {
     (hash_of(key) % BUCKETS) as u16
 }
 
-/// The stamp of a key that has expired. It is known before the record is removed, so that the removal changes no mark.
+/// The stamp of a key that has expired. It is known before the record is removed, so that the
+/// removal changes no mark.
 pub(crate) fn stamp_of_expiry(key: &[u8], expires: Timestamp) -> u64 {
     xxh3_64_with_seed(key, expires.0)
 }

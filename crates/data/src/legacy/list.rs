@@ -1,5 +1,6 @@
-//! Lists of formats 1 and 2: one row for each value, at consecutive positions. Adding or taking a value at an end touches no other
-//! row; a change in the middle moves the values of the shorter side.
+//! Lists of formats 1 and 2: one row for each value, at consecutive positions. Adding or taking a
+//! value at an end touches no other row; a change in the middle moves the values of the shorter
+//! side.
 
 use std::ops::{ControlFlow, Range};
 
@@ -17,7 +18,8 @@ use flin_storage::engine::{EngineError, Result};
 /// The position of the first value of a new list: there is as much room before it as behind.
 const FIRST_POSITION: u64 = 1 << 63;
 
-/// A write converts a list of at most this size to format 3, and one up to the second size if it has moved much of it anyway.
+/// A write converts a list of at most this size to format 3, and one up to the second size if it
+/// has moved much of it anyway.
 const CONVERTED_BYTES_MAX: u64 = 64 << 10;
 const CONVERTED_AFTER_MOVE_BYTES_MAX: u64 = 32 << 20;
 
@@ -71,7 +73,8 @@ impl<E: ReversibleElements> Sequence for PositionalList<E> {
         self.rows.extent().count
     }
 
-    /// It never looks beyond `indexes`, where an engine may hold the tombstones of all values that were ever popped.
+    /// It never looks beyond `indexes`, where an engine may hold the tombstones of all values that
+    /// were ever popped.
     fn visit_from(&self, mut indexes: Range<u64>, from: End, visit: VisitValue<'_>) -> Result<()> {
         let missing = || EngineError::new("read a list", "some of its values are missing");
         if indexes.is_empty() {

@@ -15,8 +15,8 @@ use flin_storage::engine::{EngineError, Result};
 /// In collections of at most this size every member is equally likely.
 const UNIFORM_MAX: u64 = 64;
 
-/// In a larger collection the choice is one of this many members that follow a random hash. That evens out most of the differences
-/// between the gaps of hashes.
+/// In a larger collection the choice is one of this many members that follow a random hash. That
+/// evens out most of the differences between the gaps of hashes.
 const NEIGHBOURS: u64 = 16;
 
 /// The elements of `count` different random members. The collection has more members than that.
@@ -24,7 +24,8 @@ pub(crate) fn distinct(members: &dyn Elements, count: u64, seed: u64) -> Result<
     let mut random = Random(seed);
     let mut chosen = BTreeSet::new();
     let member_count = members.extent().count;
-    // When most members are wanted, single random choices would mostly find members that are chosen already.
+    // When most members are wanted, single random choices would mostly find members that are chosen
+    // already.
     if count > member_count / 2 || count > u64::from(SCAN_COUNT_MAX) {
         let copy = |element: &[u8], _: &[u8]| Bytes::copy_from_slice(element);
         let mut all = map_range(members, (&[], None), usize::MAX, copy)?;

@@ -125,7 +125,8 @@ fn change(list: &mut dyn SequenceMut, write: ListWrite) -> WriteResult {
     })
 }
 
-/// The indexes of the `limit` values equal to `value` that are nearest to the end `from`, in ascending order. `limit` is not 0.
+/// The indexes of the `limit` values equal to `value` that are nearest to the end `from`, in
+/// ascending order. `limit` is not 0.
 fn indexes_of(list: &dyn Sequence, value: &[u8], from: End, limit: u64) -> Result<Vec<u64>> {
     let mut found = Vec::new();
     list.find(value, 0..list.length(), from, &mut |index| {

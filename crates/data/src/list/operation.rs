@@ -1,4 +1,5 @@
-//! The reads and writes of lists. An index counts from the first value at 0, a negative one from the last at -1.
+//! The reads and writes of lists. An index counts from the first value at 0, a negative one from
+//! the last at -1.
 
 use bytes::Bytes;
 
@@ -33,8 +34,8 @@ pub enum ListWrite {
     Remove { count: i64, value: Bytes } = 4,
     /// Replaces the value at an index. Returns `Ok`.
     Set { index: i64, value: Bytes } = 5,
-    /// Inserts a value before or after the first one that is equal to `pivot`. Returns `Int`: the length, -1 if there is no such value,
-    /// 0 if there is no list.
+    /// Inserts a value before or after the first one that is equal to `pivot`. Returns `Int`: the
+    /// length, -1 if there is no such value, 0 if there is no list.
     Insert { pivot: Bytes, value: Bytes, before: bool } = 6,
     /// Keeps only the values from `start` to `stop`, both included. Returns `Ok`.
     Trim { start: i64, stop: i64 } = 7,
@@ -50,7 +51,8 @@ pub enum ListRead {
     Get { index: i64 } = 2,
     /// Returns an `Array` of the values from `start` to `stop`, both included.
     Range { start: i64, stop: i64 } = 3,
-    /// Returns an `Array` of the indexes of values that are equal to `value`, in the order in which they are found.
+    /// Returns an `Array` of the indexes of values that are equal to `value`, in the order in which
+    /// they are found.
     Find {
         /// Where the search begins.
         from: End,

@@ -1,4 +1,5 @@
-//! What the commands need of a list, in whichever layout. All indexes exist, and count from the first value at 0.
+//! What the commands need of a list, in whichever layout. All indexes exist, and count from the
+//! first value at 0.
 
 use std::ops::{ControlFlow, Range};
 
@@ -40,7 +41,8 @@ pub(crate) trait Sequence {
         }
     }
 
-    /// The existing indexes from `start` to `stop`, both included and negative ones counted from the end.
+    /// The existing indexes from `start` to `stop`, both included and negative ones counted from
+    /// the end.
     fn index_range(&self, start: i64, stop: i64) -> Range<u64> {
         let count = i64::try_from(self.length()).unwrap_or(i64::MAX);
         let from_front = |index: i64| {
@@ -57,7 +59,8 @@ pub(crate) trait Sequence {
         Ok((values.iter().map(Bytes::len).sum::<usize>() <= bytes_max).then_some(values))
     }
 
-    /// The values at `indexes` from one end on, and no further one once they have more than `bytes_max` bytes.
+    /// The values at `indexes` from one end on, and no further one once they have more than
+    /// `bytes_max` bytes.
     fn values_from(&self, indexes: Range<u64>, from: End, bytes_max: usize) -> Result<Vec<Bytes>> {
         let (mut values, mut bytes) = (Vec::new(), 0);
         self.visit_from(indexes, from, &mut |_, value| {
@@ -77,7 +80,8 @@ pub(crate) trait SequenceMut: Sequence {
     /// Adds values one after the other, so that the last one is outermost.
     fn push(&mut self, values: Vec<Bytes>, end: End) -> Result<()>;
 
-    /// Removes at most `count` values, and no further one once they have more than `bytes_max` bytes.
+    /// Removes at most `count` values, and no further one once they have more than `bytes_max`
+    /// bytes.
     fn pop(&mut self, count: u32, end: End, bytes_max: usize) -> Result<Vec<Bytes>> {
         let popped = self.values_from(self.at_end(end, count.into()), end, bytes_max)?;
         self.discard_values(&popped, end).map(|()| popped)

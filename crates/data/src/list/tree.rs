@@ -1,10 +1,12 @@
 //! A list as a counted B+ tree. It is read with point reads only, so tombstones cost nothing.
 //!
-//! The record's metadata are the length, the last id that a node was given, the height and the root. A short list is only a root.
-//! Every change replaces a range of values: it rewrites the nodes at both ends of the range, and drops the leaves in between
-//! without reading them. A value that is larger than a node has a leaf of its own, which changes next to it do not touch.
+//! The record's metadata are the length, the last id that a node was given, the height and the
+//! root. A short list is only a root. Every change replaces a range of values: it rewrites the
+//! nodes at both ends of the range, and drops the leaves in between without reading them. A value
+//! that is larger than a node has a leaf of its own, which changes next to it do not touch.
 //!
-//! The invariant: **each row is the child of exactly one node, which has its size and its number of values.** No node is empty.
+//! The invariant: **each row is the child of exactly one node, which has its size and its number of
+//! values.** No node is empty.
 
 use std::ops::{ControlFlow, Range};
 
@@ -27,7 +29,8 @@ pub(super) struct ListTree<E> {
     last_id: u64,
     height: u8,
     root: Bytes,
-    /// The rows of nodes that were taken out of the tree. New nodes use them again, and the others are removed at the end.
+    /// The rows of nodes that were taken out of the tree. New nodes use them again, and the others
+    /// are removed at the end.
     spare: Vec<Child>,
 }
 
@@ -128,7 +131,8 @@ impl ListTree<Collection<'_>> {
         Ok(())
     }
 
-    /// The slots of a node after its values at `old` are replaced by the leaf slots `new`. They may be none, or too many.
+    /// The slots of a node after its values at `old` are replaced by the leaf slots `new`. They may
+    /// be none, or too many.
     fn replace_in(
         &mut self,
         node: &[u8],
@@ -145,7 +149,8 @@ impl ListTree<Collection<'_>> {
         let (mut changed, mut middle, mut start) = (0..0, Vec::new(), 0);
         for child in children(node) {
             let end = start + child.count;
-            // New values go into the first branch that they border on, and between two leaves if they can.
+            // New values go into the first branch that they border on, and between two leaves if
+            // they can.
             let gets_new = below > 0 && !new.is_empty() && old.start <= end;
             if !gets_new && end <= old.start {
                 changed.start += CHILD_BYTES;
@@ -164,8 +169,8 @@ impl ListTree<Collection<'_>> {
         self.join(&node[..changed.start], middle, &node[changed.end..], below)
     }
 
-    /// A branch with the children `before`, nodes of `height` for the slots `middle`, and the children `after`. The new nodes
-    /// take in their neighbours if those fit.
+    /// A branch with the children `before`, nodes of `height` for the slots `middle`, and the
+    /// children `after`. The new nodes take in their neighbours if those fit.
     fn join(
         &mut self,
         mut before: &[u8],

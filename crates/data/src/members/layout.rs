@@ -1,5 +1,5 @@
-//! The elements of hashes and sets: hash and member. In that order a scan returns every member that is there all the while, and a
-//! random hash finds a random member.
+//! The elements of hashes and sets: hash and member. In that order a scan returns every member that
+//! is there all the while, and a random hash finds a random member.
 //!
 //! Engine keys have to stay short, so a member that is longer than a key is split:
 //!

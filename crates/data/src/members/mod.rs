@@ -1,4 +1,5 @@
-//! Hashes and sets: collections of members, which in a hash (there they are its fields) have values.
+//! Hashes and sets: collections of members, which in a hash (there they are its fields) have
+//! values.
 
 pub(crate) mod apply;
 pub(crate) mod expiry;

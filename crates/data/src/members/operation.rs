@@ -1,4 +1,5 @@
-//! The reads and writes of hashes and sets. A set is stored as a hash whose members have empty values.
+//! The reads and writes of hashes and sets. A set is stored as a hash whose members have empty
+//! values.
 
 use bytes::Bytes;
 
@@ -27,10 +28,12 @@ pub enum MembersWrite {
     /// Adds the decimal text `by` to a floating-point counter, which begins at zero. Returns
     /// `Bytes`: the sum.
     IncrementFloat { member: Bytes, by: Bytes } = 5,
-    /// Sets when fields of a hash expire. Returns an `Array` with an `Int` for each: 1 if that was done, 2 if it was removed
-    /// because the time has passed, 0 if the condition does not hold, -2 if it is absent.
+    /// Sets when fields of a hash expire. Returns an `Array` with an `Int` for each: 1 if that was
+    /// done, 2 if it was removed because the time has passed, 0 if the condition does not hold, -2
+    /// if it is absent.
     Expire { members: Vec<Bytes>, at: ExpireTime, condition: ExpireCondition } = 40,
-    /// Removes the expiries of fields. Returns an `Array` with an `Int` for each: 1, -1 if it has none, -2 if it is absent.
+    /// Removes the expiries of fields. Returns an `Array` with an `Int` for each: 1, -1 if it has
+    /// none, -2 if it is absent.
     Persist { members: Vec<Bytes> } = 41,
     /// Removes at most `count` random members. Returns an `Array` of them. `dice` is the seed of
     /// the choice: an unpredictable number from the node that proposes the write.
@@ -71,8 +74,8 @@ pub enum MembersRead {
     /// Returns an `Array` of at most `count` different members, chosen with the seed `dice`. If
     /// `count` is negative, it has exactly as many as the absolute value, and some may be repeated.
     Random { count: i64, dice: u64, part: MemberPart } = 7,
-    /// Returns `Keys`: the matching members from a hash `position` on, as [`Read::ScanByHash`](crate::operation::Read::ScanByHash) does
-    /// for keys.
+    /// Returns `Keys`: the matching members from a hash `position` on, as
+    /// [`Read::ScanByHash`](crate::operation::Read::ScanByHash) does for keys.
     Scan { position: u64, count: u32, pattern: Option<Bytes>, part: MemberPart } = 8,
 }
 

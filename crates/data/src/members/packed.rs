@@ -1,4 +1,5 @@
-//! A small hash or set in its record: each member and its value behind their lengths, in the order of insertion.
+//! A small hash or set in its record: each member and its value behind their lengths, in the order
+//! of insertion.
 
 use std::iter;
 use std::ops::Range;

@@ -1,10 +1,12 @@
-//! Random members of hashes and sets. The random numbers follow from a seed in the operation, so that all replicas choose alike.
+//! Random members of hashes and sets. The random numbers follow from a seed in the operation, so
+//! that all replicas choose alike.
 //!
-//! Rows are ordered by hash, and the gaps between hashes differ. So a draw picks one of equal ranges of hashes and a slot in it,
-//! and is repeated if the range has no member in that slot (rejection sampling). All members have the same chance while no range
-//! has more members than slots. One in a million has; the slots are widened when a draw meets one. A range that is
-//! empty or too full may also mean that a client has removed members in the order of a scan: the ranges then begin again at the
-//! first member.
+//! Rows are ordered by hash, and the gaps between hashes differ. So a draw picks one of equal
+//! ranges of hashes and a slot in it, and is repeated if the range has no member in that slot
+//! (rejection sampling). All members have the same chance while no range has more members than
+//! slots. One in a million has; the slots are widened when a draw meets one. A range that is empty
+//! or too full may also mean that a client has removed members in the order of a scan: the ranges
+//! then begin again at the first member.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +31,8 @@ pub(super) struct Draws {
     pub seed: u64,
 }
 
-/// A deterministic random number generator: SplitMix64, as its authors published it. It begins with its seed.
+/// A deterministic random number generator: SplitMix64, as its authors published it. It begins with
+/// its seed.
 pub(crate) struct Random(pub u64);
 
 impl Random {

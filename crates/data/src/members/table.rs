@@ -1,4 +1,5 @@
-//! A hash or set while it is changed, in its record or in rows, and how it goes from one layout to the other.
+//! A hash or set while it is changed, in its record or in rows, and how it goes from one layout to
+//! the other.
 
 use bytes::Bytes;
 
@@ -11,10 +12,12 @@ use crate::members::packed::{self, Packed};
 use flin_storage::engine::Result;
 use flin_storage::ids::Timestamp;
 
-/// A scan passes the tombstones of removed rows. With so many for each row that is left, the rows move to a new namespace.
+/// A scan passes the tombstones of removed rows. With so many for each row that is left, the rows
+/// move to a new namespace.
 const TOMBSTONES_PER_ROW: u64 = 4;
 const TOMBSTONES_MIN: u64 = 64;
-/// The most that one write moves. The tombstones of larger collections are left to the engine's compactions.
+/// The most that one write moves. The tombstones of larger collections are left to the engine's
+/// compactions.
 const MOVED_ROWS_MAX: u64 = 2_048;
 const MOVED_BYTES_MAX: u64 = 1 << 20;
 
@@ -104,7 +107,8 @@ impl<'o> MemberTable<'o> {
 /// Packs rows that are few, and moves them away from tombstones that are many.
 fn compact(collection: &mut Collection<'_>) -> Result<()> {
     let Extent { count, bytes, first: tombstones } = collection.extent;
-    // Half of the limits, so that a collection near them does not change its layout with every write.
+    // Half of the limits, so that a collection near them does not change its layout with every
+    // write.
     let is_small = count <= packed::MEMBERS_MAX as u64 / 2 && bytes <= packed::BYTES_MAX as u64 / 2;
     let is_movable = count <= MOVED_ROWS_MAX && bytes <= MOVED_BYTES_MAX;
     if is_small && collection.field_expiries.is_none() {

@@ -1,4 +1,5 @@
-//! The keys that an operation names. Locks and transactions rely on these being all that it touches.
+//! The keys that an operation names. Locks and transactions rely on these being all that it
+//! touches.
 
 use bytes::Bytes;
 
@@ -36,7 +37,8 @@ impl Read {
 }
 
 impl Write {
-    /// The keys that `writes` name in order to change them, once for each write; `None` if one changes the whole partition.
+    /// The keys that `writes` name in order to change them, once for each write; `None` if one
+    /// changes the whole partition.
     pub fn written_keys(writes: &[Write]) -> Option<Vec<Bytes>> {
         let mut keys = Vec::new();
         for write in writes {

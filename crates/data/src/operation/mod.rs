@@ -1,8 +1,9 @@
 //! The reads and writes of a partition and their replies, typed, with a versioned binary form.
 //!
-//! Operations carry no clock: a relative time to live stays relative until apply adds the command's timestamp.
-//! Everything here is persisted in logs and sent between nodes: numbers of variants are never
-//! reused, and fields keep their order. The module `codec` says how a declaration becomes bytes.
+//! Operations carry no clock: a relative time to live stays relative until apply adds the command's
+//! timestamp. Everything here is persisted in logs and sent between nodes: numbers of variants are
+//! never reused, and fields keep their order. The module `codec` says how a declaration becomes
+//! bytes.
 
 mod keys;
 mod read;

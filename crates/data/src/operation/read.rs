@@ -34,29 +34,33 @@ pub enum TtlUnit {
 pub enum Read {
     /// Returns `Bytes`: the value, or `Nil`.
     Get { key: Bytes } = 1,
-    /// Returns an `Array` of the value and the time to live as `Int` milliseconds (`Nil` without an expiry), or `Nil`.
+    /// Returns an `Array` of the value and the time to live as `Int` milliseconds (`Nil` without an
+    /// expiry), or `Nil`.
     GetWithTtl { key: Bytes } = 2,
-    /// Returns an `Array` with a value or `Nil` for each key; `Nil` also for other data types than strings.
+    /// Returns an `Array` with a value or `Nil` for each key; `Nil` also for other data types than
+    /// strings.
     GetMany { keys: Vec<Bytes> } = 3,
     /// Returns `Int`: how many exist; a repeated key counts each time.
     Exists { keys: Vec<Bytes> } = 4,
     /// Returns `Int`: the length of the value, 0 if absent.
     Length { key: Bytes } = 5,
-    /// Returns `Bytes`: the part from `start` to `end`, both included and negative ones counted from the end,
-    /// as in GETRANGE; it may be empty.
+    /// Returns `Bytes`: the part from `start` to `end`, both included and negative ones counted
+    /// from the end, as in GETRANGE; it may be empty.
     GetRange { key: Bytes, start: i64, end: i64 } = 6,
     /// Returns `Int`: the remaining time to live, or if `absolute` the expiry since the Unix epoch;
     /// -2 if the key is absent, -1 if it has no expiry.
     Ttl { key: Bytes, unit: TtlUnit, absolute: bool } = 7,
     /// Returns `Type`.
     Type { key: Bytes } = 8,
-    /// Returns `Int`: a hash of the key's record, by which [`Write::IfUnchanged`](super::Write::IfUnchanged) notices a change. That of
-    /// an absent key is 0 below feature level 3; from there on it changes with each removal of the key.
+    /// Returns `Int`: a hash of the key's record, by which
+    /// [`Write::IfUnchanged`](super::Write::IfUnchanged) notices a change. That of an absent key is
+    /// 0 below feature level 3; from there on it changes with each removal of the key.
     Mark { key: Bytes } = 18,
     /// Returns `Int`: the number of keys of database 0.
     Count = 9,
-    /// Returns `Keys`: the matching keys of database 0 from a hash `position` on. They are ordered by hash, so that a scan returns
-    /// every key that exists all the while exactly once, whatever is written meanwhile.
+    /// Returns `Keys`: the matching keys of database 0 from a hash `position` on. They are ordered
+    /// by hash, so that a scan returns every key that exists all the while exactly once, whatever
+    /// is written meanwhile.
     ScanByHash {
         /// Where the page begins; 0 for the first.
         position: u64,
@@ -104,7 +108,8 @@ pub enum Read {
     Transaction(TransactionRead) = 20,
     /// A request of a blocked client to the leader.
     Waiter(Box<WaiterRequest>) = 29,
-    /// Returns [`Changes`](crate::event::Changes). The state machine knows only the index; the leader adds the keys.
+    /// Returns [`Changes`](crate::event::Changes). The state machine knows only the index; the
+    /// leader adds the keys.
     Changes(ChangesRequest) = 40,
 }
 

@@ -40,7 +40,8 @@ impl WaitFor {
         }
     }
 
-    /// Whether a client goes on waiting while the key holds another data type. The consumers of a group or a queue do not.
+    /// Whether a client goes on waiting while the key holds another data type. The consumers of a
+    /// group or a queue do not.
     pub fn outlasts_other_types(&self) -> bool {
         !matches!(self, WaitFor::Message | WaitFor::Delivery { .. })
     }
@@ -121,6 +122,7 @@ pub enum WaiterStep {
     Wait { ms: u32 } = 0,
     /// Leaves it, and says whether it has taken something from this key. The reply means nothing.
     Leave { has_taken: bool } = 1,
-    /// Does not join it, but waits until the waiters have used the turns that they have now. The reply means nothing.
+    /// Does not join it, but waits until the waiters have used the turns that they have now. The
+    /// reply means nothing.
     Yield = 2,
 }

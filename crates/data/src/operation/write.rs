@@ -19,14 +19,14 @@ use crate::topic::operation::TopicWrite;
 use crate::transaction::operation::TransactionWrite;
 use crate::transaction::table::TransactionId;
 
-/// A write of a partition. Expired keys are absent to all of them. Writes that depend on the value of a string
-/// are refused if the key holds another data type. Where a variant has a `write`, that defines the
-/// reply.
+/// A write of a partition. Expired keys are absent to all of them. Writes that depend on the value
+/// of a string are refused if the key holds another data type. Where a variant has a `write`, that
+/// defines the reply.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// Sets a key. Returns `Ok`, or `Nil` if the condition did not hold; with `return_old` always the old
-    /// value, or `Nil` if there was none.
+    /// Sets a key. Returns `Ok`, or `Nil` if the condition did not hold; with `return_old` always
+    /// the old value, or `Nil` if there was none.
     Set {
         key: Bytes,
         value: Bytes,
@@ -36,31 +36,34 @@ pub enum Write {
         #[wire(joined)]
         return_old: bool,
     } = 1,
-    /// Sets all of the keys or none, without an expiry; the last pair of a key counts. Returns `Ok`.
+    /// Sets all of the keys or none, without an expiry; the last pair of a key counts. Returns
+    /// `Ok`.
     SetMany { pairs: Vec<(Bytes, Bytes)> } = 2,
     /// Removes a key. Returns its value, or `Nil`.
     GetDel { key: Bytes } = 3,
-    /// Changes the expiry of a key. Returns its value, or `Nil`. [`Expiry::None`] removes the expiry,
-    /// [`Expiry::Keep`] changes nothing.
+    /// Changes the expiry of a key. Returns its value, or `Nil`. [`Expiry::None`] removes the
+    /// expiry, [`Expiry::Keep`] changes nothing.
     GetEx { key: Bytes, expiry: Expiry } = 4,
     /// Removes keys. Returns `Int`: how many existed.
     Delete { keys: Vec<Bytes> } = 5,
-    /// Adds to a decimal counter, which begins at zero, and keeps its expiry. Returns `Int`: the sum.
+    /// Adds to a decimal counter, which begins at zero, and keeps its expiry. Returns `Int`: the
+    /// sum.
     Increment { key: Bytes, by: i64 } = 6,
     /// Appends to a value, which begins empty, and keeps its expiry. Returns `Int`: the length.
     Append { key: Bytes, value: Bytes } = 7,
     /// Overwrites a part of a value, padded with zero bytes, and keeps its expiry. Returns `Int`:
     /// the length. An empty `value` changes nothing, and `offset` must not be negative.
     SetRange { key: Bytes, offset: i64, value: Bytes } = 8,
-    /// Sets the expiry of a key. Returns `Int`: 1, or 0 if the key is absent or the condition did not hold.
+    /// Sets the expiry of a key. Returns `Int`: 1, or 0 if the key is absent or the condition did
+    /// not hold.
     Expire { key: Bytes, at: ExpireTime, condition: ExpireCondition } = 9,
     /// Removes the expiry of a key. Returns `Int`: 1 if there was one, else 0.
     Persist { key: Bytes } = 10,
     /// Gives a value and its expiry another key in the same partition, in place of whatever that
     /// holds. Neither may be a queue or a topic. Returns `Ok`.
     Rename { key: Bytes, to: Bytes } = 41,
-    /// Replaces the value and removes the expiry, but only if the value is the expected one. Returns `Ok`, or
-    /// the actual value: `Bytes` or `Nil`.
+    /// Replaces the value and removes the expiry, but only if the value is the expected one.
+    /// Returns `Ok`, or the actual value: `Bytes` or `Nil`.
     CompareAndSet {
         key: Bytes,
         /// The value that the key must have; `None`: the key must be absent.
@@ -68,10 +71,12 @@ pub enum Write {
         /// The new value; `None` removes the key.
         value: Option<Bytes>,
     } = 11,
-    /// A batch of writes that are applied one after the other, with no other write in between. Returns an `Array` of
-    /// their replies; a refused write does not undo the others. A batch cannot contain another batch.
+    /// A batch of writes that are applied one after the other, with no other write in between.
+    /// Returns an `Array` of their replies; a refused write does not undo the others. A batch
+    /// cannot contain another batch.
     Atomic(#[wire(Nested)] Vec<Write>) = 12,
-    /// As `Atomic`, but only if none of the keys has changed; otherwise returns `Nil` and does nothing.
+    /// As `Atomic`, but only if none of the keys has changed; otherwise returns `Nil` and does
+    /// nothing.
     IfUnchanged {
         /// Keys with the replies to [`Read::Mark`].
         marks: Vec<(Bytes, u64)>,
@@ -107,9 +112,11 @@ pub enum Write {
     Database(DatabaseWrite) = 27,
     /// Removes every key. Returns `Ok`.
     Flush = 13,
-    /// Removes at most `limit` expired keys, the earliest first, and fires about as many timers. Returns `Int`: how many keys.
+    /// Removes at most `limit` expired keys, the earliest first, and fires about as many timers.
+    /// Returns `Int`: how many keys.
     ExpireDue { limit: u32 } = 14,
-    /// Brings some more queues and streams from before feature level 4 into the index of timers. Returns `Ok`.
+    /// Brings some more queues and streams from before feature level 4 into the index of timers.
+    /// Returns `Ok`.
     IndexTimers = 42,
 }
 
@@ -158,8 +165,8 @@ impl Write {
         }
     }
 
-    /// Calls `note` with each key at which waiting clients may find something after this write, and with how many of them can be
-    /// served.
+    /// Calls `note` with each key at which waiting clients may find something after this write, and
+    /// with how many of them can be served.
     pub fn each_filled(&self, note: &mut dyn FnMut(&Bytes, usize)) {
         match self {
             Write::List { key, write: ListWrite::Push { values, .. } } => note(key, values.len()),
@@ -187,8 +194,8 @@ impl Write {
         }
     }
 
-    /// Whether the partition may need more disk space after this write. Such writes are refused while a disk is nearly full; all
-    /// others free space.
+    /// Whether the partition may need more disk space after this write. Such writes are refused
+    /// while a disk is nearly full; all others free space.
     pub fn grows(&self) -> bool {
         match self {
             Write::Database(_) | Write::Rename { .. } => false,
@@ -223,8 +230,8 @@ impl Write {
         }
     }
 
-    /// Checks the limits that do not depend on state. Callers can check a write before they propose it, so that
-    /// one that is certain to be refused does not reach the log.
+    /// Checks the limits that do not depend on state. Callers can check a write before they propose
+    /// it, so that one that is certain to be refused does not reach the log.
     ///
     /// # Errors
     /// The refusal that apply would return.

@@ -59,8 +59,8 @@ pub(crate) fn fire_timers(
     Ok(fired)
 }
 
-/// Lets `change` work on the queue at `key`, and returns also how much of the `budget` is spent. `None` if the key holds another
-/// data type.
+/// Lets `change` work on the queue at `key`, and returns also how much of the `budget` is spent.
+/// `None` if the key holds another data type.
 fn update<T>(
     context: &mut ApplyContext<'_>,
     key: &Bytes,
@@ -110,7 +110,8 @@ impl Queue<'_> {
         self.remove_message(id, status).map(|()| true)
     }
 
-    /// Removes the body, the status and the expiry of a message that is not ready, delayed or leased any more.
+    /// Removes the body, the status and the expiry of a message that is not ready, delayed or
+    /// leased any more.
     fn remove_message(&mut self, id: u64, old: Status) -> Result<()> {
         self.vacate(old);
         self.state.grouped = self.state.grouped.saturating_sub((old.group != 0).into());
@@ -149,7 +150,8 @@ impl Queue<'_> {
         self.set_timer(until, &Timer::EndWait(id), Bytes::copy_from_slice(&[state as u8]));
     }
 
-    /// Returns a leased message to the queue: ready at once or after a delay, or dead if it has no attempt left.
+    /// Returns a leased message to the queue: ready at once or after a delay, or dead if it has no
+    /// attempt left.
     fn return_message(&mut self, id: u64, old: Status, delay_ms: u64, reason: &[u8]) -> Result<()> {
         let configured_ms = self.state.settings.retry_delay_ms(old.counted_deliveries());
         let is_too_late =
@@ -263,7 +265,8 @@ impl Queue<'_> {
                 Reply::of_count(removed)
             }
             QueueWrite::Delete => {
-                // A queue without settings whose last messages have just expired does not exist any more.
+                // A queue without settings whose last messages have just expired does not exist any
+                // more.
                 let has_settings = self.state.settings != QueueSettings::default();
                 let existed = self.elements.extent.count > 0 || has_settings;
                 self.elements.clear();
@@ -395,7 +398,8 @@ impl Queue<'_> {
         }))
     }
 
-    /// Ends the lease of each message whose receipt is still valid, and calls `act` with it. Returns how many there were.
+    /// Ends the lease of each message whose receipt is still valid, and calls `act` with it.
+    /// Returns how many there were.
     fn for_each_leased(
         &mut self,
         receipts: &[Receipt],

@@ -1,4 +1,5 @@
-//! Reads of a queue for people: pages of the messages in any state, one message, and why messages are dead.
+//! Reads of a queue for people: pages of the messages in any state, one message, and why messages
+//! are dead.
 //!
 //! Each does a bounded amount of work, however many and large the messages are.
 
@@ -24,8 +25,9 @@ pub enum MessageState {
     Blocked = 4,
 }
 
-/// A place among the messages of one state. Ready ones are ordered by priority, delayed and leased ones by the end of their wait,
-/// and dead ones by id alone. Blocked ones follow the delayed ones, group by group.
+/// A place among the messages of one state. Ready ones are ordered by priority, delayed and leased
+/// ones by the end of their wait, and dead ones by id alone. Blocked ones follow the delayed ones,
+/// group by group.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessagePosition {
@@ -35,16 +37,18 @@ pub struct MessagePosition {
     pub id: u64,
 }
 
-/// A read of a queue for people. A message whose delay or lease has ended counts as ready, and is listed after the others.
+/// A read of a queue for people. A message whose delay or lease has ended counts as ready, and is
+/// listed after the others.
 ///
-/// A *description* is an `Array` of a message's id, state, priority, deliveries, the end of its delay or lease, its expiry and
-/// its size (all `Int`), its reason (`Bytes`, or `Nil` unless it is dead), its payload (`Bytes` or `Nil`) and its headers (`Array`).
+/// A *description* is an `Array` of a message's id, state, priority, deliveries, the end of its
+/// delay or lease, its expiry and its size (all `Int`), its reason (`Bytes`, or `Nil` unless it is
+/// dead), its payload (`Bytes` or `Nil`) and its headers (`Array`).
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Inspection {
-    /// Returns an `Array` of the position of the next page (an `Array` of two `Int`s, or `Nil`) and an `Array` of descriptions.
-    /// They have no headers and only the beginnings of reason and payload; large payloads are left out. A page can be empty even
-    /// if more pages follow.
+    /// Returns an `Array` of the position of the next page (an `Array` of two `Int`s, or `Nil`) and
+    /// an `Array` of descriptions. They have no headers and only the beginnings of reason and
+    /// payload; large payloads are left out. A page can be empty even if more pages follow.
     List {
         /// Only messages in this state.
         state: MessageState,

@@ -201,7 +201,8 @@ pub(super) fn next_ready(
     Ok(found)
 }
 
-/// The ids of the first `count` ready messages of a rank that are not in its head. There are at least as many.
+/// The ids of the first `count` ready messages of a rank that are not in its head. There are at
+/// least as many.
 pub(super) fn first_behind_head(
     queue: &dyn Elements,
     state: &QueueState,

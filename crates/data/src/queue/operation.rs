@@ -1,9 +1,10 @@
 //! The reads and writes of queues.
 //!
-//! A message is ready, delayed, leased or dead. A lease belongs to one consumer; if the message is not acknowledged before it
-//! ends, the message is ready again, or dead after too many deliveries. Ready messages are leased in the order of their priority, the
-//! highest first, and within a priority in the order in which they were pushed. Of a FIFO group, only the first message
-//! that is not dead can be ready or leased (ADR 64).
+//! A message is ready, delayed, leased or dead. A lease belongs to one consumer; if the message is
+//! not acknowledged before it ends, the message is ready again, or dead after too many deliveries.
+//! Ready messages are leased in the order of their priority, the highest first, and within a
+//! priority in the order in which they were pushed. Of a FIFO group, only the first message that is
+//! not dead can be ready or leased (ADR 64).
 
 use std::str::FromStr;
 
@@ -29,7 +30,8 @@ pub struct Message {
     pub payload: Bytes,
     /// Names and values in turn, for the consumer.
     pub headers: Vec<Bytes>,
-    /// The deduplication id: while the queue remembers a message that was pushed with the same one, this message is not pushed.
+    /// The deduplication id: while the queue remembers a message that was pushed with the same one,
+    /// this message is not pushed.
     #[wire(OptionalNames)]
     pub deduplication: Option<Bytes>,
     /// The name of its FIFO group, whose messages are leased one at a time and in order.
@@ -37,7 +39,8 @@ pub struct Message {
     pub group: Option<Bytes>,
 }
 
-/// Identifies one delivery of a message, so that only the consumer that has it now can acknowledge, return or extend it.
+/// Identifies one delivery of a message, so that only the consumer that has it now can acknowledge,
+/// return or extend it.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display("{id}-{delivery}")]
@@ -48,11 +51,13 @@ pub struct Receipt {
     pub delivery: u32,
 }
 
-/// A write of a queue, which is created with its first message, and removed with its last unless it has settings.
+/// A write of a queue, which is created with its first message, and removed with its last unless it
+/// has settings.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueueWrite {
-    /// Pushes messages. Returns an `Array` of `Int`, their ids; for a duplicate, the id of the first message.
+    /// Pushes messages. Returns an `Array` of `Int`, their ids; for a duplicate, the id of the
+    /// first message.
     Push {
         messages: Vec<Message>,
         /// From 0 to [`PRIORITY_MAX`].
@@ -62,28 +67,31 @@ pub enum QueueWrite {
         /// Their time to live in milliseconds; `None`: as configured.
         #[wire(OptionalMs)]
         ttl_ms: Option<u64>,
-        /// Refuse the messages if the queue has only one shard. Otherwise a push to a shard of a queue that was deleted meanwhile would
-        /// create it again.
+        /// Refuse the messages if the queue has only one shard. Otherwise a push to a shard of a
+        /// queue that was deleted meanwhile would create it again.
         to_shard: bool,
     } = 1 | 9,
     /// Leases at most `count` ready messages. Returns an `Array` of them as [`QueueRead::Peek`]
     /// does; it may be empty.
     Lease {
         count: u32,
-        /// The duration of the lease in milliseconds; `None`: as configured; 0: the messages are acknowledged at once.
+        /// The duration of the lease in milliseconds; `None`: as configured; 0: the messages are
+        /// acknowledged at once.
         #[wire(OptionalMs)]
         visible_ms: Option<u64>,
     } = 2,
     /// Removes messages that are done. Returns `Int`: how many receipts were still valid.
     Acknowledge { receipts: Vec<Receipt> } = 3,
-    /// Returns leased messages to the queue, where they are ready after `delay_ms`; 0: as configured. Those that are
-    /// dead after this keep the `reason`. Returns `Int`: how many receipts were still valid.
+    /// Returns leased messages to the queue, where they are ready after `delay_ms`; 0: as
+    /// configured. Those that are dead after this keep the `reason`. Returns `Int`: how many
+    /// receipts were still valid.
     Return { receipts: Vec<Receipt>, delay_ms: u64, reason: Bytes } = 4,
     /// Makes leases end in `visible_ms` from now. Returns `Int`: how many receipts were still
     /// valid.
     Extend { receipts: Vec<Receipt>, visible_ms: u64 } = 5,
-    /// Makes dead messages ready again, the oldest first, as if they had never been delivered. Returns an `Array` of `Int`: how many, and
-    /// the id of the last one examined, or 0 if there are no more dead messages.
+    /// Makes dead messages ready again, the oldest first, as if they had never been delivered.
+    /// Returns an `Array` of `Int`: how many, and the id of the last one examined, or 0 if there
+    /// are no more dead messages.
     Redrive {
         /// The most messages.
         count: u32,
@@ -92,8 +100,9 @@ pub enum QueueWrite {
         /// Only messages whose reason contains this.
         reason: Bytes,
     } = 6,
-    /// As [`QueueWrite::Redrive`] for one message. Returns `Int`: 1; 0 if it is not dead; below feature level 4, -1 if it stays
-    /// dead, because its time to live is over and it would be removed.
+    /// As [`QueueWrite::Redrive`] for one message. Returns `Int`: 1; 0 if it is not dead; below
+    /// feature level 4, -1 if it stays dead, because its time to live is over and it would be
+    /// removed.
     RedriveOne { id: u64 } = 11,
     /// Removes a dead message. Returns `Int`: 1, or 0 if it is not dead.
     RemoveDead { id: u64 } = 12,
@@ -115,7 +124,8 @@ pub enum QueueRead {
     /// of the id (`Int`), the receipt (`Bytes`, or `Nil` without a lease), the payload (`Bytes`),
     /// the number of deliveries (`Int`) and the headers (`Array`).
     Peek { count: u32 } = 1,
-    /// Returns an `Array` of dead messages, the oldest first, as [`QueueRead::Peek`] does, but with the reason in place of the receipt.
+    /// Returns an `Array` of dead messages, the oldest first, as [`QueueRead::Peek`] does, but with
+    /// the reason in place of the receipt.
     Dead { count: u32 } = 2,
     /// Returns an `Array` of `Int`: how many messages are ready, leased, delayed and dead.
     Lengths = 3,
@@ -141,13 +151,15 @@ impl FromStr for Receipt {
 }
 
 impl Message {
-    /// The one among so many `shards` that has to get it: that of its group, or else the one that remembers its deduplication id.
+    /// The one among so many `shards` that has to get it: that of its group, or else the one that
+    /// remembers its deduplication id.
     pub fn shard(&self, shards: u32) -> Option<u32> {
         let name = self.group.as_ref().or(self.deduplication.as_ref())?;
         Some((xxh3_64(name) % u64::from(shards)) as u32)
     }
 
-    /// The number of its group, which is greater than any time and fits into a reply; 0 without one.
+    /// The number of its group, which is greater than any time and fits into a reply; 0 without
+    /// one.
     pub(super) fn group_number(&self) -> u64 {
         self.group.as_ref().map_or(0, |name| xxh3_64(name) >> 2 | 1 << 62)
     }
@@ -159,7 +171,8 @@ impl Message {
     }
 }
 
-/// The form of the deduplication id and the group of a message: one byte with a bit for each, then those that it has.
+/// The form of the deduplication id and the group of a message: one byte with a bit for each, then
+/// those that it has.
 struct OptionalNames;
 
 impl OptionalNames {

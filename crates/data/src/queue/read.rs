@@ -20,7 +20,8 @@ use crate::read::view::{PartitionView, ReadResult};
 use crate::reply::Reply;
 use flin_storage::engine::Result;
 
-/// The lengths of a queue take at most this many timers into account that are due and have not fired yet.
+/// The lengths of a queue take at most this many timers into account that are due and have not
+/// fired yet.
 const DUE_COUNTED_MAX: u64 = 10_000;
 
 pub(crate) fn read(view: &PartitionView<'_>, key: &[u8], read: &QueueRead) -> ReadResult {
@@ -87,7 +88,8 @@ fn lengths(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<Reply> 
     Ok(Reply::of(QueueLengths { ready, leased, delayed, dead: state.dead }))
 }
 
-/// How many leases and how many delays have ended by `now`, although their timers have not fired yet.
+/// How many leases and how many delays have ended by `now`, although their timers have not fired
+/// yet.
 fn ended_waits(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<(u64, u64)> {
     let (mut leases, mut delays) = (0, 0);
     if now < state.next_timer {

@@ -28,13 +28,16 @@ pub enum QueueSetting {
     RetentionMs = 2,
     /// The most messages, without the dead ones; 0: any number.
     MaxLength = 3,
-    /// What happens when a message is pushed to a full queue: 0: it is refused; 1: the oldest one of the lowest priority is removed.
+    /// What happens when a message is pushed to a full queue: 0: it is refused; 1: the oldest one
+    /// of the lowest priority is removed.
     DropOldest = 4,
     /// How long deduplication ids are remembered, in milliseconds.
     DeduplicationMs = 5,
-    /// The number of shards, each in a partition of its own. It can only grow, because the messages in removed shards would be lost.
+    /// The number of shards, each in a partition of its own. It can only grow, because the messages
+    /// in removed shards would be lost.
     Shards = 6,
-    /// The delay after the first delivery that failed, in milliseconds. It doubles with each further one.
+    /// The delay after the first delivery that failed, in milliseconds. It doubles with each
+    /// further one.
     RetryDelayMs = 7,
     /// The longest such delay, unless the first one is longer.
     RetryDelayMaxMs = 8,
@@ -101,7 +104,8 @@ impl QueueSettings {
         QueueSetting::ALL.map(|setting| (setting, self.get(setting)))
     }
 
-    /// [`QueueSettings::all`] without those of feature level 4, if they have their defaults. Nodes of 0.3.0 refuse them.
+    /// [`QueueSettings::all`] without those of feature level 4, if they have their defaults. Nodes
+    /// of 0.3.0 refuse them.
     pub fn to_send(&self) -> Vec<(QueueSetting, u64)> {
         let mut all = self.all().to_vec();
         if self.0[SETTINGS_OF_LEVEL_3..] == QueueSettings::default().0[SETTINGS_OF_LEVEL_3..] {

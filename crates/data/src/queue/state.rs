@@ -1,8 +1,9 @@
 //! The metadata of a queue: counts, settings and the first ready messages, kept in its record.
 //!
-//! Consumed messages leave tombstones behind. So the record knows the smallest id of each priority that can still be there, and no
-//! scan begins before it. It even contains the ids of the first ready messages: a queue whose consumers keep up has no others,
-//! and leasing from it needs no scan at all.
+//! Consumed messages leave tombstones behind. So the record knows the smallest id of each priority
+//! that can still be there, and no scan begins before it. It even contains the ids of the first
+//! ready messages: a queue whose consumers keep up has no others, and leasing from it needs no scan
+//! at all.
 
 use bytes::Bytes;
 
@@ -26,7 +27,8 @@ const FORMAT_4: u8 = 0xFF;
 pub(super) struct ReadyMessages {
     /// How many there are.
     pub count: u64,
-    /// The ids of the first ones, ascending. All others have an element. Their ids are greater, unless this is empty.
+    /// The ids of the first ones, ascending. All others have an element. Their ids are greater,
+    /// unless this is empty.
     pub head: Vec<u64>,
     /// No element has a smaller id.
     pub first: u64,
@@ -45,9 +47,11 @@ pub(crate) struct QueueState {
     /// No timer fires before this time.
     pub next_timer: u64,
     pub(super) settings: QueueSettings,
-    /// Whether an entry of feature level 4 has written it. From then on entries of every level treat it by the rules of that one.
+    /// Whether an entry of feature level 4 has written it. From then on entries of every level
+    /// treat it by the rules of that one.
     pub is_format_4: bool,
-    /// How many messages belong to FIFO groups, dead ones included, and how many of these are blocked.
+    /// How many messages belong to FIFO groups, dead ones included, and how many of these are
+    /// blocked.
     pub(super) grouped: u64,
     pub(super) blocked: u64,
 }
@@ -87,7 +91,8 @@ impl QueueState {
         self.ready_count() + self.leased + self.delayed + self.blocked
     }
 
-    /// The persisted form; empty for a queue with default settings and without elements, so that its record is removed.
+    /// The persisted form; empty for a queue with default settings and without elements, so that
+    /// its record is removed.
     pub(super) fn encode(&self, is_empty: bool) -> Bytes {
         if is_empty && self.settings == QueueSettings::default() {
             return Bytes::new();
@@ -152,7 +157,8 @@ impl QueueState {
     }
 }
 
-/// Whether a record is that of a queue with other shards, which would stay if the key were simply removed or replaced.
+/// Whether a record is that of a queue with other shards, which would stay if the key were simply
+/// removed or replaced.
 pub(crate) fn has_several_shards(record: &Record) -> Result<bool> {
     if record.kind != Kind::Queue {
         return Ok(false);

@@ -1,8 +1,8 @@
 //! Serves reads of a partition from the engine.
 //!
-//! A key that has expired by the partition's own time is absent: every replica agrees on that. If it has
-//! expired only by the reader's clock, the read has no reply yet: the expiry is proposed first, so that a
-//! later leader with a slower clock cannot bring the key back.
+//! A key that has expired by the partition's own time is absent: every replica agrees on that. If
+//! it has expired only by the reader's clock, the read has no reply yet: the expiry is proposed
+//! first, so that a later leader with a slower clock cannot bring the key back.
 
 pub(crate) mod collection;
 mod scan;
@@ -31,14 +31,14 @@ use flin_storage::ids::{PartitionId, Timestamp};
 pub enum ReadOutcome<T = Reply> {
     /// The reply.
     Reply(T),
-    /// The read met a key that has expired by `now`. Propose [`crate::operation::Write::ExpireDue`] with a
-    /// timestamp that is not before `now`. When that is applied, read again with the same `now`: then there
-    /// is a reply.
+    /// The read met a key that has expired by `now`. Propose [`crate::operation::Write::ExpireDue`]
+    /// with a timestamp that is not before `now`. When that is applied, read again with the same
+    /// `now`: then there is a reply.
     ExpireFirst,
 }
 
-/// Serves `read` at `now`, the reader's clock, from what `reader` holds of `partition`; `state` is the
-/// partition's record there. For a read of several keys `reader` must not change meanwhile.
+/// Serves `read` at `now`, the reader's clock, from what `reader` holds of `partition`; `state` is
+/// the partition's record there. For a read of several keys `reader` must not change meanwhile.
 ///
 /// # Errors
 /// Those of the engine; the node stops on them.

@@ -31,8 +31,8 @@ const DUE_COUNTED_MAX: usize = 10_000;
 /// From how many keys of a database its statistics are estimated.
 const SAMPLE_KEYS: u64 = 32;
 
-/// Whether a key of `partition` expires or has a timer between `from` and `now`, so that there is something for
-/// [`crate::operation::Write::ExpireDue`] to remove.
+/// Whether a key of `partition` expires or has a timer between `from` and `now`, so that there is
+/// something for [`crate::operation::Write::ExpireDue`] to remove.
 ///
 /// # Errors
 /// Those of the engine.
@@ -209,7 +209,8 @@ impl PartitionView<'_> {
         Ok(existing)
     }
 
-    /// Stops a read of all keys if one of them has expired by the reader's clock but not by the partition's time.
+    /// Stops a read of all keys if one of them has expired by the reader's clock but not by the
+    /// partition's time.
     fn refuse_newly_due(&self) -> ReadResult<()> {
         match self.state.last_time.0.checked_add(1).map(Timestamp) {
             Some(after) if !self.due(after, self.now, 1)?.is_empty() => Err(ReadError::ExpireFirst),

@@ -32,7 +32,8 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, id: u64, write: RestoreWrite
     Ok(status(context, id).into_reply())
 }
 
-/// Refuses a `write` that may not be applied. Emptying all databases abandons a restore that is running, but no standby.
+/// Refuses a `write` that may not be applied. Emptying all databases abandons a restore that is
+/// running, but no standby.
 pub(crate) fn admit(context: &mut ApplyContext<'_>, write: &Write) -> WriteResult<()> {
     if matches!(write, Write::Restore { .. }) {
         return Ok(());

@@ -1,7 +1,9 @@
-//! The rows that a backup takes from a partition, and how a restore puts them into another (ADR-0042).
+//! The rows that a backup takes from a partition, and how a restore puts them into another
+//! (ADR-0042).
 //!
-//! Between [`RestoreWrite::Begin`] and [`RestoreWrite::Finish`] a partition refuses the writes of clients, so all that it holds
-//! belongs to the restore. The elements of a collection come before its record: no reader sees a part of a key.
+//! Between [`RestoreWrite::Begin`] and [`RestoreWrite::Finish`] a partition refuses the writes of
+//! clients, so all that it holds belongs to the restore. The elements of a collection come before
+//! its record: no reader sees a part of a key.
 
 pub(crate) mod apply;
 pub(crate) mod operation;
@@ -20,6 +22,7 @@ pub struct RestoreState {
     pub id: u64,
     /// Whether it has begun and not finished.
     pub is_running: bool,
-    /// Added to the log index where ids and versions are made of it, so that they are greater than all restored ones.
+    /// Added to the log index where ids and versions are made of it, so that they are greater than
+    /// all restored ones.
     pub index_offset: u64,
 }

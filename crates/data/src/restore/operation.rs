@@ -11,7 +11,8 @@ use crate::standby::StandbyWrite;
 pub enum RestoreWrite {
     /// Changes nothing.
     Inquire = 1,
-    /// The same for a backup that may have rows of format 3, so that a cluster below that level refuses it at once.
+    /// The same for a backup that may have rows of format 3, so that a cluster below that level
+    /// refuses it at once.
     InquireFormat3 = 5,
     /// The same for format 4.
     InquireFormat4 = 6,

@@ -48,9 +48,10 @@ impl Row {
     }
 }
 
-/// Calls `take` with the rows of a partition in pages of about 1 MiB: the indexes of expiries, intents, removals, and the keys. Elements
-/// are under their user keys, and come before their record. A restore builds all indexes anew, and reads these
-/// only to know early which keys expire while it replays the log.
+/// Calls `take` with the rows of a partition in pages of about 1 MiB: the indexes of expiries,
+/// intents, removals, and the keys. Elements are under their user keys, and come before their
+/// record. A restore builds all indexes anew, and reads these only to know early which keys expire
+/// while it replays the log.
 ///
 /// # Errors
 /// The outer one is that of the engine, the inner one that of `take`.
@@ -63,7 +64,8 @@ pub fn read_pages<E>(
     for space in [Space::Expiry, Space::Timer, Space::Intent, Space::Removal] {
         pages.add_space(space)?;
     }
-    // Otherwise no record has a namespace, and a running restore has elements that no record leads to yet.
+    // Otherwise no record has a namespace, and a running restore has elements that no record leads
+    // to yet.
     let state = PartitionState::load(reader, partition)?;
     if state.is_some_and(|state| state.is_separate() && !state.restore.is_running) {
         pages.add_keys()?;
@@ -111,7 +113,8 @@ impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
         self.scan(space_range(self.partition, space), Self::add)
     }
 
-    /// An engine need not allow a scan during another one, so records with elements are put aside, a page of them at a time.
+    /// An engine need not allow a scan during another one, so records with elements are put aside,
+    /// a page of them at a time.
     fn add_keys(&mut self) -> engine::Result<()> {
         let (start, end) = space_range(self.partition, Space::Data);
         let mut next = Some(start);

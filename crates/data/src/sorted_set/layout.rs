@@ -27,7 +27,8 @@ const LONG: u8 = 255;
 const PREFIX_BYTES: usize = 32;
 const LONG_KEY_BYTES: usize = 1 + PREFIX_BYTES + 4 + 32;
 
-/// Identifies a member: its length and the member itself, or [`LONG`] and its prefix, length and SHA-256.
+/// Identifies a member: its length and the member itself, or [`LONG`] and its prefix, length and
+/// SHA-256.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct MemberKey<'a>(pub &'a [u8]);
 

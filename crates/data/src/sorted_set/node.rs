@@ -1,6 +1,8 @@
-//! A node of the tree, which is searched and changed in its persisted form: its height, then its slots.
+//! A node of the tree, which is searched and changed in its persisted form: its height, then its
+//! slots.
 //!
-//! A slot of a leaf is an [`Entry`]. A slot of a branch is the first entry of a [`Child`], its id and its count.
+//! A slot of a leaf is an [`Entry`]. A slot of a branch is the first entry of a [`Child`], its id
+//! and its count.
 
 use std::ops::Range;
 use std::vec::Drain;
@@ -12,7 +14,8 @@ use flin_storage::engine::Result;
 
 /// A larger node is split. Every write rewrites one node of each level.
 const BYTES_MAX: usize = 2048;
-/// A smaller node is merged with a sibling. Several of the largest slots fit, so that one removal never empties a node.
+/// A smaller node is merged with a sibling. Several of the largest slots fit, so that one removal
+/// never empties a node.
 const BYTES_MIN: usize = BYTES_MAX / 4;
 /// The width of a child's id, and of its count.
 const NUMBER_BYTES: usize = 6;
@@ -107,7 +110,8 @@ impl Node {
         }
     }
 
-    /// The slot of the child that has `rank`, or else of the last one, and the rank within that child.
+    /// The slot of the child that has `rank`, or else of the last one, and the rank within that
+    /// child.
     pub fn locate(&self, mut rank: u64) -> (usize, u64) {
         let mut slot = 0;
         while slot + 1 < self.slot_count()

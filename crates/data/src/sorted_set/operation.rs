@@ -1,4 +1,5 @@
-//! The reads and writes of sorted sets. [`scored_members`](super::score::scored_members) and [`Score::from_reply`] read their replies.
+//! The reads and writes of sorted sets. [`scored_members`](super::score::scored_members) and
+//! [`Score::from_reply`] read their replies.
 
 use bytes::Bytes;
 
@@ -14,7 +15,8 @@ pub enum SortedSetWrite {
     /// Sets the scores that the condition allows. Returns an `Array` of two `Int`: how many members
     /// are new, and how many scores changed.
     Add { members: Vec<(Bytes, Score)>, condition: AddCondition } = 1,
-    /// Adds to a score, which begins at zero. Returns the sum, or `Nil` if the condition did not hold.
+    /// Adds to a score, which begins at zero. Returns the sum, or `Nil` if the condition did not
+    /// hold.
     Increment { member: Bytes, by: Score, condition: AddCondition } = 2,
     /// Removes members. Returns `Int`: how many existed.
     Remove { members: Vec<Bytes> } = 3,
@@ -55,7 +57,8 @@ pub enum SortedSetRead {
     /// Returns at most `count` different scored members at random. If `count` is negative, it
     /// returns exactly as many as the absolute value, and some may be repeated.
     Random { count: i64, seed: u64 } = 5,
-    /// Returns an `Array` of the next page's position (0 after the last page) and the matching scored members.
+    /// Returns an `Array` of the next page's position (0 after the last page) and the matching
+    /// scored members.
     Scan {
         /// Where the page begins; 0 for the first.
         position: u64,
@@ -115,7 +118,8 @@ pub enum SortedRange {
     Rank(i64, i64) = 1,
     /// From a lower boundary of scores to a higher one.
     Score(Boundary<Score>, Boundary<Score>) = 2,
-    /// From a lower boundary of members to a higher one. The result is unspecified unless all scores are equal.
+    /// From a lower boundary of members to a higher one. The result is unspecified unless all
+    /// scores are equal.
     Lex(Boundary<Bytes>, Boundary<Bytes>) = 3,
 }
 

@@ -20,10 +20,12 @@ use crate::sorted_set::set::{Member, SortedSet};
 use flin_storage::engine::Result;
 use flin_storage::merge::Direction;
 
-/// A scan reads the tree of a set with at most so many members. Its index may have any number of tombstones between them.
+/// A scan reads the tree of a set with at most so many members. Its index may have any number of
+/// tombstones between them.
 const SCANNED_TREE_MEMBERS_MAX: u64 = 512;
 
-/// A set with at most so many members is one page, unless they are long. Programs rely on that in Redis.
+/// A set with at most so many members is one page, unless they are long. Programs rely on that in
+/// Redis.
 const ONE_PAGE_MEMBERS_MAX: u64 = 128;
 
 type Set<'a> = SortedSet<StoredCollection<'a>>;

@@ -8,7 +8,8 @@ use crate::reply::Reply;
 /// A floating point number other than NaN and -0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Score(
-    /// The bits of the magnitude, negated for a negative number. They have the order of the numbers.
+    /// The bits of the magnitude, negated for a negative number. They have the order of the
+    /// numbers.
     pub(super) i64,
 );
 

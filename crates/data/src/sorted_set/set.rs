@@ -14,7 +14,8 @@ use crate::sorted_set::tree::Tree;
 use flin_storage::engine::Result;
 use flin_storage::merge::Direction;
 
-/// From this size on, a set that loses all members is cleared at once. That scans the engine, so a short queue must not do it.
+/// From this size on, a set that loses all members is cleared at once. That scans the engine, so a
+/// short queue must not do it.
 const CLEAR_COUNT_MIN: u64 = 1024;
 
 pub(super) struct SortedSet<E> {

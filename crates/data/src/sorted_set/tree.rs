@@ -1,4 +1,5 @@
-//! A counted B+ tree: a sequence of entries that is read and changed by rank, with one point read for each level.
+//! A counted B+ tree: a sequence of entries that is read and changed by rank, with one point read
+//! for each level.
 //!
 //! The record's metadata are the last id that a node was given, and the root.
 

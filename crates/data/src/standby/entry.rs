@@ -42,7 +42,8 @@ impl ArchivedEntry {
         if Envelope::is_envelope(encoded) { (xxh3_64(encoded) as u32).max(1) } else { 0 }
     }
 
-    /// Decodes an entry of the log of `partition`. Entries below level 3 have no link and no digest.
+    /// Decodes an entry of the log of `partition`. Entries below level 3 have no link and no
+    /// digest.
     ///
     /// # Errors
     /// [`UnreadableEntry`].
@@ -57,8 +58,8 @@ impl ArchivedEntry {
         match &sections[..] {
             [own] if own.partition == partition => {
                 let writes = own.writes()?;
-                // Only a section with a `Prepare` has to give its digest. A difference in another one
-                // does not stop a restore, as it does not stop a follower.
+                // Only a section with a `Prepare` has to give its digest. A difference in another
+                // one does not stop a restore, as it does not stop a follower.
                 let digest = writes.iter().any(is_prepare).then_some(own.digest);
                 let command = Some(Command { stamp, writes });
                 Ok(ArchivedEntry { level, command, link: own.link, digest })

@@ -8,14 +8,16 @@ use crate::restore::Row;
 use crate::standby::Role;
 use crate::transaction::TransactionId;
 
-/// A step of a standby, of feature level 4. Each may be repeated or delayed, and returns the [`StandbyStatus`] after it. From `Load`
-/// to `Open` they count only in a standby with the id of their [`Write::Restore`](crate::operation::Write::Restore).
+/// A step of a standby, of feature level 4. Each may be repeated or delayed, and returns the
+/// [`StandbyStatus`] after it. From `Load` to `Open` they count only in a standby with the id of
+/// their [`Write::Restore`](crate::operation::Write::Restore).
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StandbyWrite {
     /// Changes nothing.
     Inquire = 1,
-    /// Empties the partition, if it `replaces` the id of this standby or the token of this demotion; 0 for a primary without keys.
+    /// Empties the partition, if it `replaces` the id of this standby or the token of this
+    /// demotion; 0 for a primary without keys.
     Begin { replaces: u64 } = 2,
     /// Stores rows of the snapshot.
     Load(Vec<Row>) = 3,
@@ -29,9 +31,11 @@ pub enum StandbyWrite {
     Apply { until: u64 } = 7,
     /// Allows no round after this one.
     Close { round: u64 } = 8,
-    /// Takes a step towards the end of all transactions of the source. Others than these are aborted.
+    /// Takes a step towards the end of all transactions of the source. Others than these are
+    /// aborted.
     Resolve { committed: Vec<TransactionId> } = 9,
-    /// Opens the partition for clients. See [`RestoreState::index_offset`](crate::restore::RestoreState::index_offset).
+    /// Opens the partition for clients. See
+    /// [`RestoreState::index_offset`](crate::restore::RestoreState::index_offset).
     Open { index_offset: u64 } = 10,
     /// Closes a partition that serves clients. Its transactions that are prepared go on.
     Demote = 11,

@@ -14,8 +14,8 @@ use crate::reply::Reply;
 use crate::standby::{ArchivedEntry, Role, Standby, StandbyPhase};
 use crate::transaction::{Phase, TransactionId, TransactionWrite};
 
-/// One step ends once its entries have changed so many records, or keep so many bytes of values. Unlike the memory of a run, these
-/// are the same on all replicas.
+/// One step ends once its entries have changed so many records, or keep so many bytes of values.
+/// Unlike the memory of a run, these are the same on all replicas.
 const STEP_RECORDS: usize = 4_000;
 const STEP_VALUE_BYTES: usize = 8 << 20;
 
@@ -89,7 +89,8 @@ pub(super) fn source_of(context: &ApplyContext<'_>, standby: &Standby) -> Result
     PartitionState::decode(standby.source.clone()).map_err(|_| unreadable_record(context.partition))
 }
 
-/// Runs `work` with the source's record in place of the partition's own. Clients of the standby learn nothing of it.
+/// Runs `work` with the source's record in place of the partition's own. Clients of the standby
+/// learn nothing of it.
 fn as_source(
     context: &mut ApplyContext<'_>,
     standby: &mut Standby,

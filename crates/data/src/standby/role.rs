@@ -5,7 +5,8 @@ use bytes::Bytes;
 use crate::codec::wire;
 use crate::refusal::Refusal;
 
-/// Whether a partition serves clients, or follows another cluster. It is persisted in the partition's record.
+/// Whether a partition serves clients, or follows another cluster. It is persisted in the
+/// partition's record.
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -16,7 +17,8 @@ pub enum Role {
     Demoted { token: u64 } = 1,
     /// It follows another cluster.
     Standby(Box<Standby>) = 2,
-    /// It serves clients again. With a `token` other than 0 it has all that its source had at that demotion.
+    /// It serves clients again. With a `token` other than 0 it has all that its source had at that
+    /// demotion.
     Promoted { token: u64 } = 3,
 }
 
@@ -32,8 +34,8 @@ pub struct Standby {
     pub round: u64,
     /// The entries that wait to be applied.
     pub log: StagedLog,
-    /// The record that the partition had in the source after the last entry that is applied here. It stays encoded, so that records
-    /// do not nest without end.
+    /// The record that the partition had in the source after the last entry that is applied here.
+    /// It stays encoded, so that records do not nest without end.
     pub source: Bytes,
 }
 

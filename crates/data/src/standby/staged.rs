@@ -1,7 +1,7 @@
 //! The entries of its source that a standby has stored and not applied yet.
 //!
-//! They form one sequence of bytes from the snapshot on, each entry behind its length. Its pieces are rows under their offsets, so an
-//! entry may be longer than a row or a request.
+//! They form one sequence of bytes from the snapshot on, each entry behind its length. Its pieces
+//! are rows under their offsets, so an entry may be longer than a row or a request.
 
 use bytes::{BufMut, Bytes};
 use flin_storage::engine::{Edit, Result};

@@ -11,7 +11,8 @@ use flin_storage::engine::Result;
 /// There is no index by time, so only this many pending entries with the smallest ids are examined.
 const EXAMINED_MAX: usize = 10_000;
 
-/// At most `count` pending entries of `group` that are still in the stream and were delivered by `until_ms`, the longest idle first.
+/// At most `count` pending entries of `group` that are still in the stream and were delivered by
+/// `until_ms`, the longest idle first.
 pub(super) fn longest_idle(
     stream: &dyn Elements,
     state: &StreamState,

@@ -1,7 +1,9 @@
-//! The entries of a stream: stored one by one, or compressed in a batch under the id of its last entry.
+//! The entries of a stream: stored one by one, or compressed in a batch under the id of its last
+//! entry.
 //!
-//! The entries of a batch have consecutive ids in one millisecond. So their ids are known without unpacking it, and a batch that is
-//! trimmed in part stays as it is: reads begin at [`StreamState::first`].
+//! The entries of a batch have consecutive ids in one millisecond. So their ids are known without
+//! unpacking it, and a batch that is trimmed in part stays as it is: reads begin at
+//! [`StreamState::first`].
 
 use std::ops::ControlFlow;
 
@@ -18,7 +20,8 @@ use crate::stream::operation::{ENTRIES_MAX, EntryId};
 use crate::stream::results::entry_reply;
 use flin_storage::engine::{EngineError, Result};
 
-/// About the bytes that a field of a batch takes in a reply besides its content, so that empty fields count too.
+/// About the bytes that a field of a batch takes in a reply besides its content, so that empty
+/// fields count too.
 const FIELD_BYTES: usize = 32;
 
 /// The most bytes before the frame of a stored batch.
@@ -157,13 +160,15 @@ pub(super) fn first_ids(stream: &dyn Elements, from: EntryId) -> Result<Option<I
     Ok(found)
 }
 
-/// How many entries were ever added up to `id`, as clients see it. It includes those that are deleted by now.
+/// How many entries were ever added up to `id`, as clients see it. It includes those that are
+/// deleted by now.
 pub(super) fn added_until(stream: &dyn Elements, state: &StreamState, id: EntryId) -> Result<u64> {
     let next = id.next().map_or(Ok(None), |from| first_ids(stream, from.max(state.first)))?;
     Ok(next.map_or(state.added, |ids| ids.number - 1).saturating_add_signed(state.added_offset))
 }
 
-/// The last id of the batch that contains an entry; `None` if the entry is stored by itself or does not exist.
+/// The last id of the batch that contains an entry; `None` if the entry is stored by itself or does
+/// not exist.
 pub(super) fn batch_of(
     stream: &dyn Elements,
     state: &StreamState,
@@ -201,7 +206,8 @@ pub(super) fn entries_around(
     found
 }
 
-/// The first element that cannot be a batch with this entry: a batch has at most [`BATCH_ENTRIES_MAX`] entries.
+/// The first element that cannot be a batch with this entry: a batch has at most
+/// [`BATCH_ENTRIES_MAX`] entries.
 pub(super) fn end_of_batches(id: EntryId) -> Bytes {
     let sequence = id.sequence.saturating_add(BATCH_ENTRIES_MAX as u64);
     entry(EntryId { sequence, ..id })

@@ -11,8 +11,9 @@
 //! Q group consumer id  -> nothing: an index of the pending entries by consumer
 //! ```
 //!
-//! A name that is followed by something else is preceded by its length. Trimmed entries leave tombstones behind, so the
-//! metadata have the smallest id that can still be there, and no scan begins before it.
+//! A name that is followed by something else is preceded by its length. Trimmed entries leave
+//! tombstones behind, so the metadata have the smallest id that can still be there, and no scan
+//! begins before it.
 
 use bytes::{BufMut, Bytes};
 
@@ -25,7 +26,8 @@ use flin_storage::engine::Result;
 const LENGTH_BYTES: usize = 3;
 const ID_BYTES: usize = 16;
 
-/// What a stream keeps in its record, behind the extent. It is never empty, so a stream without entries still exists.
+/// What a stream keeps in its record, behind the extent. It is never empty, so a stream without
+/// entries still exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StreamState {
     /// The last id that was given.
@@ -47,7 +49,8 @@ pub(crate) struct StreamState {
     pub limits: [u64; STREAM_LIMITS.len()],
     /// The last entry that is stored in a batch: all entries after it are stored one by one.
     pub last_batched: EntryId,
-    /// By how much XSETID has changed the number of added entries that clients see. The entries keep their numbers.
+    /// By how much XSETID has changed the number of added entries that clients see. The entries
+    /// keep their numbers.
     pub added_offset: i64,
     /// From feature level 4 on: when its limits may next remove an entry.
     pub timer_ms: Option<u64>,
@@ -60,12 +63,14 @@ pub(super) struct Group {
     pub last: EntryId,
     pub consumers: u64,
     pub pending: u64,
-    /// By how much ENTRIESREAD has changed the number of read entries that clients see. It is 0 below feature level 3.
+    /// By how much ENTRIESREAD has changed the number of read entries that clients see. It is 0
+    /// below feature level 3.
     pub read_offset: i64,
-    /// No pending entry has a smaller id, so searches skip the tombstones of those that were acknowledged before. Only entries
-    /// of feature level 3 raise it above 0-0.
+    /// No pending entry has a smaller id, so searches skip the tombstones of those that were
+    /// acknowledged before. Only entries of feature level 3 raise it above 0-0.
     pub first_pending: EntryId,
-    /// How many entries have stopped being pending since that id was set. It is 0 below the same level.
+    /// How many entries have stopped being pending since that id was set. It is 0 below the same
+    /// level.
     pub tombstones: u64,
 }
 
@@ -153,7 +158,8 @@ impl Wire for StreamState {
 }
 
 impl Group {
-    /// The first `count` pending ids from `from` on, of all consumers or of one. `name` is that of the group.
+    /// The first `count` pending ids from `from` on, of all consumers or of one. `name` is that of
+    /// the group.
     pub fn pending_ids(
         &self,
         stream: &dyn Elements,

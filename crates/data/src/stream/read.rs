@@ -148,7 +148,8 @@ impl<'a> Stream<'a> {
         load(&self.elements, &group(name))?.ok_or(Refusal::NoGroup.into())
     }
 
-    /// The entries with `from <= id <= to` in descending order, and whether they have more bytes than the limit.
+    /// The entries with `from <= id <= to` in descending order, and whether they have more bytes
+    /// than the limit.
     fn entries_descending(
         &self,
         (from, to): (EntryId, EntryId),

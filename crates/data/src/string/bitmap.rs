@@ -1,4 +1,5 @@
-//! Strings as bitmaps. Bit 0 is the most significant one of the first byte, and bits behind the end are 0.
+//! Strings as bitmaps. Bit 0 is the most significant one of the first byte, and bits behind the end
+//! are 0.
 
 use std::ops::{ControlFlow, Range};
 

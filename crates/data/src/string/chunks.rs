@@ -1,9 +1,11 @@
 //! Long strings that are changed in place, from format 3 on.
 //!
-//! The record's metadata are the length (8 bytes, big endian), and each element is the number of a chunk (4 bytes, big endian).
-//! A chunk may be short or missing: what it lacks are zeros. So a bitmap takes space only where bits were set.
+//! The record's metadata are the length (8 bytes, big endian), and each element is the number of a
+//! chunk (4 bytes, big endian). A chunk may be short or missing: what it lacks are zeros. So a
+//! bitmap takes space only where bits were set.
 //!
-//! A string that is set as a whole is one row, because most are only read and replaced. Its first change in place divides it.
+//! A string that is set as a whole is one row, because most are only read and replaced. Its first
+//! change in place divides it.
 
 use std::ops::{ControlFlow, Range};
 
@@ -125,8 +127,8 @@ impl ChunkedString<'_> {
     }
 }
 
-/// Pads the string at `key` to at least `length` bytes, and lets `change` work on its chunks. Returns `None` and does nothing if
-/// the string stays in its record.
+/// Pads the string at `key` to at least `length` bytes, and lets `change` work on its chunks.
+/// Returns `None` and does nothing if the string stays in its record.
 pub(super) fn change_in_place<T>(
     context: &mut ApplyContext<'_>,
     key: &Bytes,

@@ -7,11 +7,13 @@ use crate::refusal::{Refusal, check_value};
 use crate::string::bitmap::{BitField, BitFieldAction, BitRange};
 use crate::string::operation::Expiry;
 
-/// A write that depends on the content of a string. All but `SetIfEqual` create a missing string, and keep the expiry.
+/// A write that depends on the content of a string. All but `SetIfEqual` create a missing string,
+/// and keep the expiry.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StringWrite {
-    /// Replaces the expected value. Returns an `Array` of `Ok` (`Nil` if the value was another) and the old value (or `Nil`).
+    /// Replaces the expected value. Returns an `Array` of `Ok` (`Nil` if the value was another) and
+    /// the old value (or `Nil`).
     SetIfEqual { expected: Bytes, value: Bytes, expiry: Expiry } = 1,
     /// Adds the decimal text `by` to a floating-point counter. Returns `Bytes`: the sum.
     IncrementFloat { by: Bytes } = 2,

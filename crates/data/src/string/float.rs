@@ -1,5 +1,5 @@
-//! Floating-point counters. They have the 80 bits of `long double` on x86, as in Redis, so that 0.1 + 0.2 is 0.3. The arithmetic is
-//! done in software and gives the same result on every machine.
+//! Floating-point counters. They have the 80 bits of `long double` on x86, as in Redis, so that
+//! 0.1 + 0.2 is 0.3. The arithmetic is done in software and gives the same result on every machine.
 
 use bytes::Bytes;
 use rustc_apfloat::ieee::X87DoubleExtended;

@@ -93,7 +93,8 @@ impl HyperLogLog {
         }
     }
 
-    /// The number of elements, by algorithm 6 of Ertl, "New cardinality estimation algorithms for HyperLogLog sketches" (2017).
+    /// The number of elements, by algorithm 6 of Ertl, "New cardinality estimation algorithms for
+    /// HyperLogLog sketches" (2017).
     pub fn estimate(&self) -> i64 {
         let mut histogram = [0.0; 64];
         self.registers.iter().for_each(|register| histogram[usize::from(*register)] += 1.0);

@@ -40,7 +40,8 @@ pub enum Condition {
     IfPresent = 2,
 }
 
-/// The condition of an `Expire`. A key without an expiry counts as one that expires later than any other.
+/// The condition of an `Expire`. A key without an expiry counts as one that expires later than any
+/// other.
 #[wire]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ExpireCondition {

@@ -33,7 +33,8 @@ pub(crate) fn fire_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Resu
     Ok(next)
 }
 
-/// Brings the next queues and streams from before feature level 4 into the index. It stops at one that is locked.
+/// Brings the next queues and streams from before feature level 4 into the index. It stops at one
+/// that is locked.
 pub(crate) fn index_older(context: &mut ApplyContext<'_>) -> Result<()> {
     let from = context.state.timers_indexed_until;
     let Some(database) = context.buffer.database_from(from) else {

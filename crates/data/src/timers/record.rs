@@ -7,7 +7,8 @@ use crate::keys::{Kind, Record};
 use crate::queue::state::QueueState;
 use crate::stream::layout::StreamState;
 
-/// The times of queues and streams in the index are multiples of this, so that the row of a busy key moves less often.
+/// The times of queues and streams in the index are multiples of this, so that the row of a busy
+/// key moves less often.
 const STEP_MS: u64 = 100;
 
 /// The time in the index for a timer at `ms`; `None` for `u64::MAX`, which is never.

@@ -1,8 +1,10 @@
-//! The state of a topic and of its groups. A topic keeps how many shards it has, and each group as one element under its name.
+//! The state of a topic and of its groups. A topic keeps how many shards it has, and each group as
+//! one element under its name.
 //!
-//! A shard is taken from its owner only when the owner releases it or its session expires. A member that has more than its share
-//! learns from the reply to its heartbeats which shards others wait for. So only as many shards as necessary move, and the new owner
-//! begins where the old one has committed last.
+//! A shard is taken from its owner only when the owner releases it or its session expires. A member
+//! that has more than its share learns from the reply to its heartbeats which shards others wait
+//! for. So only as many shards as necessary move, and the new owner begins where the old one has
+//! committed last.
 
 use std::cmp::Reverse;
 
@@ -110,8 +112,8 @@ impl Group {
         }
     }
 
-    /// Stores how far the owner of a shard has read, renews its session, and takes the shard from it if it asks for that.
-    /// Returns false if the shard has another owner by now.
+    /// Stores how far the owner of a shard has read, renews its session, and takes the shard from
+    /// it if it asks for that. Returns false if the shard has another owner by now.
     pub fn commit(&mut self, position: &Position, now_ms: u64) -> bool {
         let Position { shard, generation, id, release } = *position;
         let Some(shard) = self.shards.get_mut(shard as usize) else { return false };
@@ -173,7 +175,8 @@ impl Group {
         counts[member].saturating_sub(share + usize::from(members_before < rest))
     }
 
-    /// The shards of a member as in the reply to a join. The last ones are marked as wanted by others if it has too many.
+    /// The shards of a member as in the reply to a join. The last ones are marked as wanted by
+    /// others if it has too many.
     pub fn assignment_reply(&self, topic: &[u8], member: usize) -> Reply {
         let own = self.shards.iter().zip(0..).filter(|(it, _)| it.owner == Some(member));
         let kept = own.clone().count() - self.surplus(member);

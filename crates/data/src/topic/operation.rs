@@ -1,7 +1,8 @@
 //! The reads and writes of topics.
 //!
-//! A topic consists of several streams, its shards, and of groups whose members share them. Every shard is assigned to one member of
-//! a group, which commits how far it has read. The entries themselves are in the streams that [`shard_key`] names.
+//! A topic consists of several streams, its shards, and of groups whose members share them. Every
+//! shard is assigned to one member of a group, which commits how far it has read. The entries
+//! themselves are in the streams that [`shard_key`] names.
 
 use bytes::Bytes;
 
@@ -52,8 +53,8 @@ pub enum Start {
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicGroupWrite {
-    /// Adds a member, or renews its session. Returns an `Array` of its shards, each an `Array` of the fields in
-    /// [`TopicGroupWrite::SHARE`].
+    /// Adds a member, or renews its session. Returns an `Array` of its shards, each an `Array` of
+    /// the fields in [`TopicGroupWrite::SHARE`].
     Join {
         member: Bytes,
         /// The session timeout in milliseconds, within [`SESSION_MS`].
@@ -63,9 +64,11 @@ pub enum TopicGroupWrite {
     } = 1,
     /// Removes a member. Returns `Int`: 1, or 0 if there was none.
     Leave { member: Bytes } = 2,
-    /// Commits how far shards have been read. Returns an `Array` of `Int`: 1, or 0 for a shard that has another owner by now.
+    /// Commits how far shards have been read. Returns an `Array` of `Int`: 1, or 0 for a shard that
+    /// has another owner by now.
     Commit { positions: Vec<Position> } = 3,
-    /// Changes the position of the group, or creates it. Returns `Ok`; refused while the group has members.
+    /// Changes the position of the group, or creates it. Returns `Ok`; refused while the group has
+    /// members.
     Seek { start: Start } = 4,
     /// Removes the group. Returns `Int`: 1, or 0 if there was none.
     Delete = 5,
@@ -79,7 +82,8 @@ pub struct Position {
     pub shard: u32,
     /// The generation of the assignment.
     pub generation: u64,
-    /// The last entry that is done. 0-0 changes nothing, and any other id before the last commit is refused.
+    /// The last entry that is done. 0-0 changes nothing, and any other id before the last commit is
+    /// refused.
     pub id: EntryId,
     /// Whether the member releases the shard.
     pub release: bool,

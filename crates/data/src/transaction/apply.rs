@@ -48,7 +48,8 @@ pub(crate) fn apply(
         (TransactionWrite::Prepare(share), _) => prepare(context, id, *share)?,
         (TransactionWrite::PrepareFlush(share), _) => flush::prepare(context, id, *share),
         (TransactionWrite::Inquire { after }, _) => {
-            // Its `Prepare` may still be on its way. A fence keeps it out, and unlike a tombstone needs no cleaning up.
+            // Its `Prepare` may still be on its way. A fence keeps it out, and unlike a tombstone
+            // needs no cleaning up.
             table.entries.remove(&id);
             if !is_active(Bug::InquireWithoutFence) {
                 table.fence = index;
@@ -66,8 +67,8 @@ pub(crate) fn apply(
     Ok(Vote { status, index }.into_reply())
 }
 
-/// Wait-die (Rosenkrantz, Stearns and Lewis, 1978): a transaction never waits for an older one that may itself wait, so there is
-/// no deadlock.
+/// Wait-die (Rosenkrantz, Stearns and Lewis, 1978): a transaction never waits for an older one that
+/// may itself wait, so there is no deadlock.
 fn lock(
     table: &mut TransactionTable,
     id: TransactionId,

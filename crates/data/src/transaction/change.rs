@@ -1,4 +1,5 @@
-//! The effects of a transaction, as rows. They depend neither on time nor on chance, so making them cannot fail.
+//! The effects of a transaction, as rows. They depend neither on time nor on chance, so making them
+//! cannot fail.
 
 use bytes::Bytes;
 
@@ -20,8 +21,8 @@ pub struct KeyChange {
 }
 
 impl KeyChange {
-    /// How many elements have to be [staged](super::staging) for it. That is so if it replaces all elements and brings none,
-    /// although its record counts some.
+    /// How many elements have to be [staged](super::staging) for it. That is so if it replaces all
+    /// elements and brings none, although its record counts some.
     pub(crate) fn staged_elements(&self) -> Option<u64> {
         let record = self.record.as_ref().filter(|_| self.clears && self.elements.is_empty())?;
         Some(record.extent().count).filter(|count| *count > 0)

@@ -31,7 +31,8 @@ pub struct Rows {
     pub(super) record: Option<Record>,
     /// The elements. If others may follow, `next` is the last of these.
     pub(super) page: PairPage,
-    /// Only from a partition whose entries are all of feature level 3 from now on: the mark of the key if it is absent, else 0.
+    /// Only from a partition whose entries are all of feature level 3 from now on: the mark of the
+    /// key if it is absent, else 0.
     pub(super) absent_mark: Option<u64>,
 }
 

@@ -1,12 +1,13 @@
 //! `FLUSHALL` and `FLUSHDB` as a transaction of all partitions (ADR-0050).
 //!
-//! A flush reads nothing, so it has nothing to validate and has no conflicts: it prepares behind the transactions that are
-//! prepared already, and locks all keys of its databases. It may have more keys to remove than one entry should, so `Finish` is
-//! repeated until it is done.
+//! A flush reads nothing, so it has nothing to validate and has no conflicts: it prepares behind
+//! the transactions that are prepared already, and locks all keys of its databases. It may have
+//! more keys to remove than one entry should, so `Finish` is repeated until it is done.
 //!
-//! The invariant: **another transaction comes before the flush in all its partitions, or after it in all.** One that has
-//! prepared before it somewhere has read all its partitions before the flush was committed. So the last step of the flush raises
-//! the fence, which that transaction cannot pass where it has not prepared yet.
+//! The invariant: **another transaction comes before the flush in all its partitions, or after it
+//! in all.** One that has prepared before it somewhere has read all its partitions before the flush
+//! was committed. So the last step of the flush raises the fence, which that transaction cannot
+//! pass where it has not prepared yet.
 
 use std::cmp::Ordering;
 
@@ -43,7 +44,8 @@ pub(super) fn prepare(
     Status::Prepared
 }
 
-/// Takes the next step of a committed flush, of which `entry` is the record. Returns [`Status::Committed`] after the last.
+/// Takes the next step of a committed flush, of which `entry` is the record. Returns
+/// [`Status::Committed`] after the last.
 pub(super) fn step(
     context: &mut ApplyContext<'_>,
     id: TransactionId,

@@ -1,4 +1,5 @@
-//! A transaction that a leader runs in its open entry. Its operations are function calls on the rows of the group's partitions.
+//! A transaction that a leader runs in its open entry. Its operations are function calls on the
+//! rows of the group's partitions.
 
 use std::borrow::Cow;
 use std::mem;
@@ -104,7 +105,8 @@ impl InEntry<'_, '_> {
         if is_overfull || !self.entry.has(partition) {
             return Err(Abort::Declined);
         }
-        // The partitions change their roles one by one, and a transaction must not go on in the others.
+        // The partitions change their roles one by one, and a transaction must not go on in the
+        // others.
         if let Some(refusal) = self.entry.refusal(partition) {
             return Err(Abort::Closed(refusal));
         }

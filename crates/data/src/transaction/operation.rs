@@ -17,10 +17,12 @@ pub enum TransactionWrite {
     Lock { keys: Vec<Bytes> } = 1,
     /// Releases the locks of a transaction unless it has prepared, which it may still do.
     Unlock = 6,
-    /// Stages a page of a [large value](super::PagedCopy), and shows that the transaction still needs its locks. It may be repeated.
-    /// Returns [`Status::Locked`], or [`Status::Aborted`] if the locks or earlier pages are lost.
+    /// Stages a page of a [large value](super::PagedCopy), and shows that the transaction still
+    /// needs its locks. It may be repeated. Returns [`Status::Locked`], or [`Status::Aborted`] if
+    /// the locks or earlier pages are lost.
     Stage(Page) = 8,
-    /// Validates and locks. The only participant of a transaction commits at once. It is sent only once with one id.
+    /// Validates and locks. The only participant of a transaction commits at once. It is sent only
+    /// once with one id.
     Prepare(Box<Prepare>) = 2,
     /// Locks whole databases in order to empty them. It is sent only once with one id.
     PrepareFlush(Box<PrepareFlush>) = 7,
@@ -57,8 +59,9 @@ pub struct Prepare {
     pub participants: Vec<PartitionId>,
     /// The least applied index at which it read this partition.
     pub read_index: LogIndex,
-    /// Each key that it read or changes, with the [mark](crate::operation::Read::Mark) that it found. An absent key has 0,
-    /// and only has to be absent, unless it is watched or the transaction has given ids.
+    /// Each key that it read or changes, with the [mark](crate::operation::Read::Mark) that it
+    /// found. An absent key has 0, and only has to be absent, unless it is watched or the
+    /// transaction has given ids.
     pub marks: Vec<(Bytes, u64)>,
     /// What it changes.
     pub changes: Vec<KeyChange>,
@@ -142,7 +145,8 @@ impl TransactionWrite {
         }
     }
 
-    /// Only what precedes the commit can be refused for lack of space: what is committed has to finish.
+    /// Only what precedes the commit can be refused for lack of space: what is committed has to
+    /// finish.
     pub(crate) fn grows(&self) -> bool {
         match self {
             TransactionWrite::Prepare(share) => share.grows,

@@ -1,8 +1,10 @@
-//! How a transaction copies a value of any size, for `RENAME`, `MOVE` and `COPY`, and how it stores a large result.
+//! How a transaction copies a value of any size, for `RENAME`, `MOVE` and `COPY`, and how it stores
+//! a large result.
 //!
-//! The changes of a transaction travel in its `Prepare`. A large value would not fit there, and all other keys of its group would
-//! wait for that entry. So the workspace copies only the record, and the coordinator sends the elements ahead, one page in each
-//! entry. The target's partition collects them under a [staging key](super::staging), which no client can see.
+//! The changes of a transaction travel in its `Prepare`. A large value would not fit there, and all
+//! other keys of its group would wait for that entry. So the workspace copies only the record, and
+//! the coordinator sends the elements ahead, one page in each entry. The target's partition
+//! collects them under a [staging key](super::staging), which no client can see.
 //!
 //! ```text
 //! source's partition             coordinator             target's partition
@@ -13,19 +15,24 @@
 //!   removes the source    <------  Finish   ------>   the target takes the namespace of the staging key
 //! ```
 //!
-//! Up to `Prepare` nothing has happened that a client can see, and both keys can be read. From there on it is an ordinary
-//! transaction, of which the last two steps take constant work. Two invariants make it safe:
+//! Up to `Prepare` nothing has happened that a client can see, and both keys can be read. From
+//! there on it is an ordinary transaction, of which the last two steps take constant work. Two
+//! invariants make it safe:
 //!
-//! - **A record is installed with all its elements or not at all.** Each page comes with the record that the transaction has
-//!   read, pages are staged without a gap, and `Prepare` counts them. The locks only keep writers from starving the copy.
-//! - **A staging key lives no longer than its transaction's entry in the table of the partition.** Whatever ends the transaction
-//!   there removes the key in the same log entry. The leader ends a transaction that has stopped sending pages.
+//! - **A record is installed with all its elements or not at all.** Each page comes with the record
+//!   that the transaction has read, pages are staged without a gap, and `Prepare` counts them. The
+//!   locks only keep writers from starving the copy.
+//! - **A staging key lives no longer than its transaction's entry in the table of the partition.**
+//!   Whatever ends the transaction there removes the key in the same log entry. The leader ends a
+//!   transaction that has stopped sending pages.
 //!
-//! An interrupted copy is not resumed: the next attempt begins with the first page. A transaction has at most one such copy, and
-//! if it uses the target again, it fetches the elements after all, with the limits of any other change.
+//! An interrupted copy is not resumed: the next attempt begins with the first page. A transaction
+//! has at most one such copy, and if it uses the target again, it fetches the elements after all,
+//! with the limits of any other change.
 //!
-//! A large value that the transaction has computed, as `SUNIONSTORE` does, takes the same way. Its pages come from the workspace.
-//! Each partition has one staging key for a transaction, so a second large value there stays in the `Prepare`.
+//! A large value that the transaction has computed, as `SUNIONSTORE` does, takes the same way. Its
+//! pages come from the workspace. Each partition has one staging key for a transaction, so a second
+//! large value there stays in the `Prepare`.
 
 use std::{iter, mem, vec};
 
@@ -105,7 +112,8 @@ pub struct PagedResult {
 }
 
 impl PagedResult {
-    /// Takes the elements out of the largest of `changes`, if it makes a new value of more than one page.
+    /// Takes the elements out of the largest of `changes`, if it makes a new value of more than one
+    /// page.
     pub(super) fn take(changes: &mut [KeyChange], page_elements: u32) -> Option<Self> {
         let is_large = |change: &&mut KeyChange| {
             let record = change.record.as_ref().filter(|it| is_staged(it, page_elements));
@@ -137,7 +145,8 @@ impl Iterator for PagedResult {
     }
 }
 
-/// Whether a new value with this `record` is stored in pages. Queues and topics are not, as they are not copied.
+/// Whether a new value with this `record` is stored in pages. Queues and topics are not, as they
+/// are not copied.
 pub(super) fn is_staged(record: &Record, page_elements: u32) -> bool {
     exceeds_page(record, page_elements) && !matches!(record.kind, Kind::Queue | Kind::Topic)
 }

@@ -17,11 +17,12 @@ use crate::transaction::table::{Participation, TransactionTable};
 use flin_storage::engine::Result;
 use flin_storage::ids::LogIndex;
 
-/// Whether `reads`, which arrived when the entry at `arrived` was committed, have to wait until a transaction finishes: its
-/// client may know already that it has committed.
+/// Whether `reads`, which arrived when the entry at `arrived` was committed, have to wait until a
+/// transaction finishes: its client may know already that it has committed.
 pub fn is_locked(table: &TransactionTable, reads: &[Read], arrived: LogIndex) -> bool {
-    // A read of one key can be ordered before all that prepared after it arrived, so that these do not starve it. With a second
-    // key it might see a write that came after them, and in a flush that takes several steps a half of it.
+    // A read of one key can be ordered before all that prepared after it arrived, so that these do
+    // not starve it. With a second key it might see a write that came after them, and in a flush
+    // that takes several steps a half of it.
     let ignores_later = || reads.iter().map(|read| read.keys().len()).sum::<usize>() <= 1;
     !is_active(Bug::ReadThroughLocks)
         && table.entries.values().any(|entry| {

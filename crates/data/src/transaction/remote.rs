@@ -16,13 +16,15 @@ use flin_storage::engine::{self, EngineError, Reader, Visit};
 use flin_storage::ids::{FeatureLevel, LogIndex, PartitionId, Timestamp};
 use flin_storage::merge::Direction;
 
-/// The elements of a scan's first page. Most scans stop after a few; each further page is so many times as long.
+/// The elements of a scan's first page. Most scans stop after a few; each further page is so many
+/// times as long.
 const PAGE_ELEMENTS: u32 = 8;
 /// About the memory that a fetched row takes besides its bytes.
 const ROW_OVERHEAD_BYTES: usize = 96;
 /// No more elements are cached once a partition's rows take so much memory.
 const CACHE_BYTES: usize = 1 << 20;
-/// An operation that has looked up so many blocks walks along a list, and gets their neighbours with them, up to so many bytes.
+/// An operation that has looked up so many blocks walks along a list, and gets their neighbours
+/// with them, up to so many bytes.
 const SINGLE_LOOKUPS_MAX: usize = 16;
 const READ_AHEAD_BYTES: usize = 4 << 20;
 
@@ -44,7 +46,8 @@ pub enum Abort {
     /// In a leader's entry: it has met the lock of another transaction.
     #[error("another transaction has locked a key")]
     Locked,
-    /// In a leader's entry: it needs another partition, or takes too long. It has to run in a workspace.
+    /// In a leader's entry: it needs another partition, or takes too long. It has to run in a
+    /// workspace.
     #[error("the transaction does not fit into one entry")]
     Declined,
     /// A partition serves no clients.
@@ -106,7 +109,8 @@ impl ReadSet {
                 self.absent_marks.insert(key.clone(), mark);
             }
         }
-        // The replica has found the key alive. Only a leader's time may end it, and the commit checks that.
+        // The replica has found the key alive. Only a leader's time may end it, and the commit
+        // checks that.
         self.partition_time = self.partition_time.max(time);
         if let Some(expires) = record.as_ref().and_then(|record| record.expires) {
             let alive_until = Timestamp(expires.0.saturating_sub(1));
@@ -133,7 +137,8 @@ pub(super) struct RemoteReader<'a> {
 #[derive(Default)]
 struct ReadAhead {
     lookups: usize,
-    /// The engine keys of neighbours differ only in their last byte. Each such prefix is fetched once.
+    /// The engine keys of neighbours differ only in their last byte. Each such prefix is fetched
+    /// once.
     prefixes: BTreeSet<Vec<u8>>,
     rows: BTreeMap<Vec<u8>, Bytes>,
 }

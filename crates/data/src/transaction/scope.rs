@@ -13,7 +13,8 @@ use crate::refusal::Refusal;
 use crate::reply::Reply;
 use crate::transaction::remote::{Abort, Source};
 
-/// The time slice in [steps](crate::apply::MeteredReader): a few milliseconds, in which others wait.
+/// The time slice in [steps](crate::apply::MeteredReader): a few milliseconds, in which others
+/// wait.
 pub(super) const SLICE_STEPS: usize = 8_000;
 /// That of a bulk script: a few seconds. The time limit of scripts usually ends it first.
 const BULK_SLICE_STEPS: usize = 10_000_000;
@@ -50,7 +51,8 @@ pub struct Transaction<'a> {
     pub event_log: EventLog,
 }
 
-/// Where a transaction runs. The methods are those of [`Transaction`]; their operations are valid, and name keys of one partition.
+/// Where a transaction runs. The methods are those of [`Transaction`]; their operations are valid,
+/// and name keys of one partition.
 pub(super) trait Scope {
     fn write(&mut self, keys: &[Bytes], write: Write, call: Call<'_>) -> Result<Reply, Abort>;
     fn read(&mut self, read: Read, call: Call<'_>) -> Result<Reply, Abort>;
@@ -147,14 +149,16 @@ impl<'a> Transaction<'a> {
         scope.read(read, call)
     }
 
-    /// Executes a read outside of the transaction, such as a scan. It is not validated, and need not see the transaction's changes.
+    /// Executes a read outside of the transaction, such as a scan. It is not validated, and need
+    /// not see the transaction's changes.
     pub fn read_committed(&mut self, partition: PartitionId, read: Read) -> Result<Reply, Abort> {
         let (scope, call) = self.call();
         scope.read_committed(partition, read, call)
     }
 
     /// Begins the time slice. From now on the transaction is [declined](Abort::Declined) if it
-    /// keeps others waiting for long. A command of one operation needs none: it could not run anywhere else.
+    /// keeps others waiting for long. A command of one operation needs none: it could not run
+    /// anywhere else.
     pub fn begin_slice(&mut self, slice: Slice) {
         self.used_partitions.get_or_insert_default().clear();
         self.scope.begin_slice(slice);
@@ -165,7 +169,8 @@ impl<'a> Transaction<'a> {
         self.used_partitions.as_deref().unwrap_or_default()
     }
 
-    /// Counts computing that is no operation against the time slice, in steps of about half a microsecond.
+    /// Counts computing that is no operation against the time slice, in steps of about half a
+    /// microsecond.
     pub fn spend(&mut self, steps: usize) -> Result<(), Abort> {
         self.scope.spend(steps)
     }
@@ -180,7 +185,8 @@ impl<'a> Transaction<'a> {
         self.scope.used_keys(partition)
     }
 
-    /// Says that `keys` may be used soon, in this order. When one has to be fetched, the next ones come with it.
+    /// Says that `keys` may be used soon, in this order. When one has to be fetched, the next ones
+    /// come with it.
     pub fn expect(&mut self, keys: Vec<Bytes>) {
         self.scope.expect(keys);
     }
@@ -196,8 +202,9 @@ impl<'a> Transaction<'a> {
         scope.has_expiring_fields(key, call)
     }
 
-    /// Replaces whatever `to` holds by the value and expiry of `from`, and returns whether that exists. If not, nothing changes.
-    /// The caller has checked the length of both keys, and that neither is a queue or a topic, which may have shards.
+    /// Replaces whatever `to` holds by the value and expiry of `from`, and returns whether that
+    /// exists. If not, nothing changes. The caller has checked the length of both keys, and that
+    /// neither is a queue or a topic, which may have shards.
     pub fn copy(&mut self, from: &Bytes, to: &Bytes) -> Result<bool, Abort> {
         let (scope, call) = self.call();
         let exists = scope.copy(from, to, call)?;
@@ -207,13 +214,14 @@ impl<'a> Transaction<'a> {
         Ok(exists)
     }
 
-    /// Whether it has copied or made a value whose elements [go ahead of the commit](super::PagedCopy), which takes long.
+    /// Whether it has copied or made a value whose elements [go ahead of the
+    /// commit](super::PagedCopy), which takes long.
     pub fn has_paged_copy(&self) -> bool {
         self.scope.has_paged_copy()
     }
 
-    /// As [`Transaction::copy`], but removes `from`, which is another key than `to`. Within a partition, a leader's entry does
-    /// that without touching an element.
+    /// As [`Transaction::copy`], but removes `from`, which is another key than `to`. Within a
+    /// partition, a leader's entry does that without touching an element.
     pub fn rename(&mut self, from: &Bytes, to: &Bytes) -> Result<bool, Abort> {
         let rename = Write::Rename { key: from.clone(), to: to.clone() };
         if self.scope.renames() && self.check_keys(&rename.keys()).is_ok() {

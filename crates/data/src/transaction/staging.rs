@@ -1,7 +1,9 @@
-//! A partition's side of a [paged copy](super::paged_copy): the key under which it collects the elements.
+//! A partition's side of a [paged copy](super::paged_copy): the key under which it collects the
+//! elements.
 //!
-//! That is an ordinary collection in the database of the nodes, so snapshots, hand-overs and backups carry it, and neither flushes
-//! nor eviction touch it. Its bytes do not count until the target has them: otherwise a `RENAME` would make a cache evict.
+//! That is an ordinary collection in the database of the nodes, so snapshots, hand-overs and
+//! backups carry it, and neither flushes nor eviction touch it. Its bytes do not count until the
+//! target has them: otherwise a `RENAME` would make a cache evict.
 
 use bytes::Bytes;
 
@@ -14,7 +16,8 @@ use crate::transaction::operation::{Page, Status};
 use crate::transaction::table::{Phase, TransactionId};
 use flin_storage::engine::Result;
 
-/// Appends a page, unless it has arrived before. Returns [`Status::Aborted`] if the locks or earlier pages are lost.
+/// Appends a page, unless it has arrived before. Returns [`Status::Aborted`] if the locks or
+/// earlier pages are lost.
 pub(super) fn stage(
     context: &mut ApplyContext<'_>,
     id: TransactionId,
@@ -53,7 +56,8 @@ pub(super) fn is_complete(
     Ok(wanted.next().is_none() && staged.is_some_and(|staged| staged.extent.count == count))
 }
 
-/// Gives the staged elements to the record that was just installed at `key`, unless that has expired meanwhile.
+/// Gives the staged elements to the record that was just installed at `key`, unless that has
+/// expired meanwhile.
 pub(super) fn adopt(context: &mut ApplyContext<'_>, id: TransactionId, key: &Bytes) -> Result<()> {
     if context.entry(key)?.record().is_none() {
         return Ok(());

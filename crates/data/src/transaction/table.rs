@@ -1,4 +1,5 @@
-//! The transactions that a partition takes part in, and their locks. The table is persisted in the partition's record.
+//! The transactions that a partition takes part in, and their locks. The table is persisted in the
+//! partition's record.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use crate::codec::{Decoder, Encoder, Malformed, Wire, wire};
 use crate::database::Database;
 use flin_storage::ids::{LogIndex, PartitionId, Timestamp};
 
-/// One attempt to commit a transaction. The older transaction has the lesser id, and precedence for locks.
+/// One attempt to commit a transaction. The older transaction has the lesser id, and precedence for
+/// locks.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TransactionId {
@@ -23,7 +25,8 @@ pub struct TransactionId {
 #[wire]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionTable {
-    /// Transactions that read the partition before this index cannot prepare. 0 until its first transaction.
+    /// Transactions that read the partition before this index cannot prepare. 0 until its first
+    /// transaction.
     pub(crate) fence: LogIndex,
     /// Where an outcome was last dropped that its coordinator may not know.
     pub(crate) expired: LogIndex,
@@ -147,7 +150,8 @@ impl Participation {
 }
 
 impl TransactionTable {
-    /// Whether the partition has ever had a transaction. All its replicas know feature level 2 then.
+    /// Whether the partition has ever had a transaction. All its replicas know feature level 2
+    /// then.
     pub(crate) fn is_used(&self) -> bool {
         self.fence > LogIndex(0)
     }

@@ -59,8 +59,8 @@ pub struct Commit {
     pub copy: Option<PagedCopy>,
     /// Likewise.
     pub results: Vec<PagedResult>,
-    /// The partitions in which it has read a queue, a stream or a topic. Those may change without a new mark until the partition
-    /// has seen its first transaction.
+    /// The partitions in which it has read a queue, a stream or a topic. Those may change without a
+    /// new mark until the partition has seen its first transaction.
     pub with_messages: Vec<PartitionId>,
 }
 
@@ -100,8 +100,8 @@ impl Workspace {
         Workspace { page_elements: Some(elements), ..self }
     }
 
-    /// Says that the cluster has reached this feature `level`. The third counts only where the fetched rows show it,
-    /// because a leader of 0.3.0 may still log the commit at the second.
+    /// Says that the cluster has reached this feature `level`. The third counts only where the
+    /// fetched rows show it, because a leader of 0.3.0 may still log the commit at the second.
     #[must_use]
     pub fn at_level(self, level: FeatureLevel) -> Self {
         if level > FeatureLevel::THIRD { Workspace { level, ..self } } else { self }
@@ -338,7 +338,8 @@ impl Workspace {
         self.shares.get(&partition).is_some_and(|share| share.read_set.records.contains_key(key))
     }
 
-    /// Fetches the record of `key` unless it is here, and those of the keys that are expected after it.
+    /// Fetches the record of `key` unless it is here, and those of the keys that are expected after
+    /// it.
     fn fetch(
         &mut self,
         partition: PartitionId,
@@ -383,7 +384,8 @@ impl Workspace {
         self.bytes -= share.bytes();
         share.grows |= grows;
 
-        // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that these keys have.
+        // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that
+        // these keys have.
         let (index, time) = (share.read_set.indexes.1.next(), share.read_set.time);
         let (level, mut state) = (share.read_set.level.max(self.level), PartitionState::blank());
         state.restore.index_offset = share.read_set.index_offset;
@@ -395,7 +397,8 @@ impl Workspace {
         context.buffer.ledger.is_workspace = true;
         context.buffer.version_all_kinds();
 
-        // Keys that are only read are loaded as well: they are validated, and removed if they have expired.
+        // Keys that are only read are loaded as well: they are validated, and removed if they have
+        // expired.
         let loaded = keys.iter().try_for_each(|key| context.buffer.entry(key, time).map(drop));
         // Only from here on: the partition itself reports what has expired.
         context.buffer.event_log.is_enabled = event_log.is_enabled;

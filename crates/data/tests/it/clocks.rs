@@ -1,5 +1,5 @@
-//! A key may be written at an earlier time than before: by a transaction whose coordinator's clock is ahead, and then by its
-//! leader, or after the partition's time was reset.
+//! A key may be written at an earlier time than before: by a transaction whose coordinator's clock
+//! is ahead, and then by its leader, or after the partition's time was reset.
 
 use flin_data::operation::{
     Condition, DatabaseWrite, Expiry, Message, QueueWrite, Read, Receipt, Reply, Write,

@@ -38,7 +38,8 @@ impl Metered {
         self.rows.set(self.rows.get() + 1 + bytes / ROW_BYTES);
     }
 
-    /// Applies a write, and returns the rows that it has read, passed or written besides the partition's record.
+    /// Applies a write, and returns the rows that it has read, passed or written besides the
+    /// partition's record.
     fn cost(&mut self, write: Write) -> usize {
         let state = PartitionState::load(&self.store, PARTITION)
             .expect("readable")

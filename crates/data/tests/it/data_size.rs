@@ -1,4 +1,5 @@
-//! A partition knows its bytes exactly, which [`Partition::records`] checks, and evicts nothing below its limit.
+//! A partition knows its bytes exactly, which [`Partition::records`] checks, and evicts nothing
+//! below its limit.
 
 use bytes::Bytes;
 use flin_data::database::Database;

@@ -62,7 +62,8 @@ fn lead_command(leader: &mut Partition, command: Command) -> Bytes {
     })
 }
 
-/// A store that has all rows in memory, so that writes see old values that they would not read otherwise.
+/// A store that has all rows in memory, so that writes see old values that they would not read
+/// otherwise.
 struct Cached<'a>(&'a Store);
 
 impl Reader for Cached<'_> {

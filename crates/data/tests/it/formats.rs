@@ -1,5 +1,5 @@
-//! Format 3 holds the same data as format 2, whichever way the writes take. Values grow and shrink across all borders between
-//! layouts, and keys are renamed, flushed and restored in between.
+//! Format 3 holds the same data as format 2, whichever way the writes take. Values grow and shrink
+//! across all borders between layouts, and keys are renamed, flushed and restored in between.
 
 use std::collections::BTreeMap;
 
@@ -291,7 +291,8 @@ fn compare(kind: Kind, seed: u64) {
         );
     }
 
-    // An embedded database restores rows of format 3, and writes them with entries of the first level.
+    // An embedded database restores rows of format 3, and writes them with entries of the first
+    // level.
     let mut embedded = restored(&replicas[0], FeatureLevel::FIRST);
     for now in NOW + 40..NOW + 60 {
         let write = generator.write();

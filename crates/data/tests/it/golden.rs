@@ -18,8 +18,8 @@ use crate::partition::Partition;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-/// Runs each command as one entry. `now=` sets the clock, which else stands still; the writes between
-/// `entry` and `end` become one entry, those between `batch` and `end` one batch.
+/// Runs each command as one entry. `now=` sets the clock, which else stands still; the writes
+/// between `entry` and `end` become one entry, those between `batch` and `end` one batch.
 #[derive(Default)]
 struct ScriptRunner {
     partition: Partition,

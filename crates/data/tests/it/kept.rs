@@ -148,7 +148,8 @@ proptest! {
         partition.write(1, stream(StreamWrite::Limit([None, None, None, Some(1)])));
         let kept = |partition: &Partition| partition.store.0.len();
         let empty = kept(&partition);
-        // Keys with what was published under them, in the order of the stream. The first key is none.
+        // Keys with what was published under them, in the order of the stream. The first key is
+        // none.
         let mut there: Vec<(EntryId, u8, usize)> = Vec::new();
         for (number, step) in steps.into_iter().enumerate() {
             match step {

@@ -58,7 +58,8 @@ fn expiries_of_small_hashes_do_not_fill_a_batch() {
     );
 }
 
-/// Draws 40 times for each member, and makes a chi-squared test with a margin of five standard deviations.
+/// Draws 40 times for each member, and makes a chi-squared test with a margin of five standard
+/// deviations.
 fn assert_uniform(members: &[Bytes], draw: impl Fn(&mut Partition, u64) -> Reply) {
     let mut partition = Partition::of_format_3();
     partition.write(1, put(members));

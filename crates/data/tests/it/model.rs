@@ -60,7 +60,8 @@ impl Model {
         if there.1.is_some_and(|at| at <= self.now) { None } else { Some(there.clone()) }
     }
 
-    /// What there is of a string; operations on strings are refused before where there is something else.
+    /// What there is of a string; operations on strings are refused before where there is something
+    /// else.
     fn live(&self, key: &Bytes) -> Option<(Vec<u8>, Option<i64>)> {
         match self.any(key)? {
             (Held::String(value), at) => Some((value, at)),
@@ -279,7 +280,8 @@ impl Model {
                 self.keys.clear();
                 Reply::Ok
             }
-            // How many records are left to remove depends on what was met before; the test looks at that.
+            // How many records are left to remove depends on what was met before; the test looks at
+            // that.
             Write::ExpireDue { .. } | Write::IndexTimers => Reply::Int(0),
             Write::Rename { .. } | Write::String { .. } => unreachable!("is compared with Redis"),
         })

@@ -107,7 +107,8 @@ fn next_page(partition: &Partition, copy: &mut PagedCopy) -> Option<Result<Page,
     Some(rows.and_then(|rows| copy.next_page(rows)))
 }
 
-/// Locks both keys, and returns the pages and the `Prepare` that rename `k` to `target` beside so many other participants.
+/// Locks both keys, and returns the pages and the `Prepare` that rename `k` to `target` beside so
+/// many other participants.
 fn begin(partition: &mut Partition, others: u16) -> (Vec<TransactionWrite>, TransactionWrite) {
     lock(partition);
     let mut workspace = workspace();
@@ -142,7 +143,8 @@ fn elements(partition: &Partition) -> Vec<Row> {
 
 #[test]
 fn record_is_never_installed_without_all_its_elements() {
-    // The leader takes the coordinator for dead after so many pages, and a late `Lock` brings the transaction back.
+    // The leader takes the coordinator for dead after so many pages, and a late `Lock` brings the
+    // transaction back.
     for lost in 1..=7 {
         let mut partition = with_list();
         let before = elements(&partition);

@@ -64,7 +64,8 @@ pub fn searches() -> [Write; 4] {
 fn entries_that_become_pending_again_are_found_however_old_they_are() {
     let (mut old, mut new) = (Partition::default(), Partition::default());
     for round in 0..240_u64 {
-        // An embedded database may restore such a group, and writes it with entries of the first level.
+        // An embedded database may restore such a group, and writes it with entries of the first
+        // level.
         new.level =
             if (20..200).contains(&round) { FeatureLevel::THIRD } else { FeatureLevel::FIRST };
         let (last, dice) = (5 * round + 5, xxh3_64(&round.to_be_bytes()));

@@ -1,5 +1,5 @@
-//! What was removed costs nothing. An engine keeps a mark in the place of each removed key for a while, and whoever looks for the next
-//! key that is there passes over all marks before it.
+//! What was removed costs nothing. An engine keeps a mark in the place of each removed key for a
+//! while, and whoever looks for the next key that is there passes over all marks before it.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -67,8 +67,8 @@ impl Reader for Marked {
     }
 }
 
-/// Does `round` again and again, its commands in one run as on a follower that has something to catch up on. It is told the number of
-/// its first entry in the log.
+/// Does `round` again and again, its commands in one run as on a follower that has something to
+/// catch up on. It is told the number of its first entry in the log.
 fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
     let mut engine = Marked::default();
     let mut state = PartitionState::initial();
@@ -94,7 +94,8 @@ fn play(mut round: impl FnMut(u64) -> Vec<Write>) {
     }
 }
 
-/// A worker has a message from one run to the next. The queue is empty in between if it is done with that before another comes.
+/// A worker has a message from one run to the next. The queue is empty in between if it is done
+/// with that before another comes.
 fn work(is_empty_between: bool) {
     let queue = |write| Write::Queue { key: "jobs".into(), write };
     let mut held = None;

@@ -1,5 +1,5 @@
-//! The deepest replies that operations have, inside batches too. [`Partition`] sends every reply through the codec, as one that
-//! another node has forwarded.
+//! The deepest replies that operations have, inside batches too. [`Partition`] sends every reply
+//! through the codec, as one that another node has forwarded.
 
 use bytes::Bytes;
 use flin_batch::{Batch, Entry, Field};

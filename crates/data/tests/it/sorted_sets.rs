@@ -47,7 +47,8 @@ fn sorted(members: impl IntoIterator<Item = (Bytes, Score)>) -> Members {
     members
 }
 
-/// Members have common prefixes and lengths around the limits of the layout. A few hundred make a tree of three levels.
+/// Members have common prefixes and lengths around the limits of the layout. A few hundred make a
+/// tree of three levels.
 fn any_write() -> impl Strategy<Value = SortedSetWrite> {
     let width = || prop::sample::select(vec![1_usize, 32, 33, 127, 128, 129, 300]);
     let member = || (0..200, width()).prop_map(|(n, width)| Bytes::from(format!("{n:0width$}")));

@@ -1,4 +1,5 @@
-//! Time passes in queues and streams that nobody writes, and nothing is destroyed with a reply of success.
+//! Time passes in queues and streams that nobody writes, and nothing is destroyed with a reply of
+//! success.
 
 use bytes::Bytes;
 use flin_data::operation::{

@@ -1,4 +1,5 @@
-//! Random lives of groups that share the shards of a topic: whatever members do, each entry is done once.
+//! Random lives of groups that share the shards of a topic: whatever members do, each entry is done
+//! once.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! Reads of several partitions that see every transaction whole or not at all, without a log entry.
 //!
-//! Each partition counts the transactions that have changed it. If all counts are those that were known before a read began,
-//! every transaction that it saw had committed by then, and so the other partitions showed it too.
+//! Each partition counts the transactions that have changed it. If all counts are those that were
+//! known before a read began, every transaction that it saw had committed by then, and so the other
+//! partitions showed it too.
 
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::{Acquire, Release};
@@ -27,7 +28,8 @@ impl Default for CommitCounts {
 }
 
 impl Keyspace<'_> {
-    /// Executes one read in each of some partitions. If transactions keep changing these, the reads become a transaction too.
+    /// Executes one read in each of some partitions. If transactions keep changing these, the reads
+    /// become a transaction too.
     pub(crate) async fn read_atomically(&self, reads: Vec<Read>) -> Result<Vec<Reply>> {
         let partitions = Vec::from_iter(reads.iter().map(|it| self.partition_of(&it.keys()[0])));
         let count = |it: &PartitionId| &self.services.commit_counts.0[usize::from(it.0)];

@@ -1,4 +1,5 @@
-//! All partitions as one keyspace: the operations on keys, queues and topics that RESP and gRPC share.
+//! All partitions as one keyspace: the operations on keys, queues and topics that RESP and gRPC
+//! share.
 
 pub(crate) mod atomic_reads;
 pub(crate) mod partitions;
@@ -62,7 +63,8 @@ pub enum OperationError {
 }
 
 impl OperationError {
-    /// The same error after an earlier step has changed something: it must not say that nothing was done.
+    /// The same error after an earlier step has changed something: it must not say that nothing was
+    /// done.
     pub fn after_a_change(self) -> Self {
         Self::unknown(format!("a part of the request may be done: {}", self.reason()))
     }
@@ -258,8 +260,9 @@ fn only(mut replies: Vec<Reply>) -> Result<Reply> {
 
 /// The replies to writes that are parts of one request, or the error of the whole request.
 ///
-/// An error other than [`RequestError::Unknown`] promises that nothing was done, so it is only returned if that is true of
-/// every part. Otherwise a client that tries again would repeat what was done already.
+/// An error other than [`RequestError::Unknown`] promises that nothing was done, so it is only
+/// returned if that is true of every part. Otherwise a client that tries again would repeat what
+/// was done already.
 pub fn all_writes<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
     let total = results.len();
     let (mut done, mut errors) = (Vec::with_capacity(total), Vec::new());

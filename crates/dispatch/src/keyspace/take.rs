@@ -15,11 +15,13 @@ use tokio::time::{sleep, timeout};
 use super::reply::array;
 use super::{Deadline, Keyspace, OperationError, Result};
 
-/// How long each of several shards is asked to wait at a time. While one client waits at all of them, each may wake this client
-/// and no other for a new message, though it has taken one elsewhere.
+/// How long each of several shards is asked to wait at a time. While one client waits at all of
+/// them, each may wake this client and no other for a new message, though it has taken one
+/// elsewhere.
 const SLICE_OF_SEVERAL: Duration = Duration::from_millis(500);
 
-/// How much longer than asked one of several shards may take to reply, while others could have messages.
+/// How much longer than asked one of several shards may take to reply, while others could have
+/// messages.
 const GRACE: Duration = Duration::from_millis(100);
 /// The same in the last round, after which no other shard is asked.
 pub(super) const LAST_GRACE: Duration = Duration::from_secs(1);
@@ -28,7 +30,8 @@ pub(super) const LAST_GRACE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Keyspace<'_> {
-    /// Leases messages of one shard, as soon as one has some or until `wait` is over. `gone` ends the waiting too.
+    /// Leases messages of one shard, as soon as one has some or until `wait` is over. `gone` ends
+    /// the waiting too.
     pub async fn take(
         &self,
         queue: &Bytes,
@@ -49,7 +52,8 @@ impl Keyspace<'_> {
                 return Ok(Reply::Array(taken));
             }
         }
-        // A busy queue has messages in every shard. Each request starts at another one, so that none is starved.
+        // A busy queue has messages in every shard. Each request starts at another one, so that
+        // none is starved.
         let first = pick_shard(shards);
         let (mut among, mut slice) = (first..first + 1, Duration::ZERO);
         // A shard that reports a message may only have to notice that a lease has expired.
@@ -88,8 +92,8 @@ impl Keyspace<'_> {
         }
     }
 
-    /// The first of some shards that has a message within `time`. A shard that does not reply within `time_limit` counts as
-    /// failed.
+    /// The first of some shards that has a message within `time`. A shard that does not reply
+    /// within `time_limit` counts as failed.
     async fn find_message(
         &self,
         queue: &Bytes,

@@ -1,7 +1,8 @@
 //! Waiting until a key has something to take or to read.
 //!
-//! Looking costs a read, taking costs an entry in a log. So a waiting command first asks the leaders of its keys to reply once
-//! there is something, and tries to take it then; if another client was faster it waits again.
+//! Looking costs a read, taking costs an entry in a log. So a waiting command first asks the
+//! leaders of its keys to reply once there is something, and tries to take it then; if another
+//! client was faster it waits again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::{Keyspace, Result};
 
-/// How long a leader is asked to wait at a time. A change that it does not notice is seen after this time at the latest.
+/// How long a leader is asked to wait at a time. A change that it does not notice is seen after
+/// this time at the latest.
 const SLICE: Duration = Duration::from_secs(2);
 
 /// Until when a command waits.
@@ -43,8 +45,9 @@ impl Deadline {
 }
 
 impl Keyspace<'_> {
-    /// Waits until one of `sources` has what is awaited there, and returns its position; `None` if none had within `time`.
-    /// A `waiter` joins the wait queues of the keys, and has to leave them when it is done.
+    /// Waits until one of `sources` has what is awaited there, and returns its position; `None` if
+    /// none had within `time`. A `waiter` joins the wait queues of the keys, and has to leave them
+    /// when it is done.
     ///
     /// # Errors
     /// If no source had something and one could not be asked.

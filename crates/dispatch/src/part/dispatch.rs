@@ -177,8 +177,8 @@ impl Part {
                 && self.submission.services.transactions.coordinator.is_contended())
     }
 
-    /// Ends the first `count` requests in `error`. If that leaves the outcome open, the reads behind
-    /// the last write are sent again. Earlier ones could see a write that follows them.
+    /// Ends the first `count` requests in `error`. If that leaves the outcome open, the reads
+    /// behind the last write are sent again. Earlier ones could see a write that follows them.
     pub(super) fn fail(&mut self, count: usize, error: &RequestError) {
         let last_write = self.requests.iter().take(count).rposition(|request| !request.only_reads);
         let count = match (error, last_write) {
@@ -192,7 +192,8 @@ impl Part {
 }
 
 /// Counts replies as memory of their client. Reads are refused if there is no room. The effects of
-/// writes are there, so their replies are sent whatever the memory, and the next requests are refused.
+/// writes are there, so their replies are sent whatever the memory, and the next requests are
+/// refused.
 pub(super) fn reserve(finished: &mut [Finished], reservation: &MemoryReservation) {
     for run in finished.chunk_by_mut(|one, next| one.only_reads == next.only_reads) {
         let bytes = reservation.bytes() + run.iter().map(|it| it.bytes as u64).sum::<u64>();

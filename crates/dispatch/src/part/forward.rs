@@ -3,7 +3,8 @@
 //! The leader returns the encoded replies of the first requests. It may *hand back* the next one,
 //! undone, and the client's node runs that as an optimistic transaction. That happens if a script
 //! asks about that node, changes the stored scripts, or is refused a right, which is logged there.
-//! It also happens to requests without a time limit that take long, such as the copy of a large key.
+//! It also happens to requests without a time limit that take long, such as the copy of a large
+//! key.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,15 +38,17 @@ const MESSAGE_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
 /// A leader begins no further step after so long. The next step may be a slow script, which needs
 /// the rest of the time that the sender waits.
 const SERVING_US_GOAL: u64 = 500_000;
-/// A longer request might not fit into a message with the others. A `RESTORE` or an `EXEC` can be that long.
+/// A longer request might not fit into a message with the others. A `RESTORE` or an `EXEC` can be
+/// that long.
 const REQUEST_BYTES_MAX: usize = 48 << 20;
 
 /// Replies of so many bytes are returned however short memory is.
 const FREE_REPLY_BYTES: u64 = 16 << 10;
 
 impl Part {
-    /// How many of the first `count` requests another node can run. The reply to an `EXEC` with steps
-    /// that the connection has answered is decoded here, and that of a script may be too deep for it.
+    /// How many of the first `count` requests another node can run. The reply to an `EXEC` with
+    /// steps that the connection has answered is decoded here, and that of a script may be too deep
+    /// for it.
     pub(super) fn forwardable(&self, count: usize) -> usize {
         let stays = |it: &PartRequest| {
             it.location.bytes > REQUEST_BYTES_MAX
@@ -171,8 +174,8 @@ impl Part {
     }
 }
 
-/// Runs the first requests of a part that another node has forwarded. Returns their encoded replies,
-/// and after these [`Reply::Nil`] if the next one is handed back.
+/// Runs the first requests of a part that another node has forwarded. Returns their encoded
+/// replies, and after these [`Reply::Nil`] if the next one is handed back.
 ///
 /// # Errors
 /// [`RequestError::NotLeader`], and then nothing is done; [`RequestError::Unknown`].

@@ -1,4 +1,5 @@
-//! The steps that run on this node: on a snapshot, in the executor, or as an optimistic transaction.
+//! The steps that run on this node: on a snapshot, in the executor, or as an optimistic
+//! transaction.
 
 use std::collections::VecDeque;
 use std::mem;

@@ -19,8 +19,9 @@
 //! it runs the script on a thread of its own, and then gives `DEL` to the executor. It returns the
 //! four replies, or fewer if that takes long, and the follower sends the rest again.
 //!
-//! A slow script that turns out to write and to use tens of thousands of keys returns to the executor
-//! as a [bulk script](Scheduling::Bulk). If it needs another group there, it runs on its thread after all.
+//! A slow script that turns out to write and to use tens of thousands of keys returns to the
+//! executor as a [bulk script](Scheduling::Bulk). If it needs another group there, it runs on its
+//! thread after all.
 //!
 //! So every *step* does some of the first requests and leaves the others untouched. That gives the
 //! invariants:

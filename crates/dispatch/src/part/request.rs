@@ -186,8 +186,8 @@ impl PartRequest {
             Some(_) => {
                 (self.location.group, self.stale_reads) == (first.location.group, first.stale_reads)
             }
-            // The keys of an `MSET` are in one group by chance, and that must not divide its pipeline.
-            // A `DEL` stays out, because a full disk refuses a transaction as a whole.
+            // The keys of an `MSET` are in one group by chance, and that must not divide its
+            // pipeline. A `DEL` stays out, because a full disk refuses a transaction as a whole.
             None => {
                 self.location.group.is_none()
                     || (self.writes_partitions_atomically() && !self.content.has_script())
@@ -256,7 +256,8 @@ impl PartRequest {
                 Ok(bytes)
             }
             Ok(_) | Err(Stop::HandBack) => Err(submission.hand_back()),
-            // It would run alone next, for longer than its sender waits. Only scripts and pops have a time limit.
+            // It would run alone next, for longer than its sender waits. Only scripts and pops have
+            // a time limit.
             Err(Stop::Interrupted(Interrupt::Slow))
                 if submission.is_forwarded()
                     && scheduling != Scheduling::Executor
@@ -329,7 +330,8 @@ impl PartRequest {
             Content::Exec(exec) => Answer::Value(exec.run(tx)?),
             Content::Typed(typed) => Answer::Typed(Ok(tx.with_events("", |tx| typed.run(tx))?)),
         };
-        // A bulk script that is undone would hold up its group again. Its sender may lose the reply.
+        // A bulk script that is undone would hold up its group again. Its sender may lose the
+        // reply.
         let may_be_undone = !self.only_reads && environment.scheduling != Scheduling::Bulk;
         match may_be_undone && environment.submission.is_overdue() {
             true => Err(Stop::Rollback(OVERDUE)),

@@ -42,8 +42,8 @@ impl TypedRequest {
         }
     }
 
-    /// Returns one reply for each operation, and none if a condition does not hold. With conditions,
-    /// [`Reply::Ok`] comes last.
+    /// Returns one reply for each operation, and none if a condition does not hold. With
+    /// conditions, [`Reply::Ok`] comes last.
     pub(super) fn run(&self, tx: &mut Tx<'_, '_>) -> Result<Vec<Reply>, Stop> {
         for (read, expected) in &self.conditions {
             if tx.transaction()?.read(read.clone())? != *expected {

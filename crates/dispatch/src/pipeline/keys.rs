@@ -17,7 +17,8 @@ use crate::part::request::{Content, PartRequest};
 const REMEMBERED_KEYS_MAX: usize = 256;
 
 impl Pipeline {
-    /// The keys of its plain writes, once for each write; and the keys that its other requests may change.
+    /// The keys of its plain writes, once for each write; and the keys that its other requests may
+    /// change.
     pub fn written_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
         let (mut plain, mut others) = (Vec::new(), Vec::new());
         for request in self.requests.iter().filter(|request| !request.only_reads) {

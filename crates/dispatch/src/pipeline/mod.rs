@@ -1,8 +1,8 @@
 //! The requests of one client that arrived together, and their replies in order.
 //!
-//! Requests on keys go into [parts](crate::part). A [procedure](crate::procedure) has several steps that this node
-//! controls, such as a blocking pop or a loop over shards. It ends its pipeline, and begins after
-//! everything before it.
+//! Requests on keys go into [parts](crate::part). A [procedure](crate::procedure) has several steps
+//! that this node controls, such as a blocking pop or a loop over shards. It ends its pipeline, and
+//! begins after everything before it.
 
 mod keys;
 mod reply;
@@ -113,7 +113,8 @@ impl Pipeline {
         self.last_request.is_some()
     }
 
-    /// Appends a reply that is known already. `position` is that of its command in the command table.
+    /// Appends a reply that is known already. `position` is that of its command in the command
+    /// table.
     pub fn push_reply(&mut self, position: Option<usize>, protocol: Protocol, value: Value) {
         let (watched, answer) = (Vec::new(), Answer::Value(value));
         self.replies.push(PipelineReply { command: position, watched, protocol, answer });

@@ -1,4 +1,5 @@
-//! Chooses the shards of pushes and publications, so that they go into parts like commands on any other key (ADR 65).
+//! Chooses the shards of pushes and publications, so that they go into parts like commands on any
+//! other key (ADR 65).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -39,7 +40,8 @@ impl Pipeline {
             }
     }
 
-    /// Whether `procedure` is done by one shard. A client that knows the cluster is told where a queue is instead.
+    /// Whether `procedure` is done by one shard. A client that knows the cluster is told where a
+    /// queue is instead.
     pub(super) fn can_choose_shard(&self, procedure: &Procedure, request: &PartRequest) -> bool {
         let is_redirected = self.mode == Mode::Redirect
             && !request.location.has_family
@@ -57,10 +59,12 @@ impl Pipeline {
             }
     }
 
-    /// Takes out the first requests that can run together, with their shards chosen, and returns them with their mode.
+    /// Takes out the first requests that can run together, with their shards chosen, and returns
+    /// them with their mode.
     ///
-    /// A request with a chosen shard goes to another Raft group than one that names the queue or topic itself, and that one may
-    /// also change the shards. So two such requests never run together. On port 6384 too, a chosen shard is reached by forwarding.
+    /// A request with a chosen shard goes to another Raft group than one that names the queue or
+    /// topic itself, and that one may also change the shards. So two such requests never run
+    /// together. On port 6384 too, a chosen shard is reached by forwarding.
     pub(super) async fn take_together(&mut self) -> (VecDeque<PartRequest>, Mode) {
         let (mut counts, mut named, mut placed) =
             (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
@@ -103,13 +107,15 @@ impl Pipeline {
     }
 }
 
-/// Whether it neither adds to a queue or topic nor changes its shards, like an acknowledgement or a commit.
+/// Whether it neither adds to a queue or topic nor changes its shards, like an acknowledgement or a
+/// commit.
 fn is_indifferent(request: &PartRequest) -> bool {
     matches!(&request.content, Content::Call(call)
         if matches!(call.command.name, "q.ack" | "q.extend" | "q.nack") || call.command.group == Group::Topic)
 }
 
-/// The shard that does `procedure`; `None` if its key is no topic. `counts` keeps the numbers of shards that were read.
+/// The shard that does `procedure`; `None` if its key is no topic. `counts` keeps the numbers of
+/// shards that were read.
 async fn choose(
     keyspace: Keyspace<'_>,
     procedure: &Procedure,

@@ -1,4 +1,5 @@
-//! Commands that wait until there is something to take or to read: BLPOP and its kin, XREAD, XREADGROUP, T.READ.
+//! Commands that wait until there is something to take or to read: BLPOP and its kin, XREAD,
+//! XREADGROUP, T.READ.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -37,7 +38,8 @@ struct Run<'a> {
     served_by: Option<Bytes>,
 }
 
-/// Returns one reply for each source, or else the reply of the command: its time is over, or it has failed.
+/// Returns one reply for each source, or else the reply of the command: its time is over, or it has
+/// failed.
 pub(super) async fn run(context: &Context<'_>, mut wait: Wait) -> Result<Vec<Reply>, Value> {
     let keyspace = context.redirecting();
     let mut run = Run { keyspace, context, is_blocked: false, waiter: None, served_by: None };
@@ -152,7 +154,8 @@ impl Run<'_> {
         let sources = &wait.sources;
         let is_taker = sources.iter().any(takes);
         if is_taker && sources.len() > 1 {
-            // The reply has no room for an error beside what was taken, so nothing is taken before all can be reached.
+            // The reply has no room for an error beside what was taken, so nothing is taken before
+            // all can be reached.
             try_join_all(sources.iter().map(|source| self.has_something(source))).await?;
         }
         let try_source =
@@ -187,7 +190,8 @@ impl Run<'_> {
         if takes(source) && !self.has_something(source).await? && !source.replies_always {
             return Ok(None);
         }
-        // Looking takes seconds during a failover. What is taken for a client that has left meanwhile would be lost.
+        // Looking takes seconds during a failover. What is taken for a client that has left
+        // meanwhile would be lost.
         if self.is_blocked && self.context.client.gone().now_or_never().is_some() {
             return Ok(None);
         }
@@ -246,7 +250,8 @@ impl Run<'_> {
         }
     }
 
-    /// Whether the client goes on waiting after an error: nothing was taken, and the cause may pass.
+    /// Whether the client goes on waiting after an error: nothing was taken, and the cause may
+    /// pass.
     fn outlasts(&self, source: &Source, error: &OperationError) -> bool {
         self.is_blocked
             && match error {

@@ -19,7 +19,8 @@ pub(super) async fn run(context: &Context<'_>, action: DatabaseAction) -> Result
             Ok(Value::OK)
         }
         action => {
-            // On port 6384 a client asks each node for its keys. It knows nothing of queues and topics.
+            // On port 6384 a client asks each node for its keys. It knows nothing of queues and
+            // topics.
             let asks_each =
                 context.mode == Mode::Redirect && !matches!(action, DatabaseAction::Names(_));
             let partitions = VisiblePartitions {

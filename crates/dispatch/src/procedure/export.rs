@@ -1,4 +1,5 @@
-//! EXPORT: a walk over the keys in the order in which they are stored. Unlike SCAN and GET it reads the disk sequentially, and once.
+//! EXPORT: a walk over the keys in the order in which they are stored. Unlike SCAN and GET it reads
+//! the disk sequentially, and once.
 
 use bytes::Bytes;
 use flin_commands::errors::constant;
@@ -11,7 +12,8 @@ use super::Context;
 use crate::keyspace::Result;
 use crate::keyspace::reply::unexpected;
 
-/// The partition and the name at which a page begins. A cursor is `PARTITION:NAME`, and `0` at both ends of the walk.
+/// The partition and the name at which a page begins. A cursor is `PARTITION:NAME`, and `0` at both
+/// ends of the walk.
 fn parse_cursor(text: &Bytes) -> Option<(u16, Bytes)> {
     if text == "0" {
         return Some((0, Bytes::new()));

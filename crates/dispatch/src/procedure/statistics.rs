@@ -14,7 +14,8 @@ use tokio::time::timeout;
 use super::Context;
 use crate::keyspace::partitions::VisiblePartitions;
 
-/// Partitions that take longer are left out: clients send INFO when they connect, also during a failover.
+/// Partitions that take longer are left out: clients send INFO when they connect, also during a
+/// failover.
 const READ_TIME: Duration = Duration::from_millis(250);
 
 /// The reply of INFO: the `other` sections, then this one.

@@ -1,4 +1,5 @@
-//! Remembers which kinds of transactions the executors have declined. Each attempt wastes time, so they back off exponentially.
+//! Remembers which kinds of transactions the executors have declined. Each attempt wastes time, so
+//! they back off exponentially.
 
 use std::sync::{Mutex, MutexGuard};
 

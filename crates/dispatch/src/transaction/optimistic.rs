@@ -1,9 +1,12 @@
-//! Runs the optimistic transactions of a node, many in one commit: those that no leader's executor takes.
+//! Runs the optimistic transactions of a node, many in one commit: those that no leader's executor
+//! takes.
 //!
-//! Job queues and rate limiters send one script after the other to the same few keys. One commit each would allow one script for
-//! each round trip. So all transactions that wait run one after the other in one workspace, and commit together (group commit).
+//! Job queues and rate limiters send one script after the other to the same few keys. One commit
+//! each would allow one script for each round trip. So all transactions that wait run one after the
+//! other in one workspace, and commit together (group commit).
 //!
-//! Transactions block their thread while they compute or fetch rows, so batches run on threads of their own.
+//! Transactions block their thread while they compute or fetch rows, so batches run on threads of
+//! their own.
 
 use std::mem;
 use std::sync::{Arc, Mutex};
@@ -27,7 +30,8 @@ use tokio_util::task::TaskTracker;
 /// The most transactions that wait for a batch, and the most in one.
 const WAITING_MAX: usize = 4_096;
 const BATCH_MAX: usize = 256;
-/// The next batch does not wait longer for the one before, which probably waits for an election. Batches that overlap conflict.
+/// The next batch does not wait longer for the one before, which probably waits for an election.
+/// Batches that overlap conflict.
 const BATCH_TIME: Duration = Duration::from_secs(1);
 /// The most batches at a time, and the most transactions that run alone.
 const THREADS_MAX: usize = 16;
@@ -42,8 +46,8 @@ pub struct Transactions {
 
 /// Requests of one client that can run as an optimistic transaction.
 pub(crate) trait WorkspaceJob: flin_groups::Job {
-    /// Runs the first requests, and returns how many. It may be called several times, so their other effects belong in
-    /// [`flin_groups::Job::committed`].
+    /// Runs the first requests, and returns how many. It may be called several times, so their
+    /// other effects belong in [`flin_groups::Job::committed`].
     fn run_in_workspace(
         &mut self,
         transaction: &mut Transaction<'_>,
@@ -62,7 +66,8 @@ struct Job {
 
 impl Job {
     fn reply(self, outcome: Result<(), RequestError>) {
-        // Not in the caller: the node that has forwarded the requests may leave, which drops that future.
+        // Not in the caller: the node that has forwarded the requests may leave, which drops that
+        // future.
         if outcome.is_ok() {
             lock(&self.requests).committed(self.done);
         }
@@ -101,7 +106,8 @@ impl Transactions {
         transactions
     }
 
-    /// For a simulation: a runner without threads, which works while the returned future is polled. Its ids begin at `seed`.
+    /// For a simulation: a runner without threads, which works while the returned future is polled.
+    /// Its ids begin at `seed`.
     pub fn without_threads(
         requests: impl Requests,
         clock: Arc<dyn Clock>,
@@ -141,8 +147,8 @@ impl Transactions {
         self.tasks.wait().await;
     }
 
-    /// Runs `requests` as a transaction that will probably use `keys`, and returns how many have committed. Their effects
-    /// follow the commit, even if the caller has stopped waiting.
+    /// Runs `requests` as a transaction that will probably use `keys`, and returns how many have
+    /// committed. Their effects follow the commit, even if the caller has stopped waiting.
     ///
     /// # Errors
     /// Those of [`Coordinator::run`].

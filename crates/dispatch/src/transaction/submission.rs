@@ -1,4 +1,5 @@
-//! The requests of one pipeline as a whole: whose they are, and whether another node has forwarded them.
+//! The requests of one pipeline as a whole: whose they are, and whether another node has forwarded
+//! them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -9,8 +10,8 @@ use flin_data::transaction::Abort;
 
 use crate::{Caller, Services};
 
-/// A forwarded request has run within this time, or is undone. Its sender waits longer, which leaves
-/// time for the commit before the client is told of an unknown outcome.
+/// A forwarded request has run within this time, or is undone. Its sender waits longer, which
+/// leaves time for the commit before the client is told of an unknown outcome.
 const FORWARDED_TIME_US: u64 = 8_000_000;
 
 /// What the requests of one pipeline share.

@@ -12,10 +12,12 @@ use super::{
 };
 use crate::disk::sync_dir;
 
-/// The format of a directory that this version has written to: values may be in the log, and there is no hash index.
+/// The format of a directory that this version has written to: values may be in the log, and there
+/// is no hash index.
 const FORMAT: FeatureLevel = FeatureLevel::FOURTH;
 
-/// The directory of an embedded database that this process has locked. Dropping it unlocks the directory.
+/// The directory of an embedded database that this process has locked. Dropping it unlocks the
+/// directory.
 #[derive(Debug, derive_more::Deref)]
 pub struct EmbeddedDir(LockedDir);
 
@@ -69,7 +71,8 @@ impl EmbeddedDir {
         Ok(self.formats()?[1])
     }
 
-    /// Marks the directory with the format of this version, so that older ones refuse it, and its `rows` with at least that one.
+    /// Marks the directory with the format of this version, so that older ones refuse it, and its
+    /// `rows` with at least that one.
     ///
     /// # Errors
     /// If the mark cannot be written.

@@ -33,8 +33,8 @@ pub struct Identity {
     pub cluster_id: ClusterId,
     /// The node.
     pub node_id: NodeId,
-    /// The newest feature level that anything in the directory may belong to. A version that does not know it refuses the
-    /// directory.
+    /// The newest feature level that anything in the directory may belong to. A version that does
+    /// not know it refuses the directory.
     pub format: FeatureLevel,
 }
 

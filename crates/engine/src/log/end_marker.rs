@@ -1,10 +1,11 @@
 //! A second place that says how far the log reaches.
 //!
-//! The segments alone cannot tell that the newest one was deleted, or replaced by an older copy. So the name of an empty file has a
-//! position that was durable: `synced-<sequence>-<offset>`. Persisted: keep stable.
+//! The segments alone cannot tell that the newest one was deleted, or replaced by an older copy. So
+//! the name of an empty file has a position that was durable: `synced-<sequence>-<offset>`.
+//! Persisted: keep stable.
 //!
-//! The marker may be behind the log, and is never ahead. So it needs no sync, a failure to move it is harmless, and so is a version
-//! that ignores it.
+//! The marker may be behind the log, and is never ahead. So it needs no sync, a failure to move it
+//! is harmless, and so is a version that ignores it.
 
 use std::path::Path;
 use std::sync::Mutex;

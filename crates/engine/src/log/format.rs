@@ -55,7 +55,8 @@ pub(super) enum BadHeader {
 }
 
 impl Header {
-    /// The header of the segment after `previous`, whose records end at `previous_end`. It has no length yet.
+    /// The header of the segment after `previous`, whose records end at `previous_end`. It has no
+    /// length yet.
     pub fn after(previous: u64, previous_end: u32) -> Header {
         Header { sequence: previous + 1, previous, previous_end, length: 0 }
     }
@@ -143,7 +144,8 @@ pub(super) fn frame_at(bytes: &[u8], sequence: u64, offset: usize) -> Option<Fra
     (crc32fast::hash(payload) == read_u32(head, 4) || is_active(Bug::TrustRecords)).then_some(frame)
 }
 
-/// The end of the valid records in the `bytes` of a segment. In a recycled file, those of an older segment follow.
+/// The end of the valid records in the `bytes` of a segment. In a recycled file, those of an older
+/// segment follow.
 pub fn records_end(bytes: &[u8]) -> usize {
     let Some(Ok(header)) = bytes.first_chunk().map(Header::decode) else { return 0 };
     let mut end = HEADER_BYTES;

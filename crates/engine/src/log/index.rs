@@ -18,7 +18,8 @@ const CACHED_ENTRY_BYTES: u64 = 64;
 /// Runs in the queue, beyond two for each cached entry, before the stale ones are removed.
 const STALE_RUNS_MAX: usize = 1_024;
 
-/// A segment, and how much of it is live. An entry is live until it is compacted, truncated or moved.
+/// A segment, and how much of it is live. An entry is live until it is compacted, truncated or
+/// moved.
 #[derive(Debug)]
 pub(super) struct SegmentUsage<F> {
     pub segment: Arc<Segment<F>>,
@@ -140,7 +141,8 @@ impl<F> Index<F> {
         Ok(())
     }
 
-    /// Where to read the entries `from <= index < to`: as many as fit into `bytes_max`, but at least one.
+    /// Where to read the entries `from <= index < to`: as many as fit into `bytes_max`, but at
+    /// least one.
     pub fn locate_range(
         &self,
         id: GroupId,
@@ -302,7 +304,8 @@ impl CacheEviction {
         self.entries -= 1;
     }
 
-    /// Adds a run of `group` that ends with `last`, then evicts the oldest runs until the limit holds.
+    /// Adds a run of `group` that ends with `last`, then evicts the oldest runs until the limit
+    /// holds.
     pub fn evict(
         &mut self,
         groups: &mut BTreeMap<GroupId, GroupLog>,

@@ -1,12 +1,14 @@
-//! Segments that outlive their entries, because an embedded database reads values from them (ADR 66).
+//! Segments that outlive their entries, because an embedded database reads values from them (ADR
+//! 66).
 //!
-//! When the log drops a *kept* segment, it renames `<sequence>.log` to `<sequence>.values`, and forgets it. After a crash the file
-//! has one of both names. Which segments were kept is not stored, so all that are found at opening count as kept.
-//! Short segments are the exception: they are never kept, so a process that writes little leaves no
-//! file behind.
+//! When the log drops a *kept* segment, it renames `<sequence>.log` to `<sequence>.values`, and
+//! forgets it. After a crash the file has one of both names. Which segments were kept is not
+//! stored, so all that are found at opening count as kept. Short segments are the exception: they
+//! are never kept, so a process that writes little leaves no file behind.
 //!
-//! A file whose values are no longer needed can become a new segment. That spares the kernel freeing its pages and blocks, and
-//! finding others. It keeps its name until then, so after a crash it is a kept segment that nobody reads.
+//! A file whose values are no longer needed can become a new segment. That spares the kernel
+//! freeing its pages and blocks, and finding others. It keeps its name until then, so after a crash
+//! it is a kept segment that nobody reads.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -96,7 +98,8 @@ impl<D: Disk> SharedLog<D> {
         self.rotate(&mut self.writer(), SegmentLength::of(self.pool.short_bytes()))
     }
 
-    /// Makes the names of the dropped segments durable. With its old name and new content a file would look like a damaged segment.
+    /// Makes the names of the dropped segments durable. With its old name and new content a file
+    /// would look like a damaged segment.
     ///
     /// # Errors
     /// Those of the file system.
@@ -104,9 +107,10 @@ impl<D: Disk> SharedLog<D> {
         self.disk.sync_dir(&self.dir)
     }
 
-    /// Releases a kept segment that the log has dropped, and returns whether it was removed. If it `may_be_overwritten`, which needs
-    /// [`SharedLog::sync_kept_names`] before, the file waits for the next new segment or for [`SharedLog::remove_released`]. After a
-    /// power failure it may be there again.
+    /// Releases a kept segment that the log has dropped, and returns whether it was removed. If it
+    /// `may_be_overwritten`, which needs [`SharedLog::sync_kept_names`] before, the file waits for
+    /// the next new segment or for [`SharedLog::remove_released`]. After a power failure it may be
+    /// there again.
     ///
     /// # Errors
     /// Those of the file system.

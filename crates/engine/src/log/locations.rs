@@ -63,7 +63,8 @@ impl EntryLocations {
         self.checkpointed + self.appended.len() as u64
     }
 
-    /// The location of an entry; `None` if there is no such entry, or its location is not known yet.
+    /// The location of an entry; `None` if there is no such entry, or its location is not known
+    /// yet.
     pub fn get(&self, index: LogIndex) -> Option<&EntryLocation> {
         match self.position(index)?.checked_sub(self.checkpointed) {
             None => self.replayed.get(&index),

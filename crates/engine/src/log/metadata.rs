@@ -6,10 +6,12 @@
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
 use flin_storage::log::{GroupRecord, HardState, LogEdit};
 
-/// The last index that an entry can have, so that `last.next()` never overflows. Replicas stop long before.
+/// The last index that an entry can have, so that `last.next()` never overflows. Replicas stop long
+/// before.
 const INDEX_MAX: LogIndex = LogIndex(u64::MAX - 1);
 
-/// Everything about a group's log except its entries. Each segment begins with the metadata of all groups.
+/// Everything about a group's log except its entries. Each segment begins with the metadata of all
+/// groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GroupMetadata {
     pub record: GroupRecord,

@@ -7,8 +7,8 @@
 //! which its records end. So only the newest segment can have a torn end after a crash.
 //!
 //! Every segment begins with a checkpoint: the metadata of all groups, which is everything but
-//! their entries. So an old segment is needed only for its live entries. Segments are dropped oldest
-//! first, and [`Log::reclaim`] moves the few entries for which the oldest ones are kept.
+//! their entries. So an old segment is needed only for its live entries. Segments are dropped
+//! oldest first, and [`Log::reclaim`] moves the few entries for which the oldest ones are kept.
 //!
 //! # Recovery
 //! A record says up to which offset its segment was durable when it was written.
@@ -72,7 +72,8 @@ pub struct LogOptions {
     /// 24 bytes for every entry of the log.
     pub cache_bytes: u64,
     /// Whether background threads fill the next segment with zeros before it is needed, remove old
-    /// segments, and prefetch and evict them. Simulations, which have to be deterministic, turn it off.
+    /// segments, and prefetch and evict them. Simulations, which have to be deterministic, turn it
+    /// off.
     pub prefill: bool,
 }
 
@@ -115,7 +116,8 @@ pub struct SharedLog<D: Disk> {
     budget_bytes: u64,
     index: RwLock<Index<D::File>>,
     writer: Mutex<Writer<D::File>>,
-    /// Held during a sync, because the kernel reports an error to only one of two concurrent callers.
+    /// Held during a sync, because the kernel reports an error to only one of two concurrent
+    /// callers.
     syncing: Mutex<()>,
     pool: SegmentPool<D>,
     /// `None` without background threads.
@@ -150,14 +152,16 @@ impl<D: Disk> SharedLog<D> {
         writer.position.saturating_sub(writer.active.synced())
     }
 
-    /// Notes outside of the segments how far the log is durable, so that opening notices if any of that is lost. Each new segment
-    /// is noted without this call. It renames a file, and syncs nothing.
+    /// Notes outside of the segments how far the log is durable, so that opening notices if any of
+    /// that is lost. Each new segment is noted without this call. It renames a file, and syncs
+    /// nothing.
     pub fn mark_end(&self) {
         let active = self.writer().active.clone();
         self.mark_end_of(&active);
     }
 
-    /// Whether [`SharedLog::mark_end`] is sure to have nothing to do. This does not wait for a write.
+    /// Whether [`SharedLog::mark_end`] is sure to have nothing to do. This does not wait for a
+    /// write.
     pub fn is_end_marked(&self) -> bool {
         let end = self.writer.try_lock().map(|writer| Self::synced_end(&writer.active));
         end.is_ok_and(|end| self.end_marker.position() >= Some(end))

@@ -1,11 +1,12 @@
 //! Decides which segments are in the page cache, on a thread of its own.
 //!
-//! **Eviction.** Old segments are rarely read. In the page cache they would push out the engine's tables, and the kernel would free
-//! them by the hundreds of megabytes, which stalls some virtual machines. So each new segment takes the pages of an old one.
+//! **Eviction.** Old segments are rarely read. In the page cache they would push out the engine's
+//! tables, and the kernel would free them by the hundreds of megabytes, which stalls some virtual
+//! machines. So each new segment takes the pages of an old one.
 //!
-//! **Prefetching.** The entries of one group are scattered over all segments. From a cold disk, a megabyte of them takes hundreds of
-//! random reads, and the Raft thread would send no heartbeat meanwhile. A whole segment is one sequential read, and has
-//! the entries of all groups.
+//! **Prefetching.** The entries of one group are scattered over all segments. From a cold disk, a
+//! megabyte of them takes hundreds of random reads, and the Raft thread would send no heartbeat
+//! meanwhile. A whole segment is one sequential read, and has the entries of all groups.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock, Weak};
@@ -26,7 +27,8 @@ const AHEAD_BYTES: u64 = 64 << 20;
 const QUEUED_MAX: usize = 64;
 const READ_BYTES: usize = 1 << 20;
 
-/// The thread, and its queue. Each segment is read once: if the kernel drops it again, readers wait for the disk.
+/// The thread, and its queue. Each segment is read once: if the kernel drops it again, readers wait
+/// for the disk.
 #[derive(Debug)]
 pub(super) struct PageCache<F> {
     /// Started by the first job. `None` if that failed.
@@ -58,7 +60,8 @@ impl<F: DiskFile> PageCache<F> {
         PageCache { running: OnceLock::new() }
     }
 
-    /// Evicts the segment that the newest one has made old. Without a thread, or while its queue is full, that is left to the kernel.
+    /// Evicts the segment that the newest one has made old. Without a thread, or while its queue is
+    /// full, that is left to the kernel.
     pub fn evict_old(&self, index: &Index<F>) {
         if let Some(old) = index.segments.values().nth_back(CACHED_SEGMENTS)
             && let Some(Running { queue, .. }) = self.running.get_or_init(Running::start)
@@ -67,7 +70,8 @@ impl<F: DiskFile> PageCache<F> {
         }
     }
 
-    /// Ends `sources` before the first one in a sealed segment that is not prefetched, and prefetches from there on.
+    /// Ends `sources` before the first one in a sealed segment that is not prefetched, and
+    /// prefetches from there on.
     pub fn cut_at_cold(&self, index: &Index<F>, sources: &mut Vec<EntrySource<F>>) {
         let Some((active, _)) = index.segments.last_key_value() else { return };
         let sealed = sources.iter().enumerate().filter_map(|(at, source)| match source {

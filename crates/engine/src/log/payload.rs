@@ -1,9 +1,9 @@
 //! The payload of a record: the edits of one write, as bytes. Persisted: keep stable, or raise the
 //! format of [`super::format`].
 //!
-//! Every operation begins with a tag (u8) and its group (u16). Numbers are little-endian. An entry has a
-//! checksum of its own, which also covers its group and index, so that a single entry can be read and
-//! verified without the rest of the record.
+//! Every operation begins with a tag (u8) and its group (u16). Numbers are little-endian. An entry
+//! has a checksum of its own, which also covers its group and index, so that a single entry can be
+//! read and verified without the rest of the record.
 
 use bytes::{Buf, Bytes};
 use flin_storage::ids::{GroupId, LogIndex, ReplicaId, Term};
@@ -120,7 +120,8 @@ impl Encoder {
                 EntryKind::Command => 0,
                 EntryKind::Configuration => 1,
             });
-            // The caller refuses records longer than RECORD_BYTES_MAX, so this length is never truncated.
+            // The caller refuses records longer than RECORD_BYTES_MAX, so this length is never
+            // truncated.
             out.extend_from_slice(&(entry.data.len() as u32).to_le_bytes());
             out.extend_from_slice(&entry.data);
             let crc = entry_checksum(group, entry.index, &out[header + 4..]);

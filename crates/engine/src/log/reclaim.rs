@@ -121,7 +121,8 @@ impl<F> Index<F> {
         });
         let Some((limit, _)) = newest_old else { return Vec::new() };
         let old = self.groups.iter().filter_map(|(id, group)| {
-            // Entries that were moved are in newer segments than later ones, so a binary search would not do.
+            // Entries that were moved are in newer segments than later ones, so a binary search
+            // would not do.
             let newer = group.locations.iter().rev().position(|entry| entry.segment <= *limit)?;
             Some((*id, LogIndex(group.metadata.last.0 - newer as u64)))
         });

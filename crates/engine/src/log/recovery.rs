@@ -10,7 +10,8 @@
 //! Beginning a segment syncs the one before, so only the newest segment can have a torn end. It is
 //! truncated at its first bad record, unless a later record proves that the bad one had been
 //! durable: then it is damage and not a crash. So is a file that is shorter than its header says,
-//! and a log that ends before its [marker](super::end_marker). A refused log keeps all its segments.
+//! and a log that ends before its [marker](super::end_marker). A refused log keeps all its
+//! segments.
 //!
 //! Two things are done before the log is used again, because the page cache can show what the disk
 //! does not have. The end of the newest segment is written and synced once more, since a sync may
@@ -408,7 +409,8 @@ mod tests {
 
     #[test]
     fn segment_begins_with_checkpoints_and_nothing_else() {
-        // The first record goes with its segment when that is replaced: an entry in it would be lost.
+        // The first record goes with its segment when that is replaced: an entry in it would be
+        // lost.
         let mut more = appended(6);
         more.extend(checkpoint(0));
         let what = corruption(&[more]);

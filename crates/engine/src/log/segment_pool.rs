@@ -5,9 +5,9 @@
 //!   because the file system does not have to commit its journal with every sync. So the files of
 //!   dropped segments are recycled, and a background thread fills new files with zeros before they
 //!   are needed.
-//! - The same thread removes the files that are not recycled, with a pause after each. A file system
-//!   that discards freed blocks takes tens of milliseconds for one, and holds up syncs meanwhile.
-//!   When a follower has caught up, the log drops a gigabyte at once.
+//! - The same thread removes the files that are not recycled, with a pause after each. A file
+//!   system that discards freed blocks takes tens of milliseconds for one, and holds up syncs
+//!   meanwhile. When a follower has caught up, the log drops a gigabyte at once.
 //!
 //! The log of an embedded database [grows](Sizing::Growing) instead: most such databases are small,
 //! and are opened for a few writes.
@@ -73,7 +73,8 @@ struct Shared<D: Disk> {
     dir: PathBuf,
     segment_bytes: u64,
     sizing: Sizing,
-    /// The segments that one compaction drops. Each of their files that is not kept has to be filled anew.
+    /// The segments that one compaction drops. Each of their files that is not kept has to be
+    /// filled anew.
     free_files_max: usize,
     state: Mutex<State<D::File>>,
     /// Tells the thread that there is something to do.
@@ -210,7 +211,8 @@ impl<D: Disk> SegmentPool<D> {
         free.map_or_else(|| self.shared.create(length), Ok)
     }
 
-    /// Lets the file at `path` become a segment before any other. It does not count towards the budget.
+    /// Lets the file at `path` become a segment before any other. It does not count towards the
+    /// budget.
     pub fn release(&self, path: PathBuf) {
         self.shared.state().released.push(path);
     }
@@ -325,8 +327,9 @@ impl<D: Disk> Shared<D> {
         }
     }
 
-    /// How many of the retired segments to take now: those that can be recycled, and one more. Segments of another length
-    /// do not count. They are never recycled, so that a pace would let them pile up.
+    /// How many of the retired segments to take now: those that can be recycled, and one more.
+    /// Segments of another length do not count. They are never recycled, so that a pace would let
+    /// them pile up.
     fn due(&self, state: &State<D::File>) -> usize {
         let lengths = state.retired.iter().map(|segment| segment.length).enumerate();
         let mut usual = lengths.filter(|(_, length)| *length == self.segment_bytes);

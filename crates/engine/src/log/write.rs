@@ -164,8 +164,9 @@ impl<D: Disk> SharedLog<D> {
         let active = &writer.active;
         let offset = writer.position;
         seal(&mut writer.record.bytes, active.sequence, offset, active.synced());
-        // To write a part of a page that it has not cached, the kernel first reads that page from the disk. So the first
-        // write to a page fills the rest of it with zeros. A mapping needs a whole block.
+        // To write a part of a page that it has not cached, the kernel first reads that page from
+        // the disk. So the first write to a page fills the rest of it with zeros. A mapping needs a
+        // whole block.
         let is_mapped = writer.is_rarely_synced && length <= MAPPED_WRITE_BYTES_MAX;
         let mask = if is_mapped { MAPPED_BLOCK_BYTES as u64 } else { PAGE_BYTES } - 1;
         let page_end = |at: u64| ((at + mask) & !mask).min(active.length);

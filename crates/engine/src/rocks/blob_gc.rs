@@ -1,11 +1,13 @@
 //! Limits the garbage collection of blob files to what the disk has room for.
 //!
-//! A compaction copies the live values that it meets in the oldest blob files, and a file is deleted only when none
-//! is left in it. Each file has values of all groups, so the copies can take as much space as all of these files.
+//! A compaction copies the live values that it meets in the oldest blob files, and a file is
+//! deleted only when none is left in it. Each file has values of all groups, so the copies can take
+//! as much space as all of these files.
 //!
-//! RocksDB counts dead values only in compactions, and not when an install drops whole tables. After that, all blob files are
-//! collected once. An empty file marks that this is still to do, so that it goes on after a restart. During the install nothing is
-//! collected: the values that are about to be dropped would be copied like live ones.
+//! RocksDB counts dead values only in compactions, and not when an install drops whole tables.
+//! After that, all blob files are collected once. An empty file marks that this is still to do, so
+//! that it goes on after a restart. During the install nothing is collected: the values that are
+//! about to be dropped would be copied like live ones.
 
 use std::fs;
 use std::io;
@@ -16,10 +18,12 @@ use rocksdb::{DB, Options};
 
 use super::files::live_files;
 
-/// The part of the blob files, from the oldest on, whose live values are copied by automatic compactions.
+/// The part of the blob files, from the oldest on, whose live values are copied by automatic
+/// compactions.
 pub(super) const AGE_CUTOFF: f64 = 0.25;
 
-/// The most passes in a row that free no old file. One pass is enough unless the disk is short of room for the copies.
+/// The most passes in a row that free no old file. One pass is enough unless the disk is short of
+/// room for the copies.
 const FUTILE_PASSES_MAX: u32 = 4;
 
 /// The file that exists while there is uncounted garbage.
@@ -52,7 +56,8 @@ struct UncountedGarbage {
 }
 
 impl BlobGc {
-    /// Keeps its marker in `folder`, and sets the first cutoff in the `options` for the database in `db_folder`.
+    /// Keeps its marker in `folder`, and sets the first cutoff in the `options` for the database in
+    /// `db_folder`.
     pub(super) fn configure(
         options: &mut Options,
         folder: &Path,
@@ -78,7 +83,8 @@ impl BlobGc {
         self.set_cutoff(db, AGE_CUTOFF);
     }
 
-    /// Collects up to the part `wanted` of the files, as far as they fit into half of the free space.
+    /// Collects up to the part `wanted` of the files, as far as they fit into half of the free
+    /// space.
     pub(super) fn set_cutoff(&self, db: &DB, wanted: f64) {
         let mut state = self.state.lock().expect(POISONED);
         let wanted = if state.pauses > 0 { 0.0 } else { wanted };
@@ -100,8 +106,8 @@ impl BlobGc {
         done
     }
 
-    /// Whether it is worth compacting files only for the values that they refer to: enough of the blob files is dead, and
-    /// there is room to collect at least one.
+    /// Whether it is worth compacting files only for the values that they refer to: enough of the
+    /// blob files is dead, and there is room to collect at least one.
     pub(super) fn is_worth_forcing(&self, db: &DB) -> bool {
         let files = file_count(db) as f64;
         let state = self.state.lock().expect(POISONED);
@@ -110,7 +116,8 @@ impl BlobGc {
             && (state.uncounted.is_some() || garbage_bytes > file_bytes(db) / 16)
     }
 
-    /// Tables were dropped without a compaction. That matters if blob files are a noticeable part of the database.
+    /// Tables were dropped without a compaction. That matters if blob files are a noticeable part
+    /// of the database.
     pub(super) fn note_dropped_tables(&self, db: &DB) {
         if file_bytes(db) > property(db, "rocksdb.live-sst-files-size") / 16
             && let Some(newest_file) = file_numbers(db).max()
@@ -143,7 +150,8 @@ impl BlobGc {
     }
 }
 
-/// The part `wanted` of blob files with `file_bytes`, or as much as fits into half of the free space.
+/// The part `wanted` of blob files with `file_bytes`, or as much as fits into half of the free
+/// space.
 fn fitting_cutoff(wanted: f64, free_bytes: u64, file_bytes: u64) -> f64 {
     let fitting = (free_bytes / 2).max(1) as f64 / file_bytes.max(1) as f64;
     // A power of two changes rarely: RocksDB writes a file for each change of an option.

@@ -1,10 +1,11 @@
 //! The size of RocksDB's block cache, and what gets into it.
 //!
-//! A read that misses the cache should cost one block of data. That holds only while the indexes and filters of all files are in
-//! the cache, and those grow with the data: by about 10 MiB for each GiB. So the cache grows with them, as far as it gets a loan.
+//! A read that misses the cache should cost one block of data. That holds only while the indexes
+//! and filters of all files are in the cache, and those grow with the data: by about 10 MiB for
+//! each GiB. So the cache grows with them, as far as it gets a loan.
 //!
-//! Blocks of data that are read once would still push them out. The table caches records itself, so only a sample of their lookups
-//! fills this cache. Blocks that are read often get in all the same.
+//! Blocks of data that are read once would still push them out. The table caches records itself, so
+//! only a sample of their lookups fills this cache. Blocks that are read often get in all the same.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -15,7 +16,8 @@ use super::blob_gc::property;
 
 /// One in so many lookups of records fills the cache.
 const LOOKUPS_PER_FILL: usize = 16;
-/// About the bytes of a file for each byte of its index. Compressed files have more blocks, and so fewer.
+/// About the bytes of a file for each byte of its index. Compressed files have more blocks, and so
+/// fewer.
 const FILE_BYTES_PER_INDEX_BYTE: u64 = 96;
 
 #[derive(derive_more::Debug)]
@@ -42,9 +44,11 @@ impl BlockCache {
         if !is_user_record(key) || is_sampled() { &self.filling } else { &self.bypassing }
     }
 
-    /// Makes room for the indexes and filters beside half of its own size, with a loan of at most `bytes_max`. Returns the loan.
+    /// Makes room for the indexes and filters beside half of its own size, with a loan of at most
+    /// `bytes_max`. Returns the loan.
     pub(super) fn grow_for_metadata(&self, db: &DB, bytes_max: usize) -> usize {
-        // For their exact size RocksDB would open every file, while it holds the lock that snapshots need.
+        // For their exact size RocksDB would open every file, while it holds the lock that
+        // snapshots need.
         let indexes = property(db, "rocksdb.live-sst-files-size") / FILE_BYTES_PER_INDEX_BYTE;
         let filters = property(db, "rocksdb.estimate-num-keys") * 3 / 2;
         let loan = ((indexes + filters) as usize).saturating_sub(self.own_bytes / 2).min(bytes_max);

@@ -1,23 +1,25 @@
 //! The pace at which RocksDB deletes its obsolete files.
 //!
-//! A compaction ends by deleting all its inputs. On a file system that discards freed blocks, a gigabyte at once holds up
-//! the syncs of the log for most of a second. RocksDB's `SstFileManager` renames the files to `*.trash` and deletes them
-//! one by one. The crate `rocksdb` does not offer it, so this module calls the C API.
+//! A compaction ends by deleting all its inputs. On a file system that discards freed blocks, a
+//! gigabyte at once holds up the syncs of the log for most of a second. RocksDB's `SstFileManager`
+//! renames the files to `*.trash` and deletes them one by one. The crate `rocksdb` does not offer
+//! it, so this module calls the C API.
 
 use librocksdb_sys as ffi;
 use rocksdb::{AsRawPtr, Env, Error, Options};
 
-/// Files are deleted at once while more than this part of all bytes is trash. With the default, a quarter, that would be
-/// every compaction of a small database.
+/// Files are deleted at once while more than this part of all bytes is trash. With the default, a
+/// quarter, that would be every compaction of a small database.
 const TRASH_RATIO_MAX: f64 = 0.9;
 
 /// Limits how many bytes a database that is opened with `options` deletes in a second.
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) fn pace_deletions(options: &mut Options, bytes_per_second: i64) -> Result<(), Error> {
     let env = Env::new()?;
-    // SAFETY: `env` and `options` are alive during all calls, and `options` is borrowed exclusively. The manager keeps a
-    // pointer to RocksDB's default environment, which is static. The handle is used only before it is destroyed, and
-    // `options` then has its own reference to the manager.
+    // SAFETY: `env` and `options` are alive during all calls, and `options` is borrowed
+    // exclusively. The manager keeps a pointer to RocksDB's default environment, which is static.
+    // The handle is used only before it is destroyed, and `options` then has its own reference to
+    // the manager.
     unsafe {
         let manager = ffi::rocksdb_sst_file_manager_create(env.as_raw_ptr());
         ffi::rocksdb_sst_file_manager_set_delete_rate_bytes_per_second(manager, bytes_per_second);

@@ -32,8 +32,8 @@ pub(super) enum Level {
 /// Has compactions begin a new file for each partition.
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) fn cut_at_partitions(options: &mut Options) {
-    // SAFETY: `options` is borrowed exclusively. The handle is used only before it is destroyed, and `options` then has its own
-    // reference to the factory.
+    // SAFETY: `options` is borrowed exclusively. The handle is used only before it is destroyed,
+    // and `options` then has its own reference to the factory.
     unsafe {
         let factory = ffi::rocksdb_sst_partitioner_fixed_prefix_factory_create(PARTITION_BYTES);
         ffi::rocksdb_options_set_sst_partitioner_factory(options.as_raw_ptr(), factory);
@@ -41,8 +41,8 @@ pub(super) fn cut_at_partitions(options: &mut Options) {
     }
 }
 
-/// Moves `files` into the database, atomically and durably. Open views see them too: with a sequence number that hid them, RocksDB
-/// would later write them again only to drop that number.
+/// Moves `files` into the database, atomically and durably. Open views see them too: with a
+/// sequence number that hid them, RocksDB would later write them again only to drop that number.
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) fn ingest(db: &DB, files: &[PathBuf], level: Level) -> io::Result<()> {
     if files.is_empty() {
@@ -52,7 +52,8 @@ pub(super) fn ingest(db: &DB, files: &[PathBuf], level: Level) -> io::Result<()>
     let paths: Vec<CString> = paths.collect::<Result<_, _>>()?;
     let paths = Vec::from_iter(paths.iter().map(|path| path.as_ptr()));
     let mut error = ptr::null_mut();
-    // SAFETY: `db` and the strings are alive during the call, and the options are used only before they are destroyed.
+    // SAFETY: `db` and the strings are alive during the call, and the options are used only before
+    // they are destroyed.
     unsafe {
         let options = ffi::rocksdb_ingestexternalfileoptions_create();
         ffi::rocksdb_ingestexternalfileoptions_set_move_files(options, 1);
@@ -66,7 +67,8 @@ pub(super) fn ingest(db: &DB, files: &[PathBuf], level: Level) -> io::Result<()>
     }
 }
 
-/// Checks the name and size of every file. With a limit on open files, RocksDB checks only 16 of them.
+/// Checks the name and size of every file. With a limit on open files, RocksDB checks only 16 of
+/// them.
 pub(super) fn check_all(db: &DB) -> io::Result<()> {
     let check = |LiveFile { name, bytes }| {
         let path = db.path().join(name);
@@ -89,8 +91,8 @@ pub(super) fn check_all(db: &DB) -> io::Result<()> {
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) fn live_files(db: &DB) -> io::Result<Vec<LiveFile>> {
     let mut error = ptr::null_mut();
-    // SAFETY: `db` is alive during the call. The options and the list are used only before they are destroyed, and each name is
-    // copied before that.
+    // SAFETY: `db` is alive during the call. The options and the list are used only before they are
+    // destroyed, and each name is copied before that.
     let mut files = unsafe {
         let options = ffi::rocksdb_livefiles_storage_info_options_create();
         // This means that it never flushes.

@@ -1,7 +1,8 @@
 //! Flushes that go on while compactions are behind.
 //!
-//! A flush usually waits until its file would not slow down writes. That turns RocksDB's gradual slowdown into a stop for as long as
-//! a compaction takes. The crate `rocksdb` does not offer the option against it, so this module calls the C API.
+//! A flush usually waits until its file would not slow down writes. That turns RocksDB's gradual
+//! slowdown into a stop for as long as a compaction takes. The crate `rocksdb` does not offer the
+//! option against it, so this module calls the C API.
 
 use std::ptr;
 
@@ -15,7 +16,8 @@ use super::files::take_error;
 #[expect(unsafe_code, reason = "the C API has no safe binding")]
 pub(super) fn flush_despite_backlog(db: &DB, waits: bool) -> Result<()> {
     let mut error = ptr::null_mut();
-    // SAFETY: `db` is alive during the call, and the options are used only before they are destroyed.
+    // SAFETY: `db` is alive during the call, and the options are used only before they are
+    // destroyed.
     unsafe {
         let options = ffi::rocksdb_flushoptions_create();
         ffi::rocksdb_flushoptions_set_wait(options, waits.into());

@@ -28,10 +28,12 @@ const LAST: u8 = 4;
 /// up to one for each memtable, and that of an install.
 const UNSYNCED_EDITS_MAX: usize = 8;
 
-/// A MANIFEST is used only once at least so many edits are synced. The fourth one is the list of all files.
+/// A MANIFEST is used only once at least so many edits are synced. The fourth one is the list of
+/// all files.
 const FIRST_EDITS: usize = 5;
 
-/// The last MANIFEST that was truncated, as it was before. It lies beside the folder of the database.
+/// The last MANIFEST that was truncated, as it was before. It lies beside the folder of the
+/// database.
 const TORN_COPY: &str = "MANIFEST-torn";
 
 /// The path of the current MANIFEST; `None` in a new database.
@@ -100,7 +102,8 @@ struct Damage {
     /// The offset of the first incomplete edit.
     offset: usize,
     edits_before: usize,
-    /// The number of valid edits after the damage, counted up to one more than [`UNSYNCED_EDITS_MAX`].
+    /// The number of valid edits after the damage, counted up to one more than
+    /// [`UNSYNCED_EDITS_MAX`].
     edits_after: usize,
 }
 

@@ -78,7 +78,8 @@ const WINDOW_BITS: i32 = -14;
 const INFO_LOGS_MAX: usize = 3;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 
-/// The size at which RocksDB begins a new MANIFEST. It is read completely when the database is opened.
+/// The size at which RocksDB begins a new MANIFEST. It is read completely when the database is
+/// opened.
 const MANIFEST_BYTES_MAX: usize = 16 << 20;
 /// The step in which space for the MANIFEST is allocated. RocksDB's default of 4 MiB would be most
 /// of a small database.
@@ -89,11 +90,13 @@ const RATE_LIMIT_REFILL_US: i64 = 10_000;
 /// Flushes go before compactions, except once in so many times.
 const RATE_LIMIT_FAIRNESS: i32 = 10;
 
-/// The size of most tables that compactions write. RocksDB frees 64 MiB of a larger file at once, before the [`Truncator`] can.
+/// The size of most tables that compactions write. RocksDB frees 64 MiB of a larger file at once,
+/// before the [`Truncator`] can.
 const TABLE_FILE_BYTES: u64 = 56 << 20;
 /// The size of a blob file.
 const BLOB_FILE_BYTES: u64 = 64 << 20;
-/// The part of the oldest blob files that must be dead before RocksDB starts compactions only to collect them.
+/// The part of the oldest blob files that must be dead before RocksDB starts compactions only to
+/// collect them.
 const BLOB_GC_FORCE_THRESHOLD: f64 = 0.5;
 
 /// The memory, threads and files that RocksDB may use.
@@ -103,17 +106,17 @@ pub struct RocksOptions {
     pub block_cache_bytes: usize,
     /// The size of a memtable. There are at most four.
     pub write_buffer_bytes: usize,
-    /// The number of threads for flushes and compactions. With two, one long compaction lets level 0 grow until writes are slowed
-    /// down. RocksDB runs a second one only while it is behind.
+    /// The number of threads for flushes and compactions. With two, one long compaction lets level
+    /// 0 grow until writes are slowed down. RocksDB runs a second one only while it is behind.
     pub background_jobs: i32,
     /// The number of files that are kept open.
     pub open_files_max: i32,
     /// Values of at least this many bytes are stored in blob files, which compactions do not copy
     /// each time (ADR 22).
     pub blob_bytes_min: u64,
-    /// The most bytes that flushes and compactions write, and delete, in a second. `None` is no limit: the log then
-    /// waits for the disk. RocksDB can also adjust the limit by itself, but begins so low that a burst
-    /// of writes stops for seconds.
+    /// The most bytes that flushes and compactions write, and delete, in a second. `None` is no
+    /// limit: the log then waits for the disk. RocksDB can also adjust the limit by itself, but
+    /// begins so low that a burst of writes stops for seconds.
     pub background_bytes_per_second: Option<u64>,
     /// Whether the last level is compressed with zstd, which is smaller and slower than LZ4.
     pub uses_zstd: bool,
@@ -122,7 +125,8 @@ pub struct RocksOptions {
     /// The most input of one compaction, which needs as much free space. Compactions of flushed
     /// files can be larger. `None` is RocksDB's default of 25 tables.
     pub compaction_bytes_max: Option<u64>,
-    /// The free space until [`Engine::set_free_space`] tells it. RocksDB starts compactions while it opens.
+    /// The free space until [`Engine::set_free_space`] tells it. RocksDB starts compactions while
+    /// it opens.
     pub free_bytes: u64,
 }
 
@@ -356,7 +360,8 @@ impl Engine for RocksEngine {
         self.throttle.update(&self.db);
 
         if is_large {
-            // The batch is written whatever becomes of this. The next write returns a lasting failure.
+            // The batch is written whatever becomes of this. The next write returns a lasting
+            // failure.
             let _ = flush_despite_backlog(&self.db, false);
         }
         Ok(())

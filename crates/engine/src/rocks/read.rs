@@ -11,16 +11,18 @@ use rocksdb::{DB, ErrorKind, ReadOptions, ReadTier, Snapshot};
 use super::RocksEngine;
 use super::tombstones::TombstoneCount;
 
-/// An ascending scan bypasses the block cache after so many bytes. A backup, or the move of a replica, would otherwise evict what
-/// clients read.
+/// An ascending scan bypasses the block cache after so many bytes. A backup, or the move of a
+/// replica, would otherwise evict what clients read.
 const CACHED_SCAN_BYTES: usize = 2 << 20;
-/// It then takes a new iterator after so many bytes. Each keeps the memtables and files of its moment, those of all partitions.
+/// It then takes a new iterator after so many bytes. Each keeps the memtables and files of its
+/// moment, those of all partitions.
 const ITERATOR_BYTES: usize = 64 << 20;
 
 pub(super) struct RocksReader<'a> {
     engine: &'a RocksEngine,
     snapshot: &'a Snapshot<'a>,
-    /// [`ReadTier::BlockCache`] does not read from the disk, only from memtables and the block cache.
+    /// [`ReadTier::BlockCache`] does not read from the disk, only from memtables and the block
+    /// cache.
     tier: ReadTier,
     /// Whether something was not there.
     missed: Cell<bool>,
@@ -121,7 +123,8 @@ impl Reader for RocksReader<'_> {
     }
 }
 
-/// See [`Engine::scrub`](flin_storage::engine::Engine::scrub). The blocks that it reads stay out of the cache.
+/// See [`Engine::scrub`](flin_storage::engine::Engine::scrub). The blocks that it reads stay out of
+/// the cache.
 pub(super) fn scrub(db: &DB, from: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>> {
     let mut options = ReadOptions::default();
     options.fill_cache(false);

@@ -1,23 +1,28 @@
 //! Replaces ranges of the database by staged files, without writing old or new data again.
 //!
-//! RocksDB ingests a file into the last level only if nothing above overlaps its keys, and no file of that level spans them. Any
-//! other file ends in a higher level, from where compactions copy it down. In level 0, a few dozen of them stop all writes. So the
-//! old rows of a partition are not covered by a tombstone. Their files are dropped:
+//! RocksDB ingests a file into the last level only if nothing above overlaps its keys, and no file
+//! of that level spans them. Any other file ends in a higher level, from where compactions copy it
+//! down. In level 0, a few dozen of them stop all writes. So the old rows of a partition are not
+//! covered by a tombstone. Their files are dropped:
 //!
-//! 1. Compactions cut their output at the end of each partition ([`files`](super::files)), so most files belong to one partition.
-//!    Those of the ranges are dropped.
-//! 2. The files of level 0 have rows of all partitions. A compaction divides them, and the parts are dropped too.
-//! 3. The staged files are ingested. Automatic compactions pause for all this, because one from level 0 counts as an overlap.
+//! 1. Compactions cut their output at the end of each partition ([`files`](super::files)), so most
+//!    files belong to one partition. Those of the ranges are dropped.
+//! 2. The files of level 0 have rows of all partitions. A compaction divides them, and the parts
+//!    are dropped too.
+//! 3. The staged files are ingested. Automatic compactions pause for all this, because one from
+//!    level 0 counts as an overlap.
 //!
-//! Most of the time goes to the second step, so it is left out where it gains nothing. A node that does not have the partitions
-//! ingests at once. Without files for the last level the partitions are only *cleared*: the first step then needs no pause, and
-//! tombstones cover what is left, if that is little.
+//! Most of the time goes to the second step, so it is left out where it gains nothing. A node that
+//! does not have the partitions ingests at once. Without files for the last level the partitions
+//! are only *cleared*: the first step then needs no pause, and tombstones cover what is left, if
+//! that is little.
 //!
-//! The first file of a stage may go to any level, where it costs as much as a flush. A small snapshot has no other, so it waits for
-//! no compaction, unless it has to free the space of many old rows.
+//! The first file of a stage may go to any level, where it costs as much as a flush. A small
+//! snapshot has no other, so it waits for no compaction, unless it has to free the space of many
+//! old rows.
 //!
-//! Dropping files ignores the snapshots of RocksDB, and can uncover older versions of rows for a moment. [`Replacements`] keeps
-//! readers from seeing either.
+//! Dropping files ignores the snapshots of RocksDB, and can uncover older versions of rows for a
+//! moment. [`Replacements`] keeps readers from seeing either.
 
 use std::io;
 use std::path::PathBuf;
@@ -36,7 +41,8 @@ use super::replacements::Replacements;
 use super::stage::FIRST_FILE_BYTES;
 use super::{RocksEngine, compact_options, without_wal};
 
-/// How long a replacement waits for the compactions that are running. After that its files may be written once more.
+/// How long a replacement waits for the compactions that are running. After that its files may be
+/// written once more.
 const COMPACTIONS_WAIT: Duration = Duration::from_secs(60);
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -45,7 +51,8 @@ impl RocksEngine {
     pub(super) fn replace(&self, ranges: &[KeyRange], files: &[PathBuf]) -> io::Result<()> {
         let _replacement = self.replacements.begin(ranges);
         let (partitions, others): (Vec<_>, Vec<_>) = ranges.iter().cloned().partition(is_partition);
-        // The last file of a snapshot has the record of its group, which lies among those of other groups.
+        // The last file of a snapshot has the record of its group, which lies among those of other
+        // groups.
         let (files, last) = files.split_at(files.len().saturating_sub(1));
         let (first, rest) = files.split_at(files.len().min(1));
 
@@ -107,11 +114,13 @@ impl RocksEngine {
         }
         self.drop_files(ranges)?;
 
-        // Rows are left if the compaction has failed, which RocksDB's C API does not tell, or if another one has their files.
+        // Rows are left if the compaction has failed, which RocksDB's C API does not tell, or if
+        // another one has their files.
         self.delete_rows(ranges)
     }
 
-    /// Whether the old rows of `ranges` may take more space than a small snapshot. Any blob file may have their values.
+    /// Whether the old rows of `ranges` may take more space than a small snapshot. Any blob file
+    /// may have their values.
     fn may_have_many_rows(&self, ranges: &[KeyRange]) -> io::Result<bool> {
         let ranges = self.with_rows(ranges)?;
         let bytes: u64 = ranges.iter().map(|range| self.disk_bytes(range).rows).sum();
@@ -142,7 +151,8 @@ impl RocksEngine {
         }
     }
 
-    /// Drops the files below level 0 that lie within `ranges`. RocksDB includes the end of a range, but no row has that key.
+    /// Drops the files below level 0 that lie within `ranges`. RocksDB includes the end of a range,
+    /// but no row has that key.
     fn drop_files(&self, ranges: &[KeyRange]) -> io::Result<()> {
         for (from, to) in ranges {
             self.db.delete_file_in_range(from, to).map_err(io::Error::other)?;

@@ -1,7 +1,8 @@
 //! Keeps readers from what a [replacement](super::replace) leaves of the old rows.
 //!
-//! No client reads a range while it is replaced. Two kinds of readers remain. Other groups look at the records of partitions and
-//! groups, and find none meanwhile. A lasting view, such as that of a backup, fails in a range that was replaced since it was opened.
+//! No client reads a range while it is replaced. Two kinds of readers remain. Other groups look at
+//! the records of partitions and groups, and find none meanwhile. A lasting view, such as that of a
+//! backup, fails in a range that was replaced since it was opened.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};

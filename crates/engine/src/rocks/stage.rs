@@ -7,9 +7,10 @@
 //! stages/<name>/installing      exists while the stage is being installed: the ranges that it replaces
 //! stages/<name>.gone/           a stage that is being removed
 //! ```
-//! The [replacement](super::replace) has several steps, and the marker `installing` makes them atomic.
-//! RocksDB gets hard links, so the stage stays complete until it is known to be installed. An install
-//! that a crash interrupts is repeated when the engine is opened, which does no harm if it had been finished.
+//! The [replacement](super::replace) has several steps, and the marker `installing` makes them
+//! atomic. RocksDB gets hard links, so the stage stays complete until it is known to be installed.
+//! An install that a crash interrupts is repeated when the engine is opened, which does no harm if
+//! it had been finished.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -32,7 +33,8 @@ static FILE_OPTIONS: LazyLock<Options> = LazyLock::new(|| {
     options.expect("the defaults are valid")
 });
 
-/// The first file takes the pairs of further partitions until it has so many bytes, so a small snapshot is one file.
+/// The first file takes the pairs of further partitions until it has so many bytes, so a small
+/// snapshot is one file.
 pub(super) const FIRST_FILE_BYTES: usize = 64 << 20;
 
 const FINISHED: &str = "finished";
@@ -81,7 +83,8 @@ impl RocksEngine {
         self.clear(&dir).map_err(failed)
     }
 
-    /// Completes interrupted installs and removes all other stages: their transfers have ended with the process.
+    /// Completes interrupted installs and removes all other stages: their transfers have ended with
+    /// the process.
     pub(super) fn recover_stages(&self) -> Result<()> {
         let recover = failed("recover the stages of", "the engine");
         let list = || -> io::Result<Vec<PathBuf>> {
@@ -246,7 +249,8 @@ fn decode_finished(bytes: &[u8]) -> Option<u32> {
     verify(bytes)?.try_get_u32_le().ok()
 }
 
-/// Each key follows its length and the number of further ranges. The last key has neither, so that one range has the form that 0.2.0 reads.
+/// Each key follows its length and the number of further ranges. The last key has neither, so that
+/// one range has the form that 0.2.0 reads.
 fn encode_ranges(ranges: &[KeyRange]) -> Vec<u8> {
     let (mut bytes, mut keys) =
         (Vec::new(), Vec::from_iter(ranges.iter().flat_map(|(from, to)| [from, to])));

@@ -1,10 +1,12 @@
 //! Slows writers down while compactions are behind.
 //!
-//! RocksDB does that too, but it delays whole batches, and gets the table in memory as one batch of tens of megabytes. Its rate also
-//! keeps falling for as long as one compaction runs. Together that stops all writes for up to half a minute. So RocksDB's limits are
-//! set high, and before they are reached each writer pauses for its own bytes, as in the flow control of TiKV.
+//! RocksDB does that too, but it delays whole batches, and gets the table in memory as one batch of
+//! tens of megabytes. Its rate also keeps falling for as long as one compaction runs. Together that
+//! stops all writes for up to half a minute. So RocksDB's limits are set high, and before they are
+//! reached each writer pauses for its own bytes, as in the flow control of TiKV.
 //!
-//! The rate depends only on the number of files in level 0. Writes therefore settle at what the compactions can do.
+//! The rate depends only on the number of files in level 0. Writes therefore settle at what the
+//! compactions can do.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -1,9 +1,11 @@
 //! Compacts ranges whose tombstones slow down scans.
 //!
-//! A deleted row stays as a tombstone until a compaction brings it to the last level, and every scan of its range passes it.
-//! RocksDB compacts only when levels are full. Compacting after every burst of deletions would be wasted on queues, which never
-//! look back. So scans count the tombstones that they pass, and when these have cost as much time as a compaction does, the range of
-//! the last such scan is compacted. The more time a range wastes, the more likely it is that one.
+//! A deleted row stays as a tombstone until a compaction brings it to the last level, and every
+//! scan of its range passes it. RocksDB compacts only when levels are full. Compacting after every
+//! burst of deletions would be wasted on queues, which never look back. So scans count the
+//! tombstones that they pass, and when these have cost as much time as a compaction does, the range
+//! of the last such scan is compacted. The more time a range wastes, the more likely it is that
+//! one.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};

@@ -1,11 +1,14 @@
 //! Frees the space of deleted tables in small steps.
 //!
-//! A file system that discards freed blocks takes about a millisecond for each megabyte, and syncs of the log wait meanwhile. RocksDB
-//! [paces](super::deletion) whole files, and its C API cannot make the steps smaller. So a thread keeps the newest tables open, which
-//! are the ones that compactions delete most. Deleting one then frees nothing, and the thread truncates it step by step.
+//! A file system that discards freed blocks takes about a millisecond for each megabyte, and syncs
+//! of the log wait meanwhile. RocksDB [paces](super::deletion) whole files, and its C API cannot
+//! make the steps smaller. So a thread keeps the newest tables open, which are the ones that
+//! compactions delete most. Deleting one then frees nothing, and the thread truncates it step by
+//! step.
 //!
-//! Invariant: **only a file without any name is truncated.** Both the directory and the count of links have to say so, because some
-//! file systems do not keep that count. A crash leaves nothing to clean up.
+//! Invariant: **only a file without any name is truncated.** Both the directory and the count of
+//! links have to say so, because some file systems do not keep that count. A crash leaves nothing
+//! to clean up.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -25,8 +28,8 @@ const FREE_BYTES_MIN: u64 = 2 << 30;
 /// How often the thread looks for new and for deleted tables.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_BYTES: u64 = 2 << 20;
-/// The pause after a step, divided by the number of files that wait. It spreads the inputs of a compaction over several seconds, so
-/// that new tables take their pages in the cache.
+/// The pause after a step, divided by the number of files that wait. It spreads the inputs of a
+/// compaction over several seconds, so that new tables take their pages in the cache.
 const PAUSE: Duration = Duration::from_millis(256);
 
 /// The thread, which ends when this is dropped.
@@ -117,7 +120,8 @@ impl OpenTables {
         Ok(())
     }
 
-    /// Truncates a deleted table by one step, and returns the pause before the next; `None` if there is none.
+    /// Truncates a deleted table by one step, and returns the pause before the next; `None` if
+    /// there is none.
     fn step(&mut self) -> Option<Duration> {
         let file = self.deleted.front()?;
         let pause = PAUSE / self.deleted.len() as u32;

@@ -1,7 +1,8 @@
 //! The rows that were written during some time, and that reach the engine as one batch.
 //!
-//! The index finds them by hash, and their [order](super::order) is made when a reader scans them. Rows of the indexes for `SCAN`
-//! and expiry are not stored here: readers and the drain compute them from the records.
+//! The index finds them by hash, and their [order](super::order) is made when a reader scans them.
+//! Rows of the indexes for `SCAN` and expiry are not stored here: readers and the drain compute
+//! them from the records.
 
 use std::ops::{Bound, Range};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,7 +19,8 @@ use super::index::{Index, KeyHash};
 use super::order::Order;
 use super::row::{POISONED, ROW_OVERHEAD_BYTES, Row, Sequence, Version};
 
-/// With so many range tombstones the rows are drained: every read that misses the index looks at all of them.
+/// With so many range tombstones the rows are drained: every read that misses the index looks at
+/// all of them.
 const RANGE_TOMBSTONES_MAX: usize = 64;
 
 /// The keys that a scan takes at a time. Writers wait meanwhile, and most scans need few.
@@ -41,7 +43,8 @@ pub(super) struct Content {
     after: Sequence,
     /// One for each key, in the order of their first edits.
     histories: Vec<History>,
-    /// A range tombstone hides what is below, and the earlier rows here. Records in its range are deleted one by one instead.
+    /// A range tombstone hides what is below, and the earlier rows here. Records in its range are
+    /// deleted one by one instead.
     range_tombstones: Vec<(Sequence, Range<Bytes>)>,
     order: Order,
     /// Their [weight](Row::weight_bytes).
@@ -97,7 +100,8 @@ impl DirtyRows {
         self.0.write().expect(POISONED)
     }
 
-    /// The rows with `from <= key < to` that were written. `from` is less than `to`. No lock is held between two items.
+    /// The rows with `from <= key < to` that were written. `from` is less than `to`. No lock is
+    /// held between two items.
     pub(super) fn changes<'a>(
         &'a self,
         (from, to): (&'a [u8], &'a [u8]),
@@ -144,7 +148,8 @@ impl Content {
         self.bytes >= bytes_max || self.range_tombstones.len() >= RANGE_TOMBSTONES_MAX
     }
 
-    /// Whether scans have spent more time on deleted rows than a drain takes, or a range tombstone keeps records out of the cache.
+    /// Whether scans have spent more time on deleted rows than a drain takes, or a range tombstone
+    /// keeps records out of the cache.
     pub(super) fn slows_down_reads(&self) -> bool {
         let drain = self.histories.len() * TOMBSTONES_PER_DRAINED_ROW;
         self.passed_tombstones.load(Ordering::Relaxed) >= drain.max(PASSED_TOMBSTONES_MIN)
@@ -187,7 +192,8 @@ impl Content {
         position
     }
 
-    /// Notes that the row which was just put at `position` is a record, and has `replaced` one with that entry in the indexes.
+    /// Notes that the row which was just put at `position` is a record, and has `replaced` one with
+    /// that entry in the indexes.
     pub(super) fn index_record(&mut self, position: u32, replaced: IndexEntry) {
         let History { newest, indexed, is_hashed, .. } = &mut self.histories[position as usize];
         indexed.get_or_insert(replaced);
@@ -209,7 +215,8 @@ impl Content {
         self.bytes += added * (SORTED_KEY_OVERHEAD_BYTES + key.len());
     }
 
-    /// Notes that a range tombstone has deleted the row at `position`, and with a record its rows in the indexes.
+    /// Notes that a range tombstone has deleted the row at `position`, and with a record its rows
+    /// in the indexes.
     pub(super) fn unindex(&mut self, position: u32) {
         self.histories[position as usize].indexed = None;
     }
@@ -238,14 +245,16 @@ impl Content {
         !is_user_record(key) && later.any(|(_, it)| it.start[..] <= *key && *key < it.end[..])
     }
 
-    /// The value of `key`, which may be none; the outer `None` if there was no edit of it. This sorts its key space.
+    /// The value of `key`, which may be none; the outer `None` if there was no edit of it. This
+    /// sorts its key space.
     pub(super) fn search(&self, key: &[u8], as_of: Sequence) -> Option<Option<Bytes>> {
         let position = self.order.find(key, &|at| self.key_at(at));
         let found = position.and_then(|position| self.value(key, position, as_of));
         found.or_else(|| self.hides(key, as_of).then_some(None))
     }
 
-    /// The row that the index has at `position` of these rows, if it is of `key` and was written by then.
+    /// The row that the index has at `position` of these rows, if it is of `key` and was written by
+    /// then.
     pub(super) fn row_at(&self, position: u32, key: &[u8], as_of: Sequence) -> Option<&Row> {
         self.row(self.histories.get(position as usize)?, as_of).filter(|row| row.key() == key)
     }
@@ -287,8 +296,8 @@ impl Content {
         self.histories[position as usize].newest.row.key()
     }
 
-    /// The value of `key`, which is that of the row at `position` or one of its index rows; the outer `None` if it has
-    /// no [row](Content::row) then.
+    /// The value of `key`, which is that of the row at `position` or one of its index rows; the
+    /// outer `None` if it has no [row](Content::row) then.
     fn value(&self, key: &[u8], position: u32, as_of: Sequence) -> Option<Option<Bytes>> {
         let row = self.row(&self.histories[position as usize], as_of)?;
         let is_own = key.get(2) == row.key().get(2);

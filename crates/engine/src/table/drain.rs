@@ -10,8 +10,9 @@ use super::order::{head_of, sort_by_heads};
 use super::overcount::{OVERCOUNT_KEY, overcount_after};
 use super::row::Sequence;
 
-/// The effect of all edits of some dirty rows: the range tombstones, then the last version of each key, then what has changed in
-/// the indexes. The last two are sorted, because RocksDB inserts a key several times faster beside the one before.
+/// The effect of all edits of some dirty rows: the range tombstones, then the last version of each
+/// key, then what has changed in the indexes. The last two are sorted, because RocksDB inserts a
+/// key several times faster beside the one before.
 pub(super) struct DrainedRows<'a> {
     content: &'a Content,
     /// The keys and values of the index rows.

@@ -1,4 +1,5 @@
-//! The two generations of dirty rows: the active ones, which take writes, and the sealed ones, which are being drained.
+//! The two generations of dirty rows: the active ones, which take writes, and the sealed ones,
+//! which are being drained.
 
 use std::mem;
 use std::ops::Range;
@@ -14,7 +15,8 @@ use super::dirty::{DirtyRows, History, Writer};
 use super::index::{Index, KeyHash, PREFETCHED_KEYS};
 use super::row::{Row, Sequence};
 
-/// Writers do not wait for a drain that is younger than this: an engine that keeps up needs about as long.
+/// Writers do not wait for a drain that is younger than this: an engine that keeps up needs about
+/// as long.
 const DRAIN_TIME: Duration = Duration::from_millis(500);
 /// The longest pause of a writer before the rows are full.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -26,9 +28,11 @@ pub(super) struct Generations {
     pub(super) sealed: Option<Arc<DirtyRows>>,
     /// When they were sealed; `None` without a flusher.
     pub(super) sealed_at: Option<Instant>,
-    /// The record of a partition after the last batch, if that has no row yet. See [`super::Table::write_with_state`].
+    /// The record of a partition after the last batch, if that has no row yet. See
+    /// [`super::Table::write_with_state`].
     pub(super) state: Option<(PartitionId, PartitionState)>,
-    /// Room for the next rows. The flusher allocates it, or the allocator would keep as much for each thread that has sealed some.
+    /// Room for the next rows. The flusher allocates it, or the allocator would keep as much for
+    /// each thread that has sealed some.
     pub(super) spare: Vec<History>,
     /// Where rows are put together.
     scratch: Vec<u8>,
@@ -39,7 +43,8 @@ impl Generations {
         [&self.active].into_iter().chain(&self.sealed)
     }
 
-    /// Seals the active rows, whose last edit is `last`, unless they are empty or others are sealed. Returns whether it did.
+    /// Seals the active rows, whose last edit is `last`, unless they are empty or others are
+    /// sealed. Returns whether it did.
     pub(super) fn seal(&mut self, last: Sequence) -> bool {
         if self.sealed.is_some() || self.active.read().is_empty() {
             return false;
@@ -88,8 +93,8 @@ impl Generations {
         }
     }
 
-    /// For elements that is constant work: the tombstone hides their dirty rows. Records are deleted one by one, because their rows
-    /// in the indexes follow from them.
+    /// For elements that is constant work: the tombstone hides their dirty rows. Records are
+    /// deleted one by one, because their rows in the indexes follow from them.
     fn delete_range(&mut self, writer: &mut Writer<'_>, range: Range<Bytes>) {
         if may_hold_user_records(&range.start, &range.end) {
             let records = self.records_in(&range);
@@ -108,7 +113,8 @@ impl Generations {
         self.active.write().put_range_tombstone(range, since);
     }
 
-    /// The keys of the dirty records in `range`, deleted ones too: they may have left rows of their indexes to delete.
+    /// The keys of the dirty records in `range`, deleted ones too: they may have left rows of their
+    /// indexes to delete.
     fn records_in(&self, range: &Range<Bytes>) -> Vec<Bytes> {
         let mut keys = Vec::new();
         for rows in self.newest_first() {
@@ -124,8 +130,9 @@ impl Generations {
             && self.active.read().size_bytes() >= bytes_max / 4
     }
 
-    /// How long a writer waits that has made the active rows grow `from` that size. While the engine is slow, writes are spread
-    /// over the time of its drain; otherwise they would fill the rows at once, and then all stop for seconds.
+    /// How long a writer waits that has made the active rows grow `from` that size. While the
+    /// engine is slow, writes are spread over the time of its drain; otherwise they would fill the
+    /// rows at once, and then all stop for seconds.
     pub(super) fn pause(&self, from_bytes: usize, bytes_max: usize) -> Duration {
         let Some(since) = self.sealed_at.filter(|_| self.sealed.is_some()) else {
             return Duration::ZERO;

@@ -1,4 +1,5 @@
-//! The hash index of the table: the newest version of every dirty row, and of the clean records that fit into the cache.
+//! The hash index of the table: the newest version of every dirty row, and of the clean records
+//! that fit into the cache.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
@@ -14,13 +15,14 @@ use super::row::{POISONED, Row, Sequence, Version};
 /// Parts of the index, each with its own lock.
 pub(super) const SHARDS: usize = 64;
 
-/// How many buckets the clock hand moves at a time. It is odd, so the hand visits all. Evicting neighbours one after the other would
-/// leave the buckets ahead of the hand overfull.
+/// How many buckets the clock hand moves at a time. It is odd, so the hand visits all. Evicting
+/// neighbours one after the other would leave the buckets ahead of the hand overfull.
 const HAND_STEP: usize = 0x9E37_79B1;
 
 /// How many keys are prefetched together. Their shards are locked meanwhile.
 pub(super) const PREFETCHED_KEYS: usize = 32;
-/// For fewer keys the locks cost more than the waits, and a common lookup on the disk gains nothing.
+/// For fewer keys the locks cost more than the waits, and a common lookup on the disk gains
+/// nothing.
 const PREFETCHED_KEYS_MIN: usize = 4;
 
 /// The hash of an engine key. It is computed once for each edit, and kept with the row.
@@ -34,7 +36,8 @@ impl KeyHash {
     }
 }
 
-/// Counts the events after which a key that is missing from the index may have another value in the engine than before.
+/// Counts the events after which a key that is missing from the index may have another value in the
+/// engine than before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Epoch(u64);
 
@@ -100,7 +103,8 @@ impl Slot {
     }
 }
 
-/// Whether a row may stay when the engine has it. Ranges of other rows are deleted often, and would empty the cache each time.
+/// Whether a row may stay when the engine has it. Ranges of other rows are deleted often, and would
+/// empty the cache each time.
 fn is_cacheable(row: &Row) -> bool {
     row.is_small() && is_user_record(row.key())
 }
@@ -143,7 +147,8 @@ impl Index {
         self.last_range_tombstone.store(since.0, Ordering::Release);
     }
 
-    /// Whether a `version` in the index has to be [checked](super::dirty::Content::hides_version) against range tombstones.
+    /// Whether a `version` in the index has to be [checked](super::dirty::Content::hides_version)
+    /// against range tombstones.
     pub(super) fn may_be_hidden(&self, version: &Version) -> bool {
         version.since.0 < self.last_range_tombstone.load(Ordering::Acquire)
             && !is_user_record(version.row.key())
@@ -164,8 +169,8 @@ impl Index {
     /// Loads the slots and rows of up to [`PREFETCHED_KEYS`] `hashes` into the processor's cache,
     /// and lets `touch_dirty` do the same for their [positions](Slot::position).
     ///
-    /// A lookup waits for memory three times in a row. Here no load depends on those of another key,
-    /// and no lock comes between them, so the processor waits for many at once.
+    /// A lookup waits for memory three times in a row. Here no load depends on those of another
+    /// key, and no lock comes between them, so the processor waits for many at once.
     ///
     /// Returns how many it has looked for in vain.
     pub(super) fn prefetch(&self, hashes: &[KeyHash], touch_dirty: impl Fn(u32) -> u8) -> usize {
@@ -189,8 +194,8 @@ impl Index {
         found[..hashes.len()].iter().filter(|slot| slot.is_none()).count()
     }
 
-    /// Makes `version` the newest of its key. `place` adds it to the dirty rows and returns its position there; it gets the slot
-    /// that is replaced. Returns that position.
+    /// Makes `version` the newest of its key. `place` adds it to the dirty rows and returns its
+    /// position there; it gets the slot that is replaced. Returns that position.
     pub(super) fn write(
         &self,
         hash: KeyHash,
@@ -214,7 +219,8 @@ impl Index {
         }
     }
 
-    /// Caches the `value` that a reader as of `since` has found in the engine, unless the key may have changed since `epoch`.
+    /// Caches the `value` that a reader as of `since` has found in the engine, unless the key may
+    /// have changed since `epoch`.
     pub(super) fn fill(
         &self,
         hash: KeyHash,
@@ -241,7 +247,8 @@ impl Index {
         }
     }
 
-    /// The engine has got these versions. Those that are still the newest become clean, or leave the index.
+    /// The engine has got these versions. Those that are still the newest become clean, or leave
+    /// the index.
     pub(super) fn mark_clean(&self, drained: impl Iterator<Item = (KeyHash, Sequence)>) {
         self.begin_epoch();
         let own_bytes = self.shard_own_bytes();
@@ -311,7 +318,8 @@ impl Index {
 }
 
 impl Shard {
-    /// Evicts clean rows until the limit holds. One that was read since the hand last passed gets a second chance (CLOCK).
+    /// Evicts clean rows until the limit holds. One that was read since the hand last passed gets a
+    /// second chance (CLOCK).
     fn evict(&mut self, bytes_max: usize) {
         while self.clean_bytes > bytes_max {
             // The number of buckets is a power of two.

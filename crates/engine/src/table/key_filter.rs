@@ -1,8 +1,10 @@
-//! A Bloom filter of the records in the engine. It spares the write of a new key a search in each file of RocksDB. A record with
-//! an expiry or with elements has further bits, so that the others can be [overwritten blindly](super::overcount).
+//! A Bloom filter of the records in the engine. It spares the write of a new key a search in each
+//! file of RocksDB. A record with an expiry or with elements has further bits, so that the others
+//! can be [overwritten blindly](super::overcount).
 //!
-//! A drain adds its keys before they can leave the index. The older ones are added by a scan in the background, and the filter answers
-//! only after that. Deleted keys stay in it, so it is built again when it is full. An engine with too many records goes without.
+//! A drain adds its keys before they can leave the index. The older ones are added by a scan in the
+//! background, and the filter answers only after that. Deleted keys stay in it, so it is built
+//! again when it is full. An engine with too many records goes without.
 
 use std::ops::ControlFlow;
 use std::sync::Mutex;
@@ -16,7 +18,8 @@ use flin_storage::mutex::lock;
 
 use super::index::{Index, KeyHash};
 
-/// With so many keys in each word, one in ten absent keys passes, or more if they expire. A scan gives up at half of that.
+/// With so many keys in each word, one in ten absent keys passes, or more if they expire. A scan
+/// gives up at half of that.
 const KEYS_PER_WORD_MAX: usize = 12;
 /// In a scan so many bytes count as one more key, so that it ends early among large values.
 const BYTES_PER_KEY: usize = 256;
@@ -67,7 +70,8 @@ impl KeyFilter {
         self.keys.store(self.keys.load(Relaxed) + usize::from(before & bits != bits), Relaxed);
     }
 
-    /// Empties a full filter. `await_readers` returns once no earlier call of [`KeyFilter::lacks`] counts.
+    /// Empties a full filter. `await_readers` returns once no earlier call of [`KeyFilter::lacks`]
+    /// counts.
     pub(super) fn reset_if_full(&self, await_readers: impl FnOnce()) {
         if self.keys.load(Relaxed) > self.words.len() * KEYS_PER_WORD_MAX
             && self.is_complete.swap(false, Release)

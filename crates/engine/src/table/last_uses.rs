@@ -1,16 +1,17 @@
 //! When records were last looked up, so that a cache can evict the least recently used keys.
 //!
-//! The cache of records cannot tell: it holds only a part of the keys, and no long values. So this is a set-associative table with
-//! eight bytes for each key. Its clock is the sequence of edits. A full bucket forgets its oldest use, which then counts as older than
-//! all others. Threads do not wait for each other, so one may overwrite what another has just noted.
+//! The cache of records cannot tell: it holds only a part of the keys, and no long values. So this
+//! is a set-associative table with eight bytes for each key. Its clock is the sequence of edits. A
+//! full bucket forgets its oldest use, which then counts as older than all others. Threads do not
+//! wait for each other, so one may overwrite what another has just noted.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::index::KeyHash;
 use super::row::Sequence;
 
-/// The lower bits of a slot tell the keys of a bucket apart. The others are the sequence, which lasts for years at a million edits
-/// a second.
+/// The lower bits of a slot tell the keys of a bucket apart. The others are the sequence, which
+/// lasts for years at a million edits a second.
 const TAG_BITS: u32 = 16;
 
 /// One line of the processor's cache.
@@ -34,7 +35,8 @@ impl LastUses {
         }
     }
 
-    /// Frees the slot of a key that is removed. Its removal has looked it up, so it would otherwise outlast keys that are in use.
+    /// Frees the slot of a key that is removed. Its removal has looked it up, so it would otherwise
+    /// outlast keys that are in use.
     pub(super) fn forget(&self, hash: KeyHash) {
         self.slot(hash).inspect(|slot| slot.store(0, Relaxed));
     }

@@ -1,9 +1,10 @@
 //! The table in memory: a write-back cache in front of an engine.
 //!
-//! A write is durable once it is in the log, so nothing has to reach RocksDB soon. RocksDB keeps recent writes in a skip list, where
-//! each insertion and each search costs about a dozen misses of the processor's caches, and it keeps every version of a key. A hash
-//! table costs one or two misses, and overwrites in place. So writes end here, and most reads too. The engine gets tens of megabytes
-//! at once, in the order of their keys, and only the last value of each.
+//! A write is durable once it is in the log, so nothing has to reach RocksDB soon. RocksDB keeps
+//! recent writes in a skip list, where each insertion and each search costs about a dozen misses of
+//! the processor's caches, and it keeps every version of a key. A hash table costs one or two
+//! misses, and overwrites in place. So writes end here, and most reads too. The engine gets tens of
+//! megabytes at once, in the order of their keys, and only the last value of each.
 //!
 //! ```text
 //!                  index: key -> newest version           get, peek
@@ -15,25 +16,31 @@
 //!                    engine: rows, and indexes for SCAN and expiry
 //! ```
 //!
-//! A row is *dirty* until the engine has it. A write adds it to the [index] and to the *active* [dirty rows](dirty), which share
-//! its memory. When those are full they are *sealed*, and a thread [*drains*](drain) them into the engine. Records of user keys then
-//! stay in the index as *clean* rows until they are evicted; other rows leave it.
+//! A row is *dirty* until the engine has it. A write adds it to the [index] and to the *active*
+//! [dirty rows](dirty), which share its memory. When those are full they are *sealed*, and a thread
+//! [*drains*](drain) them into the engine. Records of user keys then stay in the index as *clean*
+//! rows until they are evicted; other rows leave it.
 //!
-//! Take a session that is created with a time to live, refreshed a hundred times, and deleted. Each write replaces one row in
-//! memory. Its rows in the indexes for `SCAN` and expiry exist only for a reader that looks there meanwhile. If it is deleted before
-//! the next drain, the engine never learns of it.
+//! Take a session that is created with a time to live, refreshed a hundred times, and deleted. Each
+//! write replaces one row in memory. Its rows in the indexes for `SCAN` and expiry exist only for a
+//! reader that looks there meanwhile. If it is deleted before the next drain, the engine never
+//! learns of it.
 //!
-//! Each edit gets a sequence number, and a batch is *published* by moving one number to its last edit. A reader that finds a later
-//! version waits until the batch is complete. A [snapshot] is such a number, the dirty rows of its moment, and a snapshot of the
-//! engine, so no reader waits for a drain.
+//! Each edit gets a sequence number, and a batch is *published* by moving one number to its last
+//! edit. A reader that finds a later version waits until the batch is complete. A [snapshot] is
+//! such a number, the dirty rows of its moment, and a snapshot of the engine, so no reader waits
+//! for a drain.
 //!
 //! Invariants:
-//! - **The engine has a prefix of the batches, and the dirty rows are the rest.** No batch is divided by a seal, and sealed rows are
-//!   written as one batch. So a crash leaves a prefix of the batches, as the contract of [`Engine`] demands.
-//! - **Every dirty row is in the index, and the index has only newest versions.** A key that is missing there has its value in the
-//!   engine, unless a dirty range tombstone covers it. Such a tombstone also hides the earlier dirty elements in its range.
-//! - **A reader never sees an older row than an earlier reader, and never a part of a batch.** What a reader found in the engine is
-//!   cached only if no rows were drained and no range of records was deleted since before it looked.
+//! - **The engine has a prefix of the batches, and the dirty rows are the rest.** No batch is
+//!   divided by a seal, and sealed rows are written as one batch. So a crash leaves a prefix of the
+//!   batches, as the contract of [`Engine`] demands.
+//! - **Every dirty row is in the index, and the index has only newest versions.** A key that is
+//!   missing there has its value in the engine, unless a dirty range tombstone covers it. Such a
+//!   tombstone also hides the earlier dirty elements in its range.
+//! - **A reader never sees an older row than an earlier reader, and never a part of a batch.** What
+//!   a reader found in the engine is cached only if no rows were drained and no range of records
+//!   was deleted since before it looked.
 
 mod dirty;
 mod drain;
@@ -73,7 +80,8 @@ use self::row::Row;
 use self::shared::Shared;
 use self::snapshot::Snapshot;
 
-/// A first scan sorts the dirty rows of its key space, and a flush deletes them one by one, while other threads wait.
+/// A first scan sorts the dirty rows of its key space, and a flush deletes them one by one, while
+/// other threads wait.
 const DIRTY_BYTES_MAX: usize = 64 << 20;
 
 type StateOf<'a> = (PartitionId, &'a PartitionState);
@@ -88,8 +96,9 @@ pub struct TableOptions {
 }
 
 impl TableOptions {
-    /// Divides the memory of four write buffers and of a cache. Dirty rows are in memory up to four times: active, sealed, in a batch
-    /// for RocksDB, and in its memtable. They may take more than a write buffer, because the cache makes room for the sealed ones.
+    /// Divides the memory of four write buffers and of a cache. Dirty rows are in memory up to four
+    /// times: active, sealed, in a batch for RocksDB, and in its memtable. They may take more than
+    /// a write buffer, because the cache makes room for the sealed ones.
     pub fn beside_rocksdb(write_buffer_bytes: usize, cache_bytes: usize) -> Self {
         let borrowed = (write_buffer_bytes / 2).min(cache_bytes / 8);
         let dirty_bytes = write_buffer_bytes.saturating_add(borrowed).min(DIRTY_BYTES_MAX);
@@ -106,8 +115,8 @@ pub struct Table<E: Engine> {
 }
 
 impl<E: Engine> Table<E> {
-    /// Puts a table in front of `engine`. All writes must go through it. The thread that fills the active rows drains the sealed
-    /// ones, and dropping the table loses both, as a crash does.
+    /// Puts a table in front of `engine`. All writes must go through it. The thread that fills the
+    /// active rows drains the sealed ones, and dropping the table loses both, as a crash does.
     pub fn new(engine: E, options: TableOptions) -> Self {
         let shared = Arc::new(Shared::new(engine, options.cache_bytes));
         Table { shared, dirty_bytes_max: options.dirty_bytes, flusher: None }
@@ -132,7 +141,8 @@ impl<E: Engine> Table<E> {
         self
     }
 
-    /// Keeps a [filter](key_filter) of so many `bytes`. It is for a new table that installs nothing, and has one `partition`.
+    /// Keeps a [filter](key_filter) of so many `bytes`. It is for a new table that installs
+    /// nothing, and has one `partition`.
     pub fn with_key_filter(self, partition: PartitionId, bytes: usize) -> Self {
         self.shared.key_filter.get_or_init(|| KeyFilter::new(partition, bytes));
         match self.flusher() {
@@ -157,19 +167,22 @@ impl<E: Engine> Table<E> {
         self
     }
 
-    /// Whether the filter knows that the engine has no expiry and no elements for `key`. That is a hint, which a drain can outdate.
+    /// Whether the filter knows that the engine has no expiry and no elements for `key`. That is a
+    /// hint, which a drain can outdate.
     pub fn has_plain_record_or_none(&self, key: &[u8]) -> bool {
         let Shared { key_filter, index, .. } = &*self.shared;
         key_filter.get().is_some_and(|filter| filter.has_no_other_rows(index.hash(key)))
     }
 
-    /// Says that `key` was just written for no user, so its record shall not take the place of another in the cache.
+    /// Says that `key` was just written for no user, so its record shall not take the place of
+    /// another in the cache.
     pub fn release(&self, key: &[u8]) {
         self.shared.index.release(self.shared.index.hash(key), key);
     }
 
-    /// As [`Engine::write`] of a batch that also saves the `state` of the only partition, which is then always saved in this way.
-    /// Its row would double the work of a single write, so it is made only for a drain, and for a lookup in a snapshot.
+    /// As [`Engine::write`] of a batch that also saves the `state` of the only partition, which is
+    /// then always saved in this way. Its row would double the work of a single write, so it is
+    /// made only for a drain, and for a lookup in a snapshot.
     ///
     /// # Errors
     /// Those of the engine.
@@ -204,7 +217,8 @@ impl<E: Engine> Table<E> {
         Ok(())
     }
 
-    /// Adds and publishes a batch. Returns how long its writer should pause; `None` if the active rows are full.
+    /// Adds and publishes a batch. Returns how long its writer should pause; `None` if the active
+    /// rows are full.
     fn publish(&self, batch: WriteBatch, state: Option<StateOf<'_>>) -> Result<Option<Duration>> {
         let shared = &*self.shared;
         shared.check()?;
@@ -218,7 +232,8 @@ impl<E: Engine> Table<E> {
         Ok((!is_full).then(|| dirty.pause(bytes_before, self.dirty_bytes_max)))
     }
 
-    /// Seals the active rows if they are full and no others are sealed. Returns whether they have room now.
+    /// Seals the active rows if they are full and no others are sealed. Returns whether they have
+    /// room now.
     fn seal_if_full(&self) -> bool {
         let mut dirty = self.shared.dirty_mut();
         let is_full = dirty.active.read().is_full(self.dirty_bytes_max);
@@ -229,7 +244,8 @@ impl<E: Engine> Table<E> {
         has_sealed || !is_full
     }
 
-    /// Seals the active rows, which are full. If the engine is slower than the writes, they wait for it here.
+    /// Seals the active rows, which are full. If the engine is slower than the writes, they wait
+    /// for it here.
     fn wait_for_room(&self) -> Result<()> {
         let bytes = self.shared.dirty().active.read().size_bytes();
         while !self.seal_if_full() {
@@ -261,8 +277,8 @@ impl<E: Engine> Table<E> {
         if is_active(Bug::PublishPartOfBatch) {
             as_of.0 = as_of.0.saturating_sub(2);
         }
-        // Until the view is taken the active rows must not be sealed, or the view might have edits after `as_of`.
-        // Whether it has the sealed ones makes no difference.
+        // Until the view is taken the active rows must not be sealed, or the view might have edits
+        // after `as_of`. Whether it has the sealed ones makes no difference.
         let mut locked = Some(locked);
         with_view(engine, &mut |engine| {
             drop(locked.take());
@@ -291,8 +307,8 @@ impl<E: Engine> Reader for Table<E> {
         found.map_or_else(|| self.shared.load(hash, key), |row| Ok(row.into_value()))
     }
 
-    /// Knows only small records of user keys. Its callers have no snapshot, and could combine an element with another version of its
-    /// record.
+    /// Knows only small records of user keys. Its callers have no snapshot, and could combine an
+    /// element with another version of its record.
     fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let hash = is_user_record(key).then(|| self.shared.index.hash(key))?;
         self.shared.note_use(hash, key);

@@ -1,7 +1,7 @@
 //! The order of dirty rows, and of the index rows that follow from them.
 //!
-//! Keys are put into order only when a reader scans their key space, so a write only notes its position. Keys that no reader
-//! scans are sorted once, when they are drained.
+//! Keys are put into order only when a reader scans their key space, so a write only notes its
+//! position. Keys that no reader scans are sorted once, when they are drained.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -16,7 +16,8 @@ use flin_storage::merge::Direction;
 
 use super::row::POISONED;
 
-/// So many rows are sorted by their heads before they go into the tree, which halves the time for which writers wait.
+/// So many rows are sorted by their heads before they go into the tree, which halves the time for
+/// which writers wait.
 const PRESORTED_ROWS_MIN: usize = 64;
 
 /// The first three bytes of an engine key: its partition and its key space.
@@ -36,7 +37,8 @@ struct KeySpace {
     unsorted: Vec<u32>,
     /// The records that were added to a hash index since then.
     hashed: Vec<u32>,
-    /// The times that records have or had in an expiry index. Most scans end at the present, and leave the later ones here.
+    /// The times that records have or had in an expiry index. Most scans end at the present, and
+    /// leave the later ones here.
     expiries: BinaryHeap<Reverse<(Timestamp, u32)>>,
 }
 
@@ -51,7 +53,8 @@ impl Order {
         self.index(key, indexes::hash_space(key)).hashed.push(position);
     }
 
-    /// Adds the row that the record at `key` has in the expiry index with this `entry`. Returns whether there is one.
+    /// Adds the row that the record at `key` has in the expiry index with this `entry`. Returns
+    /// whether there is one.
     pub(super) fn add_expiry(&mut self, key: &[u8], entry: &IndexEntry, position: u32) -> bool {
         let Some(expires) = indexes::expiry_of(entry) else { return false };
         self.index(key, Space::Expiry).expiries.push(Reverse((expires, position)));
@@ -147,7 +150,8 @@ impl KeySpace {
     }
 }
 
-/// Whether all rows from the time `expires` on come after `last`, in the expiry index that has the record at `record_key`.
+/// Whether all rows from the time `expires` on come after `last`, in the expiry index that has the
+/// record at `record_key`.
 fn is_after(record_key: &[u8], expires: Timestamp, last: &[u8]) -> bool {
     let is_earlier = |(_, key)| matches!(key, EngineKey::Expiry(until, _) if until < expires);
     last.get(..2) == record_key.get(..2) && EngineKey::parse(last).is_some_and(is_earlier)
@@ -158,8 +162,8 @@ fn prefix_of(key: &[u8]) -> Prefix {
     (0..3).fold(0, |prefix, at| prefix << 8 | u32::from(key.get(at).copied().unwrap_or(0)))
 }
 
-/// Sorts items with the heads of their keys. Most comparisons end within those or the next heads, without a look at the memory of
-/// the keys.
+/// Sorts items with the heads of their keys. Most comparisons end within those or the next heads,
+/// without a look at the memory of the keys.
 pub(super) fn sort_by_heads<'k, T>(items: &mut [(u128, T)], key: impl Fn(&T) -> &'k [u8]) {
     items.sort_unstable_by_key(|(head, _)| *head);
     for same in items.chunk_by_mut(|a, b| a.0 == b.0).filter(|same| same.len() > 1) {
@@ -170,7 +174,8 @@ pub(super) fn sort_by_heads<'k, T>(items: &mut [(u128, T)], key: impl Fn(&T) -> 
     }
 }
 
-/// The first 16 bytes of a key, filled with zeros if it is shorter. Heads have the order of their keys.
+/// The first 16 bytes of a key, filled with zeros if it is shorter. Heads have the order of their
+/// keys.
 pub(super) fn head_of(key: &[u8]) -> u128 {
     let mut head = [0; 16];
     let length = key.len().min(head.len());

@@ -1,10 +1,12 @@
-//! The keys that [blind writes](Engine::allows_blind_write) have counted as new although they existed.
+//! The keys that [blind writes](Engine::allows_blind_write) have counted as new although they
+//! existed.
 //!
-//! A drain looks them up in the order of their keys, which costs a fraction of single lookups. It stores their number with its rows.
-//! So in every state of the engine, the keys of the partition less this number are exact.
+//! A drain looks them up in the order of their keys, which costs a fraction of single lookups. It
+//! stores their number with its rows. So in every state of the engine, the keys of the partition
+//! less this number are exact.
 //!
-//! If a scan of all records would cost less than the lookups, the drain stores that the number is unknown. The scan is left to
-//! whoever asks for it next.
+//! If a scan of all records would cost less than the lookups, the drain stores that the number is
+//! unknown. The scan is left to whoever asks for it next.
 
 use std::ops::ControlFlow;
 
@@ -24,8 +26,8 @@ const UNKNOWN: u64 = u64::MAX;
 /// A lookup costs about as much as a scan of so many records.
 const SCANNED_PER_LOOKUP: u64 = 32;
 
-/// The record of `partition` in a [lasting snapshot](Engine::with_lasting_snapshot), with the exact number of its keys. That may
-/// take a scan of all records.
+/// The record of `partition` in a [lasting snapshot](Engine::with_lasting_snapshot), with the exact
+/// number of its keys. That may take a scan of all records.
 ///
 /// # Errors
 /// Those of the engine.
@@ -67,7 +69,8 @@ impl<E: Engine> Table<E> {
         Ok(stored(&self.shared.engine)? > 0)
     }
 
-    /// Does the scan of [`exact_state`] if that is needed, and keeps its result unless other rows are drained meanwhile.
+    /// Does the scan of [`exact_state`] if that is needed, and keeps its result unless other rows
+    /// are drained meanwhile.
     ///
     /// # Errors
     /// Those of the engine.
@@ -91,7 +94,8 @@ impl<E: Engine> Table<E> {
     }
 }
 
-/// What to store once the engine has these `rows`, whose histories are `sorted`; `None` if it stays the same.
+/// What to store once the engine has these `rows`, whose histories are `sorted`; `None` if it stays
+/// the same.
 pub(super) fn overcount_after<'a>(
     engine: &dyn Engine,
     (partition, rows): (PartitionId, &Content),

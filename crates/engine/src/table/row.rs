@@ -7,10 +7,12 @@ use bytes::{Buf, Bytes};
 /// Longer values are not cached: the table saves the lookup, not the copying.
 pub(super) const SMALL_VALUE_BYTES_MAX: usize = 4 << 10;
 
-/// A shorter value is copied, or it would keep the other rows of its batch in memory, which share one allocation.
+/// A shorter value is copied, or it would keep the other rows of its batch in memory, which share
+/// one allocation.
 const SHARED_VALUE_BYTES_MIN: usize = 256 << 10;
 
-/// Large values count so many times towards a drain. They gain little from waiting, and are copied twice on their way to the disk.
+/// Large values count so many times towards a drain. They gain little from waiting, and are copied
+/// twice on their way to the disk.
 const LARGE_VALUE_WEIGHT: usize = 12;
 
 /// About what a row takes in the table besides its key and its value.
@@ -19,7 +21,8 @@ pub(super) const ROW_OVERHEAD_BYTES: usize = 160;
 /// A key with its value, or with none if it is absent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) enum Row {
-    /// Key and value are one allocation, so a reader that has compared the key has the value in the processor's cache.
+    /// Key and value are one allocation, so a reader that has compared the key has the value in the
+    /// processor's cache.
     Small { bytes: Arc<[u8]>, key_len: u32, exists: bool },
     /// The key, and a value that may share the memory of its batch.
     Large(Arc<(Bytes, Bytes)>),
@@ -94,7 +97,8 @@ impl Row {
     }
 }
 
-/// The number of edits that a table had got at some moment. A reader as of that moment sees those and no later ones.
+/// The number of edits that a table had got at some moment. A reader as of that moment sees those
+/// and no later ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Sequence(pub(super) u64);
 

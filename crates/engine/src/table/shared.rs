@@ -132,7 +132,8 @@ impl<E: Engine> Shared<E> {
         self.failure.get().map_or(Ok(()), failed)
     }
 
-    /// The row of `key` if the index has it, it is not a part of a batch that is being written, and no range tombstone can hide it.
+    /// The row of `key` if the index has it, it is not a part of a batch that is being written, and
+    /// no range tombstone can hide it.
     pub(super) fn find(&self, hash: KeyHash, key: &[u8]) -> Option<Row> {
         // In this order: a batch may write a key twice, and be published between the two reads.
         let published = self.published();
@@ -164,7 +165,8 @@ impl<E: Engine> Shared<E> {
         if let Some(record) = record.and_then(|it| self.find(self.index.hash(&it), &it)) {
             return Ok(indexes::value_at(key, record.value()));
         }
-        // The key may have been written again after its range, and have left the index with a drain that is not over yet.
+        // The key may have been written again after its range, and have left the index with a drain
+        // that is not over yet.
         if dirty.newest_first().any(|rows| rows.read().hides(key, as_of)) {
             let found = dirty.newest_first().find_map(|rows| rows.read().search(key, as_of));
             return Ok(found.flatten());
@@ -175,7 +177,8 @@ impl<E: Engine> Shared<E> {
         Ok(value)
     }
 
-    /// Whether the engine has no record with this `hash`. That is sure only under the lock of `dirty`.
+    /// Whether the engine has no record with this `hash`. That is sure only under the lock of
+    /// `dirty`.
     pub(super) fn lacks(&self, hash: KeyHash) -> bool {
         self.key_filter.get().is_some_and(|filter| filter.lacks(hash))
     }
@@ -189,7 +192,8 @@ impl<E: Engine> Shared<E> {
         })
     }
 
-    /// Caches the records at `keys`. A dirty row stays in the index until the epoch ends, and so keeps an older one out.
+    /// Caches the records at `keys`. A dirty row stays in the index until the epoch ends, and so
+    /// keeps an older one out.
     pub(super) fn preload(&self, keys: &[(KeyHash, &[u8])]) -> Result<()> {
         let dirty = self.dirty();
         let (as_of, epoch) = (self.published(), self.index.epoch());
@@ -209,7 +213,8 @@ impl<E: Engine> Shared<E> {
         Ok(())
     }
 
-    /// Those of `keys` that the cache would keep, by their lengths in the hash index. The others could take gigabytes together.
+    /// Those of `keys` that the cache would keep, by their lengths in the hash index. The others
+    /// could take gigabytes together.
     fn without_long_values<'k>(
         &self,
         keys: &[(KeyHash, &'k [u8])],
@@ -225,7 +230,8 @@ impl<E: Engine> Shared<E> {
         Ok(short.map(|(key, _)| *key).collect())
     }
 
-    /// Drains sealed rows, and active ones whose deletions slow down reads, until the table is closed.
+    /// Drains sealed rows, and active ones whose deletions slow down reads, until the table is
+    /// closed.
     pub(super) fn run(&self) {
         let mut next_loan = Instant::now();
         while !self.closed.load(Ordering::Acquire) {
@@ -258,7 +264,8 @@ impl<E: Engine> Shared<E> {
             self.index.mark_clean(sealed.read().newest());
         }
 
-        // Under this lock, or a thread that waits for the next sealed rows could take this drain for theirs.
+        // Under this lock, or a thread that waits for the next sealed rows could take this drain
+        // for theirs.
         let mut drains = self.drains.lock().expect(POISONED);
         match &written {
             Ok(()) => {
@@ -283,8 +290,9 @@ impl<E: Engine> Shared<E> {
         self.engine.write_rows(&rows)
     }
 
-    /// Returns once the engine has everything that was written before the call. The `flusher` does the work if there is one, because
-    /// an allocator keeps the buffers of a drain for each thread that has done one.
+    /// Returns once the engine has everything that was written before the call. The `flusher` does
+    /// the work if there is one, because an allocator keeps the buffers of a drain for each thread
+    /// that has done one.
     pub(super) fn drain(&self, flusher: Option<&Thread>) -> Result<()> {
         self.finish_drain(flusher)?;
         // If a writer has sealed them meanwhile, those are the same rows.
@@ -292,7 +300,8 @@ impl<E: Engine> Shared<E> {
         self.finish_drain(flusher)
     }
 
-    /// Returns once the rows that are sealed now are drained, by the `flusher` or else by this thread.
+    /// Returns once the rows that are sealed now are drained, by the `flusher` or else by this
+    /// thread.
     pub(super) fn finish_drain(&self, flusher: Option<&Thread>) -> Result<()> {
         let Some(flusher) = flusher else { return self.drain_sealed() };
         flusher.unpark();

@@ -69,7 +69,8 @@ impl Reader for Snapshot<'_> {
             }
             slot => slot.and_then(|slot| slot.position),
         };
-        // A busy key is usually written again while the same rows are active. That spares sorting them.
+        // A busy key is usually written again while the same rows are active. That spares sorting
+        // them.
         let earlier = |at| self.active.read().row_at(at, key, self.as_of).cloned();
         if let Some(row) = position.and_then(earlier) {
             return Ok(row.into_value());

@@ -61,7 +61,8 @@ fn any_step() -> impl Strategy<Value = (Vec<Edit>, u8)> {
 }
 
 proptest! {
-    /// Everything reads as without the table, and a crash leaves the state after one of the batches.
+    /// Everything reads as without the table, and a crash leaves the state after one of the
+    /// batches.
     #[test]
     fn table_changes_nothing_but_the_time_at_which_the_engine_is_written(
         steps in prop::collection::vec(any_step(), 1..40),

@@ -41,7 +41,8 @@ fn damage_to_synced_records_is_corrupt_and_to_later_ones_is_truncated() {
         let (disk, _) = three_entries();
         disk.damage(&path_of(1), |bytes| bytes[byte] ^= 0x41);
         let opened = open(&disk);
-        // The third entry's record says that everything before it was synced; nothing says so of it.
+        // The third entry's record says that everything before it was synced; nothing says so of
+        // it.
         if byte < ends[2] {
             match opened {
                 Err(LogError::Corrupt { place, .. }) => assert!(place.contains(".log:"), "{place}"),

@@ -1,4 +1,5 @@
-//! Tests of reclaiming: the log keeps within its budget, whatever single groups need, and loses nothing.
+//! Tests of reclaiming: the log keeps within its budget, whatever single groups need, and loses
+//! nothing.
 
 use flin_engine::log::{LogOptions, SharedLog};
 use flin_fakes::{Crash, MemoryDisk};

@@ -94,7 +94,8 @@ impl Round<'_> {
         })
     }
 
-    /// Random keys, `count` for each thread, with values that cannot be compressed. Each thread then does so many `overwrites`.
+    /// Random keys, `count` for each thread, with values that cannot be compressed. Each thread
+    /// then does so many `overwrites`.
     pub fn random(&mut self, store: &dyn Store, count: u64, overwrites: u64) -> Result<()> {
         let any = |thread, random: &mut SmallRng| random_key(thread, random.random_range(0..count));
 
@@ -117,7 +118,8 @@ impl Round<'_> {
         })
     }
 
-    /// Notes the keys per second while each thread works on `count` keys, `at_once` in each call of `work`.
+    /// Notes the keys per second while each thread works on `count` keys, `at_once` in each call of
+    /// `work`.
     fn time(
         &mut self,
         name: &'static str,

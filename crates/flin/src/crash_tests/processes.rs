@@ -1,4 +1,5 @@
-//! Power failures with real files and RocksDB. The log is written by system calls, because a recording cannot see a mapping.
+//! Power failures with real files and RocksDB. The log is written by system calls, because a
+//! recording cannot see a mapping.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! Batches must have the effect that the state machine gives their entries, because a replay uses that.
+//! Batches must have the effect that the state machine gives their entries, because a replay uses
+//! that.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;

@@ -25,8 +25,9 @@ const PAGE_BYTES: u64 = 1 << 20;
 
 /// A shorter value stays in its record. A pointer would save little, and cost a second read.
 const LOGGED_VALUE_BYTES_MIN: usize = 256;
-/// So do these while writers wait for their syncs anyway, and [all fit](super::Dependencies::cached_keys_max) into the cache. They are
-/// read from there without a copy.
+/// So do these while writers wait for their syncs anyway, and [all
+/// fit](super::Dependencies::cached_keys_max) into the cache. They are read from there without a
+/// copy.
 const CACHED_VALUE_BYTES_MAX: usize = 4 << 10;
 
 /// An entry that is in the log.
@@ -57,7 +58,8 @@ impl<D: ValueDisk> Database<D> {
             )));
         }
         if applied > last {
-            // Up to 0.3.0 a power failure could lose the end of a relaxed log after the engine was flushed.
+            // Up to 0.3.0 a power failure could lose the end of a relaxed log after the engine was
+            // flushed.
             let reset = log.write(&[LogEdit::Reset { group: GROUP, index: applied, term }]);
             reset.and_then(|()| log.sync()).map_err(Error::of_opening)?;
         }
@@ -79,7 +81,8 @@ impl<D: ValueDisk> Database<D> {
         Ok(())
     }
 
-    /// Keeps older versions from opening the directory, and removes their hash index. It precedes the first new record.
+    /// Keeps older versions from opening the directory, and removes their hash index. It precedes
+    /// the first new record.
     pub(super) fn upgrade(&self, writer: &mut Writer, rows: FeatureLevel) -> Result<()> {
         self.directory.iter().try_for_each(|it| it.raise_format(rows)).map_err(Error::try_later)?;
         for range in [Space::Hash, Space::DatabaseHash].map(|space| space_range(PARTITION, space)) {

@@ -103,7 +103,8 @@ impl<D: ValueDisk> Database<D> {
         // After an error these are dropped in reverse order, so the directory stays locked longest.
         let Dependencies { directory, values, table, clock, cached_keys_max } = dependencies;
         let log = values.log.clone();
-        // With the mark, damage at the end of the log cannot pass for a write that a crash has torn.
+        // With the mark, damage at the end of the log cannot pass for a write that a crash has
+        // torn.
         let table = table.without_hash_index().before_each_drain(move || {
             log.sync().map_err(|error| EngineError::new("sync the log", error))?;
             log.mark_end();
@@ -152,8 +153,8 @@ impl<D: ValueDisk> Database<D> {
         result
     }
 
-    /// Converts a result of the log. If it has failed and still works, the disk is full: it could not create
-    /// a segment, and has written nothing.
+    /// Converts a result of the log. If it has failed and still works, the disk is full: it could
+    /// not create a segment, and has written nothing.
     fn check_log(&self, result: std::result::Result<(), LogError>) -> Result<()> {
         result.map_err(|error| match self.values.log.write(&[]) {
             Ok(()) => Error::try_later(error),
@@ -243,7 +244,8 @@ impl<D: ValueDisk> Database<D> {
         if let Some(index) = flushed.filter(|index| *index >= log.first_index(GROUP)) {
             self.check_log(log.write(&[LogEdit::Compact { group: GROUP, index }]))?;
         }
-        // Writers wait for what a reclaim has left to sync. And without a limit it moves no entry that is being applied.
+        // Writers wait for what a reclaim has left to sync. And without a limit it moves no entry
+        // that is being applied.
         self.check_log(log.sync().and_then(|()| log.reclaim_within(u64::MAX)))
     }
 

@@ -99,7 +99,8 @@ impl<D: ValueDisk> Database<D> {
         loop {
             let (released, mut output) = (self.values.files().released, None);
             open(&self.engine, &mut |stored| {
-                // These are all files that the view points to, unless one was removed while it was opened.
+                // These are all files that the view points to, unless one was removed while it was
+                // opened.
                 let files = self.values.files();
                 output =
                     (files.released == released).then(|| read(&Resolver { stored, files: &files }));
@@ -117,7 +118,8 @@ pub(super) fn counted_state(view: &Resolver<'_>) -> Result<PartitionState> {
     Ok(exact_state(view.stored, PARTITION)?.unwrap_or_else(PartitionState::initial))
 }
 
-/// Reads at the time `now`. Keys that have expired by then are missing, even if they were not removed yet.
+/// Reads at the time `now`. Keys that have expired by then are missing, even if they were not
+/// removed yet.
 fn read_at(
     reader: &dyn Reader,
     mut state: PartitionState,

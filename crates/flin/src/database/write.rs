@@ -1,8 +1,9 @@
 //! The path of a write: to the log, and from there to the engine.
 //!
-//! Every method that sets or deletes keys makes a [`Batch`]. Its entry, its checksums and its lookups come before the writers' lock.
-//! A condition is checked under the lock, and only its effect is logged, so a replay never needs a value in the log. All other
-//! methods are operations of the state machine.
+//! Every method that sets or deletes keys makes a [`Batch`]. Its entry, its checksums and its
+//! lookups come before the writers' lock. A condition is checked under the lock, and only its
+//! effect is logged, so a replay never needs a value in the log. All other methods are operations
+//! of the state machine.
 
 use std::mem;
 
@@ -34,7 +35,8 @@ pub(super) enum Request {
 
 /// What the only key of a batch has to be, or else nothing is written.
 pub(crate) enum Condition {
-    /// Anything, and the batch may have more keys. The reply is that of a `Set` or a `Delete` of the last one.
+    /// Anything, and the batch may have more keys. The reply is that of a `Set` or a `Delete` of
+    /// the last one.
     Always,
     /// The reply is `Ok`, or else `Nil`.
     Absent,
@@ -83,7 +85,8 @@ impl<D: ValueDisk> Database<D> {
             self.follow_system_clock()?;
         }
 
-        // Such a write needs no disk. A look into the index here would take its locks from the thread that writes.
+        // Such a write needs no disk. A look into the index here would take its locks from the
+        // thread that writes.
         let is_blind = |write: &KeyWrite| {
             write.value.is_some()
                 && matches!(condition, Condition::Always)
@@ -103,7 +106,8 @@ impl<D: ValueDisk> Database<D> {
         Ok(self.submit(Request::Operation(write))?.accepted()?)
     }
 
-    /// Sets each value again whose record, at that engine key, still has that pointer. None of the records has it afterwards.
+    /// Sets each value again whose record, at that engine key, still has that pointer. None of the
+    /// records has it afterwards.
     pub fn rewrite(&self, values: &[(Bytes, ValuePointer, Bytes)]) -> Result<()> {
         self.engine.preload(&mut values.iter().map(|(key, ..)| &key[..]))?;
         self.with_writer_of(values.iter().map(|(.., value)| value.len()).sum(), |writer| {
@@ -126,7 +130,8 @@ impl<D: ValueDisk> Database<D> {
         Ok(())
     }
 
-    /// Lets the state machine know if the database is empty although it has counted some keys twice. A restore needs that.
+    /// Lets the state machine know if the database is empty although it has counted some keys
+    /// twice. A restore needs that.
     pub fn reset_count_if_empty(&self) -> Result<()> {
         self.with_writer(|writer| {
             if writer.state.keys > 0 && self.with_lasting_snapshot(counted_state)?.keys == 0 {
@@ -141,7 +146,8 @@ impl<D: ValueDisk> Database<D> {
             Durability::Fsync => self.group_commit.write(request.size_bytes(), request, |group| {
                 self.with_writer(|writer| self.commit_durably(writer, group))
             }),
-            // There is no sync to share, and a thread that waits for another one costs more than its write.
+            // There is no sync to share, and a thread that waits for another one costs more than
+            // its write.
             Durability::Relaxed => {
                 self.with_writer_of(request.size_bytes(), |writer| self.commit(writer, request))
             }
@@ -186,7 +192,8 @@ impl<D: ValueDisk> Database<D> {
         Ok(replies.into_iter().map(|reply| reply.map(|it| it.expect("all are applied"))).collect())
     }
 
-    /// Appends the entry of `request`, if it has an effect, after so many `unapplied` ones. Also returns the reply of its condition.
+    /// Appends the entry of `request`, if it has an effect, after so many `unapplied` ones. Also
+    /// returns the reply of its condition.
     fn log(
         &self,
         writer: &mut Writer,

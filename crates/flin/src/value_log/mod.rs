@@ -1,7 +1,9 @@
-//! The value log: long strings stay where the log has written them, and the engine gets pointers (ADR 66).
+//! The value log: long strings stay where the log has written them, and the engine gets pointers
+//! (ADR 66).
 //!
-//! RocksDB would write each value again in a flush, and again in each compaction. With pointers its rows are small, and a value is
-//! written once, unless the [collector](crate::collector) moves it. The idea is that of Lu et al., *WiscKey* (FAST 2016).
+//! RocksDB would write each value again in a flush, and again in each compaction. With pointers its
+//! rows are small, and a value is written once, unless the [collector](crate::collector) moves it.
+//! The idea is that of Lu et al., *WiscKey* (FAST 2016).
 //!
 //! ```text
 //!   batch -> log entry -> record with a pointer -> table -> RocksDB
@@ -10,15 +12,18 @@
 //!        segment, mapped ----------------------> resolver -> reads, scans, backups
 //! ```
 //!
-//! Take `set(k, v)`: the entry has `v` at some offset, and the record of `k` gets that offset. A later `expire(k)` copies the pointer
-//! like any value. After a crash the replay stores `v` in the record, which is always right.
+//! Take `set(k, v)`: the entry has `v` at some offset, and the record of `k` gets that offset. A
+//! later `expire(k)` copies the pointer like any value. After a crash the replay stores `v` in the
+//! record, which is always right.
 //!
 //! Invariants:
 //! - **No pointer is durable before its value.** Each drain of the table first syncs the log.
-//! - **A pointer stays with its key, and only the newest entries make new ones.** So a snapshot shows all keys that can ever need an
-//!   older segment.
-//! - **A file is released only after a flush without pointers to it.** A crash brings none back then.
-//! - **No value is returned without a check of its checksum.** A snapshot holds its files, even if they are removed.
+//! - **A pointer stays with its key, and only the newest entries make new ones.** So a snapshot
+//!   shows all keys that can ever need an older segment.
+//! - **A file is released only after a flush without pointers to it.** A crash brings none back
+//!   then.
+//! - **No value is returned without a check of its checksum.** A snapshot holds its files, even if
+//!   they are removed.
 //! - **A file is overwritten only if no reader holds it.**
 
 mod file;
@@ -96,8 +101,8 @@ impl<D: ValueDisk> ValueLog<D> {
         Some((segment, offset))
     }
 
-    /// Gives up a file that the log has dropped, and to which no record points, not even after a crash. It is removed unless it
-    /// `may_be_reused`. Returns whether it was removed.
+    /// Gives up a file that the log has dropped, and to which no record points, not even after a
+    /// crash. It is removed unless it `may_be_reused`. Returns whether it was removed.
     pub fn release(&self, segment: u64, may_be_reused: bool) -> Result<bool, LogError> {
         let Some(mut file) = self.files().by_segment.get(&segment).cloned() else {
             return Ok(false);

@@ -66,7 +66,8 @@ fn pointer_in(key: &[u8], row: &[u8]) -> Option<ValuePointer> {
 }
 
 impl Resolver<'_> {
-    /// The value that the record at `key` has `now`. The outer `None`: the key has other rows too, which takes a snapshot to read.
+    /// The value that the record at `key` has `now`. The outer `None`: the key has other rows too,
+    /// which takes a snapshot to read.
     pub fn plain_string(
         &self,
         key: &[u8],

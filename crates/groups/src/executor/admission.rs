@@ -130,7 +130,8 @@ impl Admission for JobAdmission<'_> {
     }
 }
 
-/// Whether a full cache refuses `write`. It still takes a restore, and what nodes store for themselves, such as scripts and users.
+/// Whether a full cache refuses `write`. It still takes a restore, and what nodes store for
+/// themselves, such as scripts and users.
 fn adds_to_cache(write: &Write) -> bool {
     let is_of_client = |key: &Bytes| Database::of(key) != Database::SYSTEM;
     write.grows()
@@ -166,9 +167,9 @@ impl Executor {
         )))
     }
 
-    /// Refuses writes that add data while the cache is full, or the disk of a member of `group` nearly so. A member
-    /// that waits for a snapshot does not count: it gets no entries, and refuses a snapshot that
-    /// does not fit.
+    /// Refuses writes that add data while the cache is full, or the disk of a member of `group`
+    /// nearly so. A member that waits for a snapshot does not count: it gets no entries, and
+    /// refuses a snapshot that does not fit.
     pub(super) fn check_space(
         &self,
         group: GroupId,

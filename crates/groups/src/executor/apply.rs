@@ -1,7 +1,7 @@
 //! Committed entries reach the engine, and their replies leave.
 //!
-//! A leader has the rows of its own entries already. A [follower](super::follower) computes them from the writes.
-//! Entries of all groups that wait are written in one batch.
+//! A leader has the rows of its own entries already. A [follower](super::follower) computes them
+//! from the writes. Entries of all groups that wait are written in one batch.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,8 @@ use crate::error::{Fatal, Result};
 use crate::mailbox::Input;
 use crate::routing::requests::RequestError;
 
-/// How often an executor logs that a replica differs from its leader, since every later entry may differ too.
+/// How often an executor logs that a replica differs from its leader, since every later entry may
+/// differ too.
 const MISMATCH_LOG_INTERVAL_MS: u64 = 60_000;
 
 /// The committed entries of one group that are applied together.
@@ -46,7 +47,8 @@ pub(crate) fn is_step(group: GroupId, entry: &Entry) -> bool {
 }
 
 impl Executor {
-    /// Applies committed entries of any number of groups, and sends their replies. A step of a hand-over is written by itself.
+    /// Applies committed entries of any number of groups, and sends their replies. A step of a
+    /// hand-over is written by itself.
     pub(super) fn apply(&mut self, mut commits: BTreeMap<GroupId, Commits>) -> Result<()> {
         while !commits.is_empty() {
             let groups = Vec::from_iter(commits.keys().copied());
@@ -60,7 +62,8 @@ impl Executor {
         Ok(())
     }
 
-    /// Applies the entries before the first step of each group with one engine write, and defers the others.
+    /// Applies the entries before the first step of each group with one engine write, and defers
+    /// the others.
     fn apply_until_steps(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<()> {
         let (mut effects, mut has_published) = (Effects::default(), false);
         let mut progress = Vec::with_capacity(commits.len());
@@ -107,8 +110,8 @@ impl Executor {
         }
         self.publish_cluster();
 
-        // The worker looks at the progress in its next turn. Wake it only if work waits for that: the next
-        // configuration change, or entries that were executed after it saw this commit.
+        // The worker looks at the progress in its next turn. Wake it only if work waits for that:
+        // the next configuration change, or entries that were executed after it saw this commit.
         let wakes_worker = progress.iter().any(|(_, group)| !group.configurations.is_empty())
             || (has_published && self.progress.has_proposals());
         self.progress.record(progress);
@@ -123,7 +126,8 @@ impl Executor {
         Ok(())
     }
 
-    /// The node keeps running. The leader may be the wrong one, and then all its followers would stop.
+    /// The node keeps running. The leader may be the wrong one, and then all its followers would
+    /// stop.
     fn report_mismatch(&mut self, partition: PartitionId, index: LogIndex) {
         self.cluster_view.defects.note_difference();
         self.metrics.digest_mismatches.inc();
@@ -147,14 +151,16 @@ impl Executor {
 }
 
 impl StateMachine {
-    /// Moves the first step of a hand-over among `entries`, and all that follows a step, to the deferred ones.
+    /// Moves the first step of a hand-over among `entries`, and all that follows a step, to the
+    /// deferred ones.
     fn defer_steps(&mut self, group: GroupId, entries: &mut Vec<Entry>) {
         let first =
             entries.iter().position(|entry| !self.deferred.is_empty() || is_step(group, entry));
         self.deferred.extend(entries.drain(first.unwrap_or(entries.len())..));
     }
 
-    /// Decides the requests that wait for these indexes. If another leader has replaced a request's entry, it has had no effect.
+    /// Decides the requests that wait for these indexes. If another leader has replaced a request's
+    /// entry, it has had no effect.
     pub(super) fn decide(&mut self, entries: &[Entry], effects: &mut Effects) {
         if self.leader.executed.is_empty() {
             return;
@@ -167,7 +173,8 @@ impl StateMachine {
         }
     }
 
-    /// Takes over the rows of entries that this executor has made. Returns how many keys have expired in them.
+    /// Takes over the rows of entries that this executor has made. Returns how many keys have
+    /// expired in them.
     fn publish(
         &mut self,
         group: GroupId,

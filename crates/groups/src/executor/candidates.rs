@@ -1,8 +1,9 @@
 //! The keys of a Raft group that a full cache evicts next.
 //!
-//! As in Redis, they are the best of a sample, so no order of all keys has to be kept. A sample has the keys of one range of hashes,
-//! from all partitions of the group. The next one begins where the last has ended, like the hand of a clock. Keys that expire
-//! soonest come from the expiry indexes instead, and so do those with a time to live if there are few of them.
+//! As in Redis, they are the best of a sample, so no order of all keys has to be kept. A sample has
+//! the keys of one range of hashes, from all partitions of the group. The next one begins where the
+//! last has ended, like the hand of a clock. Keys that expire soonest come from the expiry indexes
+//! instead, and so do those with a time to live if there are few of them.
 
 use std::ops::ControlFlow;
 use std::{iter, mem};
@@ -56,13 +57,14 @@ pub(super) struct Search<'a> {
 struct Sample {
     keys: Vec<Candidate>,
     bytes: usize,
-    /// A partition has more keys than the sample, which expire after this time but perhaps before those of other partitions.
+    /// A partition has more keys than the sample, which expire after this time but perhaps before
+    /// those of other partitions.
     complete_until: Option<u64>,
 }
 
 impl Candidates {
-    /// The next key, with its [last use](Engine::last_use) if the order goes by that. One that was used since it was sampled is
-    /// passed over.
+    /// The next key, with its [last use](Engine::last_use) if the order goes by that. One that was
+    /// used since it was sampled is passed over.
     pub(super) fn pop(&mut self, search: &Search<'_>) -> Option<(PartitionId, Bytes, Option<u64>)> {
         let goes_by_use = search.order == EvictionOrder::LeastRecentlyUsed;
         iter::from_fn(|| self.best.pop()).find_map(|Candidate { rank, partition, key }| {
@@ -97,7 +99,8 @@ impl Candidates {
         self.best.is_empty()
     }
 
-    /// Forgets what later keys may have made wrong: which expire soonest, and unless a search `goes_on`, where it has found none.
+    /// Forgets what later keys may have made wrong: which expire soonest, and unless a search
+    /// `goes_on`, where it has found none.
     pub(super) fn forget(&mut self, goes_on: bool) {
         if !goes_on {
             self.searched = 0;

@@ -1,4 +1,5 @@
-//! The keys that the last entries of a partition have written, for nodes whose clients cache values (ADR-0047).
+//! The keys that the last entries of a partition have written, for nodes whose clients cache values
+//! (ADR-0047).
 //!
 //! A feed exists only while a node asks for it. All of it may be lost at any time: the reply then
 //! says that any key may have changed.
@@ -134,7 +135,8 @@ impl Window {
 mod tests {
     use super::*;
 
-    /// The number of keys after entry 4, in a feed that has seen entries with a key of so many bytes, or with a flush.
+    /// The number of keys after entry 4, in a feed that has seen entries with a key of so many
+    /// bytes, or with a flush.
     fn known_keys(entries: &[(u64, Option<usize>)], last: u64) -> Option<usize> {
         let feed = ChangeFeeds::default().request(PartitionId(1), 0);
         for (index, bytes) in entries {

@@ -30,7 +30,8 @@ impl EntryDecoder {
     /// Decodes the next committed entry; `decode` decodes the commands of its group.
     ///
     /// # Errors
-    /// [`Fatal::Entry`] if this version cannot read it: skipping it would let this replica diverge from the others.
+    /// [`Fatal::Entry`] if this version cannot read it: skipping it would let this replica diverge
+    /// from the others.
     pub(super) fn decode<C>(
         &mut self,
         Entry { index, term, kind, data }: Entry,

@@ -1,14 +1,14 @@
 //! Runs an executor as a task on the event loop of the clients' sockets.
 //!
-//! A change of thread costs more than a write. On a shared loop the connections that are ready submit
-//! their requests one after the other, the executor runs them all, and its replies wake no thread.
-//! Only the Raft worker is on another thread, and it hears of whole entries.
+//! A change of thread costs more than a write. On a shared loop the connections that are ready
+//! submit their requests one after the other, the executor runs them all, and its replies wake no
+//! thread. Only the Raft worker is on another thread, and it hears of whole entries.
 //!
 //! All clients of the loop wait during a turn. So a turn that will probably take long *leaves the
-//! loop*: it keeps its thread, and another thread goes on with the sockets. That costs two changes of
-//! thread. The engine does the same when it has to wait for a drain. A single slow command after
-//! quick ones is not foreseen, nor is the first read of a disk that hangs. They hold up the loop, as
-//! they would hold up Redis.
+//! loop*: it keeps its thread, and another thread goes on with the sockets. That costs two changes
+//! of thread. The engine does the same when it has to wait for a drain. A single slow command after
+//! quick ones is not foreseen, nor is the first read of a disk that hangs. They hold up the loop,
+//! as they would hold up Redis.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
 //! Keeps a cluster that is used as a cache within its limit (ADR 67).
 //!
-//! Each sweep gives a group its [budget](Budget), by the sizes that the other groups have reported. Before the requests of an entry
-//! run, the leader evicts [candidates](super::candidates) in that entry until the group is at its target. It knows its own size
-//! exactly, so the group exceeds the target by one entry at most. If it finds nothing to evict, it tells the other groups, which then
+//! Each sweep gives a group its [budget](Budget), by the sizes that the other groups have reported.
+//! Before the requests of an entry run, the leader evicts [candidates](super::candidates) in that
+//! entry until the group is at its target. It knows its own size exactly, so the group exceeds the
+//! target by one entry at most. If it finds nothing to evict, it tells the other groups, which then
 //! make room. If they cannot either, it refuses writes that add data.
 
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ use super::candidates::{Candidates, Search};
 use super::{Executor, StateMachine};
 use crate::eviction_policy::{Budget, GroupSize};
 
-/// The most keys that one entry evicts, and the most samples that it takes. Requests wait meanwhile.
+/// The most keys that one entry evicts, and the most samples that it takes. Requests wait
+/// meanwhile.
 const EVICTED_MAX: usize = 2_048;
 const SAMPLES_MAX: usize = 8;
 
@@ -35,7 +37,8 @@ pub(super) struct Eviction {
     cannot_evict: bool,
     /// The size of the group when requests last got a turn, and whether that was within the target.
     last_turn: Option<(u64, bool)>,
-    /// Whether a search has found no key, or only evicted ones, while some entries were not committed.
+    /// Whether a search has found no key, or only evicted ones, while some entries were not
+    /// committed.
     awaits_commit: bool,
     /// Whether the next entry has to evict even if no request waits.
     pub(super) is_due: bool,
@@ -50,9 +53,11 @@ pub(super) enum Evicted {
     Enough,
     /// One entry takes no more.
     ForNow,
-    /// The same, and the last requests have added more than was evicted since. The next ones wait, or they would outrun it.
+    /// The same, and the last requests have added more than was evicted since. The next ones wait,
+    /// or they would outrun it.
     Behind,
-    /// A search sees only committed keys. Requests have to wait for the commit, or they could add keys faster than it is repeated.
+    /// A search sees only committed keys. Requests have to wait for the commit, or they could add
+    /// keys faster than it is repeated.
     UntilCommit,
 }
 
@@ -108,7 +113,8 @@ impl Executor {
 }
 
 impl Eviction {
-    /// Evicts keys in `entry` while its group is too large. `is_first` says whether all earlier entries are committed.
+    /// Evicts keys in `entry` while its group is too large. `is_first` says whether all earlier
+    /// entries are committed.
     pub(super) fn run(
         &mut self,
         executor: &Executor,
@@ -188,8 +194,9 @@ impl Eviction {
                 if entry.admits(partition, &write) {
                     entry.write_all(partition, vec![write])?;
                 }
-                // Until the commit, the lookups of keys without a known use would add up, and displace the uses of keys that
-                // stay. Other keys take no more room, and their new use keeps them out of the next sample's best.
+                // Until the commit, the lookups of keys without a known use would add up, and
+                // displace the uses of keys that stay. Other keys take no more room, and their new
+                // use keeps them out of the next sample's best.
                 if last_use == Some(0) {
                     search.forget_use(partition, &key);
                 }
@@ -212,8 +219,9 @@ impl Eviction {
         Ok(Evicted::Enough)
     }
 
-    /// The write that evicts `key` if the policy still allows it. `Evict` does nothing in a partition that has not counted its bytes,
-    /// so that gets "expire now if you have a time to live".
+    /// The write that evicts `key` if the policy still allows it. `Evict` does nothing in a
+    /// partition that has not counted its bytes, so that gets "expire now if you have a time to
+    /// live".
     fn write_of(&self, partition: PartitionId, key: Bytes, all_keys: bool) -> Write {
         if self.key_bytes.contains_key(&partition) {
             Write::Expire { key, at: ExpireTime::At(0), condition: ExpireCondition::XxLt }

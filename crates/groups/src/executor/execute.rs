@@ -33,7 +33,8 @@ use crate::read::partitions::is_leased;
 use crate::routing::in_flight::{InFlightGuard, LARGE_BYTES};
 use crate::routing::requests::{ReplySender, RequestError};
 
-/// The largest request, with room for the smaller ones before it. A larger entry would fit into no message between nodes.
+/// The largest request, with room for the smaller ones before it. A larger entry would fit into no
+/// message between nodes.
 const ENTRY_BYTES_MAX: usize = PREPARE_BYTES_MAX + (3 << 20);
 
 /// An entry while requests run in it.
@@ -78,7 +79,8 @@ impl Executor {
     pub(super) fn execute(&mut self) -> Result<bool> {
         let (mut has_more, mut wakes_worker) = (false, false);
         let now_ms = self.clock.monotonic_ms();
-        // The group with the oldest request runs first. If a large write has to wait for memory, later large writes wait behind it.
+        // The group with the oldest request runs first. If a large write has to wait for memory,
+        // later large writes wait behind it.
         let (mut busy, is_out_of_room) =
             (Vec::from_iter(mem::take(&mut self.busy)), Cell::new(false));
         busy.sort_by_cached_key(|group| {
@@ -97,7 +99,8 @@ impl Executor {
                 let execute = || self.execute_entry(group, &mut leader, permit, &is_out_of_room);
                 has_more |= self.queue.while_executing(execute)?;
             }
-            // Wake the worker only for the first uncommitted entry. It collects later ones when the earlier entry is committed.
+            // Wake the worker only for the first uncommitted entry. It collects later ones when the
+            // earlier entry is committed.
             wakes_worker |= earlier == 0 && leader.uncommitted.len() > 0;
             if leader.has_work() || !leader.parked.is_empty() {
                 self.busy.insert(group);
@@ -110,7 +113,8 @@ impl Executor {
         Ok(has_more)
     }
 
-    /// Whether this node leads `group`, and all its replicas are known to read the entries of this version.
+    /// Whether this node leads `group`, and all its replicas are known to read the entries of this
+    /// version.
     pub(super) fn may_execute(&self, group: GroupId) -> bool {
         self.groups.get(&group).is_some_and(|machine| {
             machine.leader.permit.is_some()
@@ -186,7 +190,8 @@ impl Executor {
         leader.uncommitted.hold(executed.iter().map(ExecutedRequest::size_bytes).sum());
         match leader.uncommitted.last_index() {
             Some(last) => leader.executed.insert(last, term, executed),
-            // These requests wrote nothing and read only committed rows, so their replies can leave now.
+            // These requests wrote nothing and read only committed rows, so their replies can leave
+            // now.
             None => executed.into_iter().for_each(|request| request.complete(None)),
         }
         Ok(has_more)
@@ -194,7 +199,8 @@ impl Executor {
 }
 
 impl Execution<'_> {
-    /// Removes expired and evicted keys, and runs waiting requests. Returns true if the next entry could go on at once.
+    /// Removes expired and evicted keys, and runs waiting requests. Returns true if the next entry
+    /// could go on at once.
     fn fill(&mut self) -> Result<bool> {
         if !mem::take(&mut self.expiring.has_filled_entry) || self.waiting.is_empty() {
             self.remove_expired()?;
@@ -231,7 +237,8 @@ impl Execution<'_> {
         Ok(!self.waiting.is_empty() || !self.expiring.partitions.is_empty() || self.eviction.is_due)
     }
 
-    /// Whether the next request has waited long enough for an eviction. One write, such as a `COPY`, can add gigabytes.
+    /// Whether the next request has waited long enough for an eviction. One write, such as a
+    /// `COPY`, can add gigabytes.
     fn has_waited_long(&self) -> bool {
         const EVICTION_WAIT_MS: u64 = 500;
         let now_ms = self.executor.clock.monotonic_ms();
@@ -293,7 +300,8 @@ impl Execution<'_> {
         Ok(evicted)
     }
 
-    /// Returns false if the writes are large, and have to wait until other large ones are committed.
+    /// Returns false if the writes are large, and have to wait until other large ones are
+    /// committed.
     fn run_writes(
         &mut self,
         partition: PartitionId,
@@ -408,7 +416,8 @@ impl Execution<'_> {
                     0 => traffic.add_reads(1),
                     writes => traffic.add_writes(writes),
                 },
-                // A workspace may still take it, because that keeps only the last write of each key.
+                // A workspace may still take it, because that keeps only the last write of each
+                // key.
                 Err((_, Some(Stop::Refused(RequestError::Refused(_))))) if job.is_bulk() => {
                     is_declined = true;
                     break;

@@ -1,4 +1,5 @@
-//! What an executor keeps of a group that this node leads or has led: requests before they run, and replies after that.
+//! What an executor keeps of a group that this node leads or has led: requests before they run, and
+//! replies after that.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -18,7 +19,8 @@ use crate::raft::pending::Pending;
 use crate::routing::in_flight::InFlightGuard;
 use crate::routing::requests::{ReplySender, RequestError};
 
-/// How long a request waits to be executed. A transaction whose coordinator has failed loses its locks sooner.
+/// How long a request waits to be executed. A transaction whose coordinator has failed loses its
+/// locks sooner.
 const WAIT_MS: u64 = 7_000;
 
 #[derive(Default)]
@@ -36,8 +38,9 @@ pub(super) struct Leader {
     pub(super) executed: Pending<ExecutedRequest>,
 }
 
-/// The partitions in which a sweep has found expired keys. They do not queue with the requests, which would then wait for all of
-/// them: removing the keys takes seconds when millions expire together. They take turns with the requests instead.
+/// The partitions in which a sweep has found expired keys. They do not queue with the requests,
+/// which would then wait for all of them: removing the keys takes seconds when millions expire
+/// together. They take turns with the requests instead.
 #[derive(Default)]
 pub(super) struct Expiring {
     pub(super) partitions: VecDeque<PartitionId>,
@@ -80,7 +83,8 @@ impl Leader {
         self.fail_waiting(error);
     }
 
-    /// Ends all requests. This replica will not see the entries of those that have run, for the reason `unknown`.
+    /// Ends all requests. This replica will not see the entries of those that have run, for the
+    /// reason `unknown`.
     pub(super) fn give_up(&mut self, unknown: &str) {
         for request in self.executed.skip(LogIndex(u64::MAX - 1)) {
             request.fail(&RequestError::Unknown(unknown.into()));
@@ -118,7 +122,8 @@ impl ExecutedRequest {
         }
     }
 
-    /// Sends the reply. Call this once every entry that the request has read from is committed and in the engine.
+    /// Sends the reply. Call this once every entry that the request has read from is committed and
+    /// in the engine.
     pub(super) fn complete(self, sink: Option<&dyn EventSink>) {
         if let Some(sink) = sink.filter(|_| !self.events.is_empty()) {
             sink.notify(self.events);

@@ -2,11 +2,13 @@
 //!
 //! # The problem
 //!
-//! Raft agrees on the order of log entries. The usual design proposes a request, and runs it after its commit. That is slow for
-//! scripts: a script decides what to write by what it reads, so each script would wait for the commit of the one before it.
+//! Raft agrees on the order of log entries. The usual design proposes a request, and runs it after
+//! its commit. That is slow for scripts: a script decides what to write by what it reads, so each
+//! script would wait for the commit of the one before it.
 //!
-//! A leader therefore *executes first and replies after the commit*. It runs each request at once, logs the writes that the request
-//! has made, and holds the reply back. Followers apply these writes, and never run a script.
+//! A leader therefore *executes first and replies after the commit*. It runs each request at once,
+//! logs the writes that the request has made, and holds the reply back. Followers apply these
+//! writes, and never run a script.
 //!
 //! ```text
 //!            requests                  entries 8, 9                 messages
@@ -19,43 +21,55 @@
 //!  rows up to entry 7     in the engine: reads, snapshots and backups see these
 //! ```
 //!
-//! In each turn the executor takes the [tasks](task) of the Raft worker, [applies](apply) the committed entries, and answers
-//! [reads]. It then [executes](execute) the waiting requests into one new entry for each group that this node leads. A group that is
-//! far behind [gets several turns](turn_budget) for its entries. It shares an [event loop](event_loop) with the clients' sockets.
+//! In each turn the executor takes the [tasks](task) of the Raft worker, [applies](apply) the
+//! committed entries, and answers [reads]. It then [executes](execute) the waiting requests into
+//! one new entry for each group that this node leads. A group that is far behind [gets several
+//! turns](turn_budget) for its entries. It shares an [event loop](event_loop) with the clients'
+//! sockets.
 //!
 //! # An example
 //!
 //! The key `n` is 5, and entry 7 is the last one.
 //!
-//! 1. A client sends `INCR n`. The executor reads 5 from the engine, puts the write into entry 8, and holds the reply `6`.
-//! 2. A script increments `n` too. It reads 6 from the [uncommitted] rows. Its write goes into entry 9, and its reply waits.
-//! 3. A `GET n` reads the engine and returns 5. That is linearizable, because neither write has been acknowledged.
-//! 4. Entry 8 is committed. The executor moves its rows into the engine, and sends the reply `6`. Entry 9 follows.
+//! 1. A client sends `INCR n`. The executor reads 5 from the engine, puts the write into entry 8,
+//!    and holds the reply `6`.
+//! 2. A script increments `n` too. It reads 6 from the [uncommitted] rows. Its write goes into
+//!    entry 9, and its reply waits.
+//! 3. A `GET n` reads the engine and returns 5. That is linearizable, because neither write has
+//!    been acknowledged.
+//! 4. Entry 8 is committed. The executor moves its rows into the engine, and sends the reply `6`.
+//!    Entry 9 follows.
 //!
 //! # Jobs
 //!
-//! The requests of one client's pipeline arrive together, as a [`Job`](crate::Job). The executor runs them in their order, each as
-//! a transaction that it can undo, and [checks](admission) each operation first. It stops before a request that cannot run in this
-//! entry, and replies with the number that are done. The sender submits the rest again, so no request overtakes another. Only a
-//! job whose first request meets a lock is parked here. The steps of commits and restores come as plain writes of one partition.
+//! The requests of one client's pipeline arrive together, as a [`Job`](crate::Job). The executor
+//! runs them in their order, each as a transaction that it can undo, and [checks](admission) each
+//! operation first. It stops before a request that cannot run in this entry, and replies with the
+//! number that are done. The sender submits the rest again, so no request overtakes another. Only a
+//! job whose first request meets a lock is parked here. The steps of commits and restores come as
+//! plain writes of one partition.
 //!
 //! # Permits
 //!
-//! The rows of entry 9 are correct only if entry 8 precedes it in the log. So the Raft worker gives the executor a
-//! [`Permit`](task::Permit) to make the entries after a certain index. The worker revokes the permit when the leadership ends, or
-//! when it needs the next index for another entry. The executor then drops its uncommitted rows. A request whose entry was not yet
-//! proposed has had no effect, and its sender tries again. The reply of a proposed entry waits until the log has decided its index.
+//! The rows of entry 9 are correct only if entry 8 precedes it in the log. So the Raft worker gives
+//! the executor a [`Permit`](task::Permit) to make the entries after a certain index. The worker
+//! revokes the permit when the leadership ends, or when it needs the next index for another entry.
+//! The executor then drops its uncommitted rows. A request whose entry was not yet proposed has had
+//! no effect, and its sender tries again. The reply of a proposed entry waits until the log has
+//! decided its index.
 //!
 //! # Invariants
 //!
-//! - **Nothing uncommitted leaves the executor.** Replies, events and published messages wait for the commit of every entry that
-//!   their request has read from, also if the request wrote nothing.
-//! - **The effects of an entry and its index are in one engine batch.** The engine has no write-ahead log, because the Raft log is
-//!   one. If a crash could separate the two, an `INCR` would count twice or never.
+//! - **Nothing uncommitted leaves the executor.** Replies, events and published messages wait for
+//!   the commit of every entry that their request has read from, also if the request wrote nothing.
+//! - **The effects of an entry and its index are in one engine batch.** The engine has no
+//!   write-ahead log, because the Raft log is one. If a crash could separate the two, an `INCR`
+//!   would count twice or never.
 //! - **A client gets its reply after that batch is written**, so it can read its write at once.
 //!
-//! The executor does not run requests that use keys of several groups or outlast their time slice. It undoes them, and their sender
-//! runs them as [optimistic transactions](crate::transaction). ADR-0051 and ADR-0059 have the alternatives.
+//! The executor does not run requests that use keys of several groups or outlast their time slice.
+//! It undoes them, and their sender runs them as [optimistic transactions](crate::transaction).
+//! ADR-0051 and ADR-0059 have the alternatives.
 
 mod admission;
 pub(crate) mod apply;
@@ -144,15 +158,17 @@ pub(crate) struct StateMachine {
     /// The records of the partitions that it serves, as of that entry.
     partitions: BTreeMap<PartitionId, PartitionState>,
     lease: Arc<Lease>,
-    /// A step of a hand-over that has to wait, and the entries after it. Members wait only while a snapshot is installed; a replica
-    /// that waits for good was removed from its group, and gets no more entries.
+    /// A step of a hand-over that has to wait, and the entries after it. Members wait only while a
+    /// snapshot is installed; a replica that waits for good was removed from its group, and gets no
+    /// more entries.
     deferred: Vec<Entry>,
     waiting_reads: Vec<WaitingReads>,
     leader: Leader,
 }
 
 impl Executor {
-    /// Runs tasks, and executes one entry in each group that can. Returns whether there may be more to do.
+    /// Runs tasks, and executes one entry in each group that can. Returns whether there may be more
+    /// to do.
     pub(crate) fn turn(&mut self, work: Work) -> Result<bool> {
         let Work { tasks, requests, has_more_tasks } = work;
         self.run_tasks(tasks)?;

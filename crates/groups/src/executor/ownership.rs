@@ -1,5 +1,5 @@
-//! Changes which partitions a replica has: by a step of a [hand-over](crate::handover), or by its removal. A snapshot ends its state machine,
-//! and begins another.
+//! Changes which partitions a replica has: by a step of a [hand-over](crate::handover), or by its
+//! removal. A snapshot ends its state machine, and begins another.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -25,8 +25,8 @@ use crate::read::lease::Lease;
 type Records = BTreeMap<PartitionId, PartitionState>;
 
 impl Executor {
-    /// Begins to apply the entries of a group, whose partitions the engine has. One that has discarded its data gets no state
-    /// machine: its entries are dropped, and it serves nothing.
+    /// Begins to apply the entries of a group, whose partitions the engine has. One that has
+    /// discarded its data gets no state machine: its entries are dropped, and it serves nothing.
     pub(crate) fn add_group(
         &mut self,
         group: GroupId,
@@ -51,8 +51,9 @@ impl Executor {
         Ok(())
     }
 
-    /// Applies the step at which the entries of `group` have stopped, and returns those after it. `None` if there is no step, or
-    /// if it has to wait until another replica of this node has frozen its partitions.
+    /// Applies the step at which the entries of `group` have stopped, and returns those after it.
+    /// `None` if there is no step, or if it has to wait until another replica of this node has
+    /// frozen its partitions.
     pub(super) fn apply_step(&mut self, group: GroupId) -> Result<Option<Vec<Entry>>> {
         let Some(machine) = self.groups.get(&group) else { return Ok(None) };
         let Some(Entry { index, term, data, .. }) = machine.deferred.first().cloned() else {
@@ -102,7 +103,8 @@ impl Executor {
         Ok(Some(entries))
     }
 
-    /// The records of the partitions that `group` gains by `step`; `None` unless all are frozen for it, and free.
+    /// The records of the partitions that `group` gains by `step`; `None` unless all are frozen for
+    /// it, and free.
     fn gained(
         &self,
         table: &OwnershipTable,
@@ -145,7 +147,8 @@ impl Executor {
         Ok(())
     }
 
-    /// Stops applying the entries of `group`, and serving its partitions. Writes that wait for an entry end for the reason `unknown`.
+    /// Stops applying the entries of `group`, and serving its partitions. Writes that wait for an
+    /// entry end for the reason `unknown`.
     pub(super) fn release_group(&mut self, group: GroupId, unknown: &str) {
         self.progress.clear(group);
         let Some(mut machine) = self.groups.remove(&group) else { return };
@@ -157,8 +160,8 @@ impl Executor {
 }
 
 impl StateMachine {
-    /// Brings the records of the partitions in line with `after`, and adds those that change to `out`. Returns the partitions that
-    /// are frozen now.
+    /// Brings the records of the partitions in line with `after`, and adds those that change to
+    /// `out`. Returns the partitions that are frozen now.
     fn change_owners(
         &mut self,
         after: &Ownership,

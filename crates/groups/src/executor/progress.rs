@@ -1,4 +1,5 @@
-//! What the executors tell the worker, without either of them waiting for the other: how far they have applied, and new entries.
+//! What the executors tell the worker, without either of them waiting for the other: how far they
+//! have applied, and new entries.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -19,7 +20,8 @@ pub(crate) struct ExecutorProgress {
     /// What is left to apply.
     pub(crate) backlog: ApplyBacklog,
     groups: Mutex<BTreeMap<GroupId, GroupProgress>>,
-    /// Whether `groups` may hold something, so that the worker need not take the lock each time it looks.
+    /// Whether `groups` may hold something, so that the worker need not take the lock each time it
+    /// looks.
     is_changed: AtomicBool,
     /// Each group's [uncommitted entries](crate::executor) are limited, and so are these.
     proposals: Mutex<Vec<Proposal>>,
@@ -63,7 +65,8 @@ impl TransactionStep {
 pub(crate) struct GroupProgress {
     /// The last index applied.
     pub(crate) applied: LogIndex,
-    /// The configuration changes among the applied entries, in order, each with the configuration it led to.
+    /// The configuration changes among the applied entries, in order, each with the configuration
+    /// it led to.
     pub(crate) configurations: Vec<(LogIndex, Configuration)>,
     /// The last step of a hand-over among them, with what it led to.
     pub(crate) ownership: Option<(LogIndex, Ownership)>,

@@ -1,7 +1,8 @@
 //! What waits for the executors of a node. Each has a queue, and each group belongs to one of them.
 //!
-//! A change of thread costs more than a write. So adding a task wakes no thread: the worker [wakes](Executors::wake) an executor once
-//! for all tasks of a round, and lets those of followers gather for a moment.
+//! A change of thread costs more than a write. So adding a task wakes no thread: the worker
+//! [wakes](Executors::wake) an executor once for all tasks of a round, and lets those of followers
+//! gather for a moment.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -19,7 +20,8 @@ use crate::executor::turn_budget::take_turn;
 use crate::raft::flow_control::BACKLOG_ENTRIES_MAX;
 use crate::routing::requests::RequestError;
 
-/// The worker blocks while so many tasks wait. That is room for a full backlog, and for what is committed or read meanwhile.
+/// The worker blocks while so many tasks wait. That is room for a full backlog, and for what is
+/// committed or read meanwhile.
 const TASKS_MAX: usize = 4 * BACKLOG_ENTRIES_MAX as usize;
 /// Requests beyond this are refused.
 const REQUESTS_MAX: usize = 16_384;
@@ -79,8 +81,8 @@ impl Executors {
         &self.0[self.number_of(group)]
     }
 
-    /// Adds a task of `group`, and blocks while the queue is full. An executor never waits for the worker, so the two cannot
-    /// deadlock.
+    /// Adds a task of `group`, and blocks while the queue is full. An executor never waits for the
+    /// worker, so the two cannot deadlock.
     pub(crate) fn push(&self, group: GroupId, task: Task) -> Result<()> {
         self.of(group).push(task, 0)
     }
@@ -187,7 +189,8 @@ impl ExecutorQueue {
         self.turns.fetch_add(1, Relaxed);
     }
 
-    /// Lets the worker know that the executor computes during `work`, and does not wait for its engine.
+    /// Lets the worker know that the executor computes during `work`, and does not wait for its
+    /// engine.
     pub(super) fn while_executing<T>(&self, work: impl FnOnce() -> T) -> T {
         self.is_executing.store(true, Relaxed);
         let result = work();
@@ -236,8 +239,8 @@ impl ExecutorQueue {
         content.tasks.len() + content.requests.len()
     }
 
-    /// For a simulation: returns the entries that were pushed to be applied since the last call. From the first call on, the
-    /// queue never blocks.
+    /// For a simulation: returns the entries that were pushed to be applied since the last call.
+    /// From the first call on, the queue never blocks.
     pub(crate) fn take_committed(&self) -> Vec<(GroupId, Entry)> {
         self.content().committed.replace(Vec::new()).unwrap_or_default()
     }

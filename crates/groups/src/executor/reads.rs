@@ -1,5 +1,5 @@
-//! Reads that no lease could answer. Each waits until its group has applied the read index that raft confirmed for it (Ongaro's
-//! thesis, 6.4), and sees committed rows only.
+//! Reads that no lease could answer. Each waits until its group has applied the read index that
+//! raft confirmed for it (Ongaro's thesis, 6.4), and sees committed rows only.
 
 use flin_data::read::{ReadOutcome, read_all};
 use flin_data::transaction::is_locked;
@@ -20,7 +20,8 @@ pub(super) struct WaitingReads {
 }
 
 impl Executor {
-    /// Answers reads, or lets them wait until the group has applied their index and transactions have released their keys.
+    /// Answers reads, or lets them wait until the group has applied their index and transactions
+    /// have released their keys.
     pub(super) fn read(&mut self, group: GroupId, reads: WaitingReads) -> Result<()> {
         let Some(machine) = self.groups.get_mut(&group) else { return Ok(()) };
         if machine.state.applied < reads.index {
@@ -41,9 +42,9 @@ impl Executor {
 
     /// Answers a batch of reads from the state as it is now.
     ///
-    /// An expired key has to be removed by a command first, so that it is gone on all replicas at the same
-    /// index. The leader proposes that command and reads again after it. A follower leaves such reads to the
-    /// leader.
+    /// An expired key has to be removed by a command first, so that it is gone on all replicas at
+    /// the same index. The leader proposes that command and reads again after it. A follower leaves
+    /// such reads to the leader.
     fn answer(
         &mut self,
         group: GroupId,

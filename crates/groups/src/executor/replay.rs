@@ -1,4 +1,5 @@
-//! Applies logs while the node does not run raft: at its start, and for a recovery after a lost quorum.
+//! Applies logs while the node does not run raft: at its start, and for a recovery after a lost
+//! quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,8 +25,9 @@ use crate::routing::in_flight::InFlightBytes;
 /// Entries are read in pages of this size.
 const PAGE_BYTES: u64 = 4 << 20;
 
-/// Applies the steps of hand-overs that the log knows as committed and the engine has lost, with the entries before them. Other
-/// nodes rely on them, and a snapshot or a removal would drop them with the log.
+/// Applies the steps of hand-overs that the log knows as committed and the engine has lost, with
+/// the entries before them. Other nodes rely on them, and a snapshot or a removal would drop them
+/// with the log.
 pub(crate) fn replay_handovers(
     engine: &Arc<dyn Engine>,
     log: &dyn Log,
@@ -53,11 +55,13 @@ pub(crate) fn replay_handovers(
     Ok(())
 }
 
-/// Applies the entries of the log after the applied index of `state`, committed or not, and returns the resulting state. The
-/// configuration stays as it was. Nothing is durable before the engine is flushed.
+/// Applies the entries of the log after the applied index of `state`, committed or not, and returns
+/// the resulting state. The configuration stays as it was. Nothing is durable before the engine is
+/// flushed.
 ///
-/// It stops at a step of a hand-over. [Opening the states](crate::membership::hosting::open_states) has applied the committed
-/// ones. Another leader may have committed the opposite of any other, and no write follows a step before it is committed.
+/// It stops at a step of a hand-over. [Opening the states](crate::membership::hosting::open_states)
+/// has applied the committed ones. Another leader may have committed the opposite of any other, and
+/// no write follows a step before it is committed.
 ///
 /// # Errors
 /// Those of the log and the engine, and an entry that this version cannot read.
@@ -77,7 +81,8 @@ pub fn replay(
 }
 
 impl Executor {
-    /// Applies the log of `group` up to `end`, or to a step that has to wait. Returns whether it has applied anything.
+    /// Applies the log of `group` up to `end`, or to a step that has to wait. Returns whether it
+    /// has applied anything.
     fn replay(&mut self, log: &dyn Log, group: GroupId, end: LogIndex) -> Result<bool> {
         let before = self.groups[&group].state.applied;
         let mut entries = Vec::new();

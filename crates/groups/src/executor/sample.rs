@@ -1,4 +1,5 @@
-//! Samples of a partition's keys from its indexes. A scan of those reads no value, and does not count as a use of the keys.
+//! Samples of a partition's keys from its indexes. A scan of those reads no value, and does not
+//! count as a use of the keys.
 
 use std::ops::{ControlFlow, Range};
 
@@ -20,8 +21,8 @@ const ESTIMATE_BYTES: usize = 1 << 20;
 /// A partition that is led here.
 pub(super) type LedPartition<'a> = (PartitionId, &'a PartitionState);
 
-/// Visits the keys of clients that have these `hashes`, each with its entry in the index. Names and values have no influence on
-/// the choice.
+/// Visits the keys of clients that have these `hashes`, each with its entry in the index. Names and
+/// values have no influence on the choice.
 pub(super) fn by_hash(
     engine: &dyn Engine,
     (partition, state): LedPartition<'_>,
@@ -57,7 +58,8 @@ pub(super) fn by_expiry(
     })
 }
 
-/// The bytes of a partition, if its keys are like a sample on average. Only for keys from before feature level 3.
+/// The bytes of a partition, if its keys are like a sample on average. Only for keys from before
+/// feature level 3.
 pub(super) fn estimate_bytes(engine: &dyn Engine, led: LedPartition<'_>) -> Result<u64> {
     let mut rows = Vec::new();
     by_hash(engine, led, 0..HASHES, |key, _| {

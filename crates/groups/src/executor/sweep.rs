@@ -1,8 +1,9 @@
-//! Expires keys that nobody reads, fires timers, sets the budgets of a cache, and reports how large partitions are.
+//! Expires keys that nobody reads, fires timers, sets the budgets of a cache, and reports how large
+//! partitions are.
 //!
-//! State machines have no clock, so a key is not gone when its time to live has passed but when a command
-//! removes it, at the same index on all replicas. The leader's executor looks for such keys from time to time,
-//! and proposes that command.
+//! State machines have no clock, so a key is not gone when its time to live has passed but when a
+//! command removes it, at the same index on all replicas. The leader's executor looks for such keys
+//! from time to time, and proposes that command.
 
 use std::collections::BTreeSet;
 
@@ -82,7 +83,8 @@ impl Executor {
         Ok(start + ESTIMATES_PER_SWEEP)
     }
 
-    /// Queues the partitions of `group` that are `due`, behind those that still wait from earlier sweeps.
+    /// Queues the partitions of `group` that are `due`, behind those that still wait from earlier
+    /// sweeps.
     fn queue_expirations(&mut self, group: GroupId, due: &BTreeSet<PartitionId>) {
         let may_execute = self.may_execute(group);
         let Some(machine) = self.groups.get_mut(&group).filter(|_| may_execute) else { return };
@@ -95,12 +97,14 @@ impl Executor {
         }
     }
 
-    /// Proposes to remove expired keys. If that is lost, the next read or sweep that finds them repeats it.
+    /// Proposes to remove expired keys. If that is lost, the next read or sweep that finds them
+    /// repeats it.
     pub(crate) fn propose_expiration(&self, partition: PartitionId) {
         self.propose(partition, vec![Write::ExpireDue { limit: EXPIRED_PER_COMMAND }]);
     }
 
-    /// Submits writes without waiting for their outcome. If they are lost, a later sweep repeats them.
+    /// Submits writes without waiting for their outcome. If they are lost, a later sweep repeats
+    /// them.
     pub(crate) fn propose(&self, partition: PartitionId, writes: Vec<Write>) {
         let (answer, _) = tokio::sync::oneshot::channel();
         self.worker.execute(Request::Writes { partition, writes, answer });

@@ -27,12 +27,14 @@ pub(crate) enum Task {
     Read { group: GroupId, index: LogIndex, batches: Vec<Reads>, is_leader: bool },
     /// Begin to execute requests.
     Permit { group: GroupId, permit: Permit },
-    /// Stop executing requests. No entry after `proposed` is in the log, and their requests end in `error`. This comes before the commit of
-    /// any entry that has taken the place of one of the executor's.
+    /// Stop executing requests. No entry after `proposed` is in the log, and their requests end in
+    /// `error`. This comes before the commit of any entry that has taken the place of one of the
+    /// executor's.
     Revoke { group: GroupId, proposed: LogIndex, error: RequestError },
     /// Stop applying the entries of a group, and have the installer replace its state.
     Replace(Replacement),
-    /// Begin to apply entries of a group whose replica was just created here, or whose state was replaced.
+    /// Begin to apply entries of a group whose replica was just created here, or whose state was
+    /// replaced.
     AddGroup { group: GroupId, state: Box<GroupState>, lease: Arc<Lease> },
     /// Delete the state of a group whose replica was removed from this node.
     RemoveGroup { group: GroupId, done: SyncSender<()> },

@@ -1,8 +1,9 @@
 //! Limits what each group applies in one turn of an executor.
 //!
-//! A replica that catches up has seconds of committed entries. The other groups of its executor would wait for all of them. So a turn
-//! takes only some entries of each group, and leaves the group's later tasks in the queue. Tasks keep their order within a group.
-//! There is no order between groups, which may have different executors anyway.
+//! A replica that catches up has seconds of committed entries. The other groups of its executor
+//! would wait for all of them. So a turn takes only some entries of each group, and leaves the
+//! group's later tasks in the queue. Tasks keep their order within a group. There is no order
+//! between groups, which may have different executors anyway.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -68,7 +69,8 @@ mod tests {
         Task::Commit { group: GroupId(group), entries: indexes.map(entry).collect(), waiters }
     }
 
-    /// The tasks of each turn: the group, and for a commit its last index and the number of its waiters.
+    /// The tasks of each turn: the group, and for a commit its last index and the number of its
+    /// waiters.
     fn turns(tasks: impl IntoIterator<Item = Task>) -> Vec<String> {
         let describe = |task: Task| match task {
             Task::Commit { group, entries, waiters } => {

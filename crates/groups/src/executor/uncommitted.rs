@@ -1,6 +1,7 @@
 //! The entries that a leader has executed and that are not committed yet, with their rows.
 //!
-//! The rows lie above the engine, where only the executor sees them. At the commit they move into the engine as they are.
+//! The rows lie above the engine, where only the executor sees them. At the commit they move into
+//! the engine as they are.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -23,9 +24,11 @@ const ENTRY_OVERHEAD_BYTES: usize = 1 << 10;
 #[derive(Default)]
 pub(super) struct Uncommitted {
     entries: VecDeque<UncommittedEntry>,
-    /// How many of them are in `records` and `rows`. An entry is added only when a later one is executed above it.
+    /// How many of them are in `records` and `rows`. An entry is added only when a later one is
+    /// executed above it.
     indexed: usize,
-    /// The newest record of each key. They are rarely scanned, and nothing depends on their order here.
+    /// The newest record of each key. They are rarely scanned, and nothing depends on their order
+    /// here.
     records: HashMap<Bytes, Version, ahash::RandomState>,
     /// The newest value of each other row.
     rows: BTreeMap<Bytes, Version>,

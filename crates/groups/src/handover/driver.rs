@@ -1,4 +1,5 @@
-//! The worker's part in hand-overs: it confirms freezes, and proposes the steps of the groups that are led here.
+//! The worker's part in hand-overs: it confirms freezes, and proposes the steps of the groups that
+//! are led here.
 
 use std::collections::BTreeSet;
 
@@ -14,9 +15,11 @@ use super::steps::{Observation, next_step};
 use crate::raft::group::Group;
 use crate::raft::worker::Worker;
 
-/// A hand-over is called off when its partitions have waited this long, which clients notice only as a pause.
+/// A hand-over is called off when its partitions have waited this long, which clients notice only
+/// as a pause.
 const FROZEN_MS_MAX: u64 = 1_000;
-/// A hand-over is also called off if it has not frozen in this time, because its groups cannot be repaired while it is open.
+/// A hand-over is also called off if it has not frozen in this time, because its groups cannot be
+/// repaired while it is open.
 const OPEN_MS_MAX: u64 = 10_000;
 
 impl Worker {
@@ -41,7 +44,8 @@ impl Worker {
         steps.into_iter().for_each(|(group, step)| self.propose_step(group, step));
     }
 
-    /// The freezes that this node confirms. For each, it can apply a take-over as well as a call-off, also after a crash.
+    /// The freezes that this node confirms. For each, it can apply a take-over as well as a
+    /// call-off, also after a crash.
     fn confirmations(&self, cluster: &ClusterState) -> Vec<FreezeConfirmation> {
         let durable = |group: GroupId| {
             self.groups.get(&group).filter(|hosted| {
@@ -52,7 +56,8 @@ impl Worker {
         let confirmation = |(id, handover): (&HandoverId, &flin_meta::Handover)| {
             self.frozen(handover.source, *id)?;
             let (source, target) = (durable(handover.source)?, durable(handover.target)?);
-            // The target must have applied all earlier hand-overs, because a recovery can repeat only the last one.
+            // The target must have applied all earlier hand-overs, because a recovery can repeat
+            // only the last one.
             let is_current = !target.is_uninitialized()
                 && target.ownership.frozen.is_none()
                 && target.ownership.partitions == *cluster.partitions_of(handover.target);
@@ -108,7 +113,8 @@ impl Worker {
         seen
     }
 
-    /// The step takes the place of the executor's next entry, which ends its permit. The next permit begins after the step.
+    /// The step takes the place of the executor's next entry, which ends its permit. The next
+    /// permit begins after the step.
     fn propose_step(&mut self, group: GroupId, step: HandoverStep) {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         debug!(%group, ?step, "proposing a step of a hand-over");

@@ -1,7 +1,8 @@
-//! Which partitions the replicas of one node have. All replicas share the engine, and each partition has one range in it.
+//! Which partitions the replicas of one node have. All replicas share the engine, and each
+//! partition has one range in it.
 //!
-//! The replicas run on several threads. So one lock covers each check of ownership, the engine write that rests on it, and the
-//! change of this table.
+//! The replicas run on several threads. So one lock covers each check of ownership, the engine
+//! write that rests on it, and the change of this table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
@@ -23,9 +24,11 @@ pub(crate) struct OwnershipTable {
     pub(crate) groups: BTreeMap<GroupId, Ownership>,
     /// The partitions of the snapshots that may be installed.
     pub(crate) reserved: BTreeMap<GroupId, BTreeSet<PartitionId>>,
-    /// Partitions that are deleted, and whose rows the [installer](crate::installer) has yet to drop.
+    /// Partitions that are deleted, and whose rows the [installer](crate::installer) has yet to
+    /// drop.
     pub(crate) deleted: BTreeSet<PartitionId>,
-    /// Those whose space it frees now. No group begins with them meanwhile, and a snapshot of them is installed afterwards.
+    /// Those whose space it frees now. No group begins with them meanwhile, and a snapshot of them
+    /// is installed afterwards.
     pub(crate) reclaiming: BTreeSet<PartitionId>,
 }
 
@@ -50,8 +53,8 @@ impl OwnershipTable {
             .all(|(other, its)| *other == group || !its.contains(&partition))
     }
 
-    /// Reserves the partitions of a snapshot of `group`. Returns false if it must not be installed: another replica has one of
-    /// them, or had one in a later state.
+    /// Reserves the partitions of a snapshot of `group`. Returns false if it must not be installed:
+    /// another replica has one of them, or had one in a later state.
     pub(crate) fn reserve(
         &mut self,
         engine: &dyn Reader,
@@ -74,9 +77,10 @@ impl OwnershipTable {
         Ok(true)
     }
 
-    /// Adds the deletion of the partitions that no replica of this node needs to `out`. Only their records are deleted here, because
-    /// deleting a range stops all writes for as long as it takes to look at each row in memory. The other rows belong to nobody
-    /// until the installer drops them: a partition that comes back replaces its whole range.
+    /// Adds the deletion of the partitions that no replica of this node needs to `out`. Only their
+    /// records are deleted here, because deleting a range stops all writes for as long as it takes
+    /// to look at each row in memory. The other rows belong to nobody until the installer drops
+    /// them: a partition that comes back replaces its whole range.
     pub(crate) fn collect_garbage(
         &mut self,
         engine: &dyn Reader,
@@ -105,7 +109,8 @@ impl OwnershipTable {
         Ok(())
     }
 
-    /// Returns the deleted partitions that have not come back. They count as `reclaiming` until the caller has freed their space.
+    /// Returns the deleted partitions that have not come back. They count as `reclaiming` until the
+    /// caller has freed their space.
     pub(crate) fn begin_reclaim(&mut self, engine: &dyn Reader) -> Result<BTreeSet<PartitionId>> {
         for partition in self.unlisted() {
             // One that waits for its take-over is not listed either, but has its record.

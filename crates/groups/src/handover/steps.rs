@@ -1,4 +1,5 @@
-//! The next step of a group's hand-over, as a pure function of its state and of what other nodes have reported.
+//! The next step of a group's hand-over, as a pure function of its state and of what other nodes
+//! have reported.
 
 use std::collections::BTreeSet;
 
@@ -39,8 +40,8 @@ pub(super) fn next_step(
     })
 }
 
-/// A step of a finished hand-over that the group lacks. A recovery from a lost quorum takes committed entries back; otherwise the
-/// log has the step already, and ignores its repetition.
+/// A step of a finished hand-over that the group lacks. A recovery from a lost quorum takes
+/// committed entries back; otherwise the log has the step already, and ignores its repetition.
 fn lost_step(cluster: &ClusterState, group: GroupId, seen: &Observation) -> Option<HandoverStep> {
     let Ownership { partitions, frozen, decided, .. } = seen.ownership;
     // A hand-over is also absent from a meta state that is older than it, so check its number too.

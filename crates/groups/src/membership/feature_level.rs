@@ -1,8 +1,9 @@
 //! Decides when the cluster's feature level can rise, which finalizes an upgrade.
 //!
-//! It takes three steps, and each may be repeated: [`next_raise`] finds the level that all members know; every member marks its
-//! data directory with it, so that no older version starts there any more; the
-//! [change](flin_meta::Change::SetFeatureLevel) is rejected if another node has joined meanwhile.
+//! It takes three steps, and each may be repeated: [`next_raise`] finds the level that all members
+//! know; every member marks its data directory with it, so that no older version starts there any
+//! more; the [change](flin_meta::Change::SetFeatureLevel) is rejected if another node has joined
+//! meanwhile.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,8 @@ pub enum NotUpgraded {
     },
 }
 
-/// The feature level to which the cluster can rise; `None` if it has the newest one that its nodes know.
+/// The feature level to which the cluster can rise; `None` if it has the newest one that its nodes
+/// know.
 ///
 /// # Errors
 /// [`NotUpgraded`] while the members do not all run the same version, or one does not respond.

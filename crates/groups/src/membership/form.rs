@@ -15,8 +15,8 @@ use crate::routing::requests::RequestError;
 /// How often the first state is proposed until it is known.
 const FORM_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Proposes the cluster's first state until there is one. Every node of the meta group does so, since any may
-/// become the leader; applying the proposal twice changes nothing.
+/// Proposes the cluster's first state until there is one. Every node of the meta group does so,
+/// since any may become the leader; applying the proposal twice changes nothing.
 pub async fn form(
     genesis: Genesis,
     groups: Groups,

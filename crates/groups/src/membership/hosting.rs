@@ -1,8 +1,9 @@
-//! Creates the replicas that the meta state places on this node, and restores them when the node starts.
+//! Creates the replicas that the meta state places on this node, and restores them when the node
+//! starts.
 //!
-//! A replica has its log and vote in the shared log, and its state in the engine. These are written one after
-//! the other, so a crash may come in between. The order of the writes is such that [`open_states`] recognizes and
-//! repairs every such case.
+//! A replica has its log and vote in the shared log, and its state in the engine. These are written
+//! one after the other, so a crash may come in between. The order of the writes is such that
+//! [`open_states`] recognizes and repairs every such case.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,17 +30,17 @@ pub struct NewReplica {
     pub group: GroupId,
     /// The replica's id.
     pub replica: ReplicaId,
-    /// What a new group begins with. `None` if the group exists already: then the replica has neither
-    /// configuration nor state before its first snapshot.
+    /// What a new group begins with. `None` if the group exists already: then the replica has
+    /// neither configuration nor state before its first snapshot.
     pub birth: Option<Birth>,
 }
 
 /// Writes the first state of new replicas.
 ///
-/// The state of a new group is durable in the engine before the log has the replica; after a crash in between
-/// it is written again. A replica that joins an existing group has no state that could be lost: [`open_states`]
-/// recognizes it by its empty log. For such replicas the engine is not flushed, which would delay the other
-/// groups.
+/// The state of a new group is durable in the engine before the log has the replica; after a crash
+/// in between it is written again. A replica that joins an existing group has no state that could
+/// be lost: [`open_states`] recognizes it by its empty log. For such replicas the engine is not
+/// flushed, which would delay the other groups.
 ///
 /// # Errors
 /// Those of engine and log.
@@ -86,7 +87,8 @@ pub fn create_replicas(
 }
 
 impl Worker {
-    /// Creates the replicas that the meta state places on this node, and hands their state to the executors.
+    /// Creates the replicas that the meta state places on this node, and hands their state to the
+    /// executors.
     pub(crate) fn add_missing_replicas(&mut self) -> Result<()> {
         let Some(cluster) = self.cluster.clone() else { return Ok(()) };
         let mut ready = Vec::new();
@@ -117,7 +119,8 @@ impl Worker {
         for (NewReplica { group, replica, birth }, state) in ready.into_iter().zip(states) {
             let mut hosted = start_replica(&self.deps, group, replica, &state)?;
             if birth.is_none_or(|birth| birth.partitions.is_empty() && group != GroupId::META) {
-                // It does not delay the node's readiness: it gets a vote or partitions only after it has caught up.
+                // It does not delay the node's readiness: it gets a vote or partitions only after
+                // it has caught up.
                 hosted.catch_up = CatchUp::Done;
             }
             self.host(hosted, state)?;
@@ -126,8 +129,8 @@ impl Worker {
         Ok(())
     }
 
-    /// The replicas that `state` places on this node and that are not here yet. One that the log knows as removed is
-    /// never created again, even if an old `state` still names it.
+    /// The replicas that `state` places on this node and that are not here yet. One that the log
+    /// knows as removed is never created again, even if an old `state` still names it.
     fn missing_replicas(&self, state: &ClusterState) -> Vec<NewReplica> {
         let placed = state.groups_on(self.deps.cluster_view.node());
         let placed = Vec::from_iter(placed.filter(|(group, _)| !self.groups.contains_key(group)));
@@ -156,7 +159,8 @@ impl Worker {
     fn prepare_birth(&self, table: &OwnershipTable, group: GroupId, birth: &Birth) -> Result<bool> {
         let engine = &*self.deps.engine;
         for partition in &birth.partitions {
-            // Those rows are of a replica that is about to be removed, unless the meta state is out of date.
+            // Those rows are of a replica that is about to be removed, unless the meta state is out
+            // of date.
             if !table.is_free(*partition, group)
                 || table.reclaiming.contains(partition)
                 || PartitionState::load(engine, *partition)?.is_some()
@@ -178,11 +182,12 @@ impl Worker {
     }
 }
 
-/// Reads the states of the replicas that the log has on this node, and brings their partitions up to date.
+/// Reads the states of the replicas that the log has on this node, and brings their partitions up
+/// to date.
 ///
-/// A crash while a snapshot was installed may leave the engine ahead of the log, which is repaired; any other
-/// disagreement is an error. The state of replicas that were removed, or that wait for their first snapshot, is
-/// left over from earlier ones and is deleted.
+/// A crash while a snapshot was installed may leave the engine ahead of the log, which is repaired;
+/// any other disagreement is an error. The state of replicas that were removed, or that wait for
+/// their first snapshot, is left over from earlier ones and is deleted.
 ///
 /// # Errors
 /// [`Fatal`](crate::Fatal): log and engine do not fit together, or cannot be read.
@@ -223,12 +228,13 @@ fn delete_leftovers(engine: &dyn Engine, states: &BTreeMap<GroupId, GroupState>)
         return Ok(());
     }
     engine.write_at_once(batch)?;
-    // Until then a deleted first state would pass for a durable one when its replica is created again.
+    // Until then a deleted first state would pass for a durable one when its replica is created
+    // again.
     Ok(engine.flush()?)
 }
 
-/// Whether a replica waits for its first snapshot. Only such a one has an empty log: the log of a new group
-/// begins after index 0.
+/// Whether a replica waits for its first snapshot. Only such a one has an empty log: the log of a
+/// new group begins after index 0.
 fn is_uninitialized(log: &dyn Log, group: GroupId) -> bool {
     log.last_index(group) == LogIndex(0)
 }

@@ -1,4 +1,5 @@
-//! Which replicas a node has: forming a cluster, planning and making moves, creating and removing replicas, and upgrades.
+//! Which replicas a node has: forming a cluster, planning and making moves, creating and removing
+//! replicas, and upgrades.
 
 pub(crate) mod build;
 pub mod feature_level;

@@ -1,16 +1,18 @@
 //! Moves replicas between nodes: carries out the jobs of the groups that are led here.
 //!
-//! To move a replica, the leader of its group changes the raft configuration in small steps: it adds the new
-//! replica as a learner, waits until that has caught up, exchanges it for the old one in a joint configuration,
-//! and leaves that. Only a few orders of these steps are safe. So they are decided by a pure function that is
-//! tested with tables and by simulation, [`flin_replica::next_move_step`], and this module only carries them
-//! out.
+//! To move a replica, the leader of its group changes the raft configuration in small steps: it
+//! adds the new replica as a learner, waits until that has caught up, exchanges it for the old one
+//! in a joint configuration, and leaves that. Only a few orders of these steps are safe. So they
+//! are decided by a pure function that is tested with tables and by simulation,
+//! [`flin_replica::next_move_step`], and this module only carries them out.
 //!
-//! No step depends on what this node remembers. At every tick the next one follows from the configuration, the
-//! replicas' progress and the job in the meta state, so a new leader goes on where the old one stopped.
+//! No step depends on what this node remembers. At every tick the next one follows from the
+//! configuration, the replicas' progress and the job in the meta state, so a new leader goes on
+//! where the old one stopped.
 //!
-//! The balancer learns from this node's reports that a job is finished. A deposed leader may believe that too
-//! early, hence the rule: **a finished job is reported only after a read index has confirmed the leadership.**
+//! The balancer learns from this node's reports that a job is finished. A deposed leader may
+//! believe that too early, hence the rule: **a finished job is reported only after a read index has
+//! confirmed the leadership.**
 
 use flin_meta::ClusterState;
 use flin_proto::peer::JobReport;
@@ -23,7 +25,8 @@ use crate::raft::proposals::READ_INDEX_TICKS_MAX;
 use crate::raft::worker::Worker;
 
 impl Worker {
-    /// Takes the next step in every group that is led here and has a job, a joint configuration to leave, or a learner.
+    /// Takes the next step in every group that is led here and has a job, a joint configuration to
+    /// leave, or a learner.
     pub(crate) fn drive_moves(&mut self) {
         let Some(cluster) = self.cluster.clone() else { return };
         for group in Vec::from_iter(self.groups.keys().copied()) {
@@ -81,7 +84,8 @@ impl Worker {
         }
     }
 
-    /// Requests a read index, whose answer confirms that this replica still leads and releases `report`.
+    /// Requests a read index, whose answer confirms that this replica still leads and releases
+    /// `report`.
     fn report_after_leadership_check(&mut self, group: GroupId, report: JobReport) {
         let (context, tick) = (self.next_context(), self.tick);
         let Some(hosted) = self.groups.get_mut(&group) else { return };

@@ -1,19 +1,21 @@
 //! Removes replicas from this node that are no longer members of their group.
 //!
-//! Removing a replica too early can cost a group its quorum, or committed writes. So a replica is removed only
-//! if both are true:
+//! Removing a replica too early can cost a group its quorum, or committed writes. So a replica is
+//! removed only if both are true:
 //!
-//! - The meta state no longer has it. Its configuration alone is not enough, because other members may have yet
-//!   to apply the change that removed it, and need its log or vote until then.
-//! - Its group does not need it: it never had a snapshot, it has applied its own removal, or the group's leader
-//!   reports settled members without it. The meta state alone is not enough, because a leader with an older one
-//!   may have given the replica a vote. A dissolved group needs no replica.
+//! - The meta state no longer has it. Its configuration alone is not enough, because other members
+//!   may have yet to apply the change that removed it, and need its log or vote until then.
+//! - Its group does not need it: it never had a snapshot, it has applied its own removal, or the
+//!   group's leader reports settled members without it. The meta state alone is not enough, because
+//!   a leader with an older one may have given the replica a vote. A dissolved group needs no
+//!   replica.
 //!
-//! The engine must also have its hand-overs durably: the group that got its partitions may still have to find them frozen.
+//! The engine must also have its hand-overs durably: the group that got its partitions may still
+//! have to find them frozen.
 //!
-//! A tombstone in the log, durable before the state is deleted, keeps the replica from ever coming back: a
-//! replica that had forgotten its vote could vote twice. After a crash in between, [`open_states`](super::hosting::open_states) finds
-//! the tombstone and deletes the rest.
+//! A tombstone in the log, durable before the state is deleted, keeps the replica from ever coming
+//! back: a replica that had forgotten its vote could vote twice. After a crash in between,
+//! [`open_states`](super::hosting::open_states) finds the tombstone and deletes the rest.
 
 use flin_data::keys::GroupState;
 use flin_mutant::{Bug, is_active};
@@ -27,18 +29,20 @@ use crate::raft::log_compaction::is_ownership_durable;
 use crate::raft::worker::Worker;
 use crate::routing::requests::RequestError;
 
-/// How long the log of a group stays after a merge: two minutes, in which the archive of the log reads its end.
+/// How long the log of a group stays after a merge: two minutes, in which the archive of the log
+/// reads its end.
 const RETIRED_TICKS: u64 = 1_200;
 
 impl Worker {
-    /// Removes the replicas that the meta state no longer has, as far as their groups do not need them.
+    /// Removes the replicas that the meta state no longer has, as far as their groups do not need
+    /// them.
     pub(crate) fn remove_stale_replicas(&mut self) -> Result<()> {
         let Some(state) = self.cluster.clone() else { return Ok(()) };
         let now_ms = self.deps.clock.monotonic_ms();
         let is_unneeded = |group: GroupId, hosted: &Group| {
-            // The report has to be of a leader that has every entry which made this replica a member, so of the
-            // term of the last entry here or a later one. The replica's own term means nothing: without contact
-            // it campaigns for ever.
+            // The report has to be of a leader that has every entry which made this replica a
+            // member, so of the term of the last entry here or a later one. The replica's own term
+            // means nothing: without contact it campaigns for ever.
             let log = &self.deps.log;
             let last_term = log.term(group, log.last_index(group)).ok();
             let members = || self.deps.cluster_view.members_since(group, last_term?, now_ms);
@@ -49,7 +53,8 @@ impl Worker {
                 || state.is_dissolved(group)
                 || is_reported_without()
         };
-        // The meta state may be older than a replica, as after a restart; ids are assigned in ascending order.
+        // The meta state may be older than a replica, as after a restart; ids are assigned in
+        // ascending order.
         let is_stale = |(group, hosted): &(&GroupId, &Group)| {
             hosted.id < state.next_replica_id
                 && !state.names_replica(**group, hosted.id)

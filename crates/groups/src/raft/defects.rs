@@ -1,4 +1,5 @@
-//! Finds the defects of this node that concern time, and gives its leaderships away while it has any.
+//! Finds the defects of this node that concern time, and gives its leaderships away while it has
+//! any.
 
 use flin_storage::ids::{GroupId, NodeId};
 use tracing::{info, warn};
@@ -36,7 +37,8 @@ impl Worker {
         }
     }
 
-    /// Whether this node must not answer the reads of a group even as its leader: its data may be wrong, and another node can lead.
+    /// Whether this node must not answer the reads of a group even as its leader: its data may be
+    /// wrong, and another node can lead.
     pub(crate) fn leaves_reads(&self, group: GroupId) -> bool {
         let differing = self.groups.get(&group).filter(|_| self.shared.partitions.differs());
         let Some(hosted) = differing.filter(|hosted| hosted.is_leader()) else { return false };

@@ -1,13 +1,14 @@
 //! Backpressure from the executor to raft, without blocking the worker.
 //!
-//! A follower writes its log faster than it applies it. So while the executor is behind, the worker takes no new entries:
-//! append messages wait unanswered, which slows their leaders down. Heartbeats
-//! and votes go on. Raft allows any message to be late.
+//! A follower writes its log faster than it applies it. So while the executor is behind, the worker
+//! takes no new entries: append messages wait unanswered, which slows their leaders down.
+//! Heartbeats and votes go on. Raft allows any message to be late.
 //!
-//! Committed entries stay in the log meanwhile, as after a restart: progress of the executor starts no round, and a round for a
-//! heartbeat or a tick takes the fewest that raft allows.
+//! Committed entries stay in the log meanwhile, as after a restart: progress of the executor starts
+//! no round, and a round for a heartbeat or a tick takes the fewest that raft allows.
 //!
-//! A group that has applied all its entries is exempt: it is not the cause, and its leader may need this node for a majority.
+//! A group that has applied all its entries is exempt: it is not the cause, and its leader may need
+//! this node for a majority.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -19,7 +20,8 @@ use flin_storage::log::Entry;
 /// So many entries are a full backlog, however small they are.
 pub(crate) const BACKLOG_ENTRIES_MAX: u64 = 1_024;
 
-/// A round takes no further append message after so many bytes, which limits its time and the size of its record.
+/// A round takes no further append message after so many bytes, which limits its time and the size
+/// of its record.
 const ROUND_BYTES: usize = 4 << 20;
 
 /// Append messages are dropped while so many bytes of them wait. Their leaders send them again.

@@ -1,4 +1,5 @@
-//! One raft group on this node, as the worker keeps it: the replica, and the requests that wait for it.
+//! One raft group on this node, as the worker keeps it: the replica, and the requests that wait for
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,7 +74,8 @@ pub(crate) struct Group {
     pub(crate) catch_up: CatchUp,
     /// The pre-votes that wait for those of the other voters, in the first election of a copy.
     pub(crate) pre_votes: BTreeMap<ReplicaId, Message>,
-    /// While this replica leads: how far the group's job (a move of a replica) is, for the next report.
+    /// While this replica leads: how far the group's job (a move of a replica) is, for the next
+    /// report.
     pub(crate) job: Option<JobReport>,
     /// The check that precedes the report of a finished job.
     pub(crate) leadership_check: Option<LeadershipCheck>,
@@ -83,7 +85,8 @@ pub(crate) struct Group {
     pub(crate) recipients: BTreeMap<ReplicaId, Recipient>,
 }
 
-/// A group that takes no part in rounds while other threads work on its state, see [`crate::raft::suspension`].
+/// A group that takes no part in rounds while other threads work on its state, see
+/// [`crate::raft::suspension`].
 pub(crate) enum Suspended {
     /// Its state is being replaced by a snapshot, or discarded to make room for one.
     Installing(Box<Installation>),
@@ -101,8 +104,8 @@ pub(crate) struct Installation {
     pub(crate) done: Option<oneshot::Sender<()>>,
 }
 
-/// A finished job, to be reported once a read index confirms that this replica still leads. A deposed leader
-/// may have missed later steps of the job.
+/// A finished job, to be reported once a read index confirms that this replica still leads. A
+/// deposed leader may have missed later steps of the job.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeadershipCheck {
     /// The context of the read index request.
@@ -131,19 +134,20 @@ pub(crate) struct ReadBatch {
     pub(crate) since: u64,
 }
 
-/// A read index request, and the reads that wait for it. There are none if it only renews the lease.
+/// A read index request, and the reads that wait for it. There are none if it only renews the
+/// lease.
 pub(crate) struct ReadIndexRequest {
     pub(crate) batches: Vec<ReadBatch>,
     /// The worker's tick at which it was made.
     pub(crate) since: u64,
-    /// From when on the lease counts that the answer grants. `None` if it grants none: this replica follows, or
-    /// the voters changed meanwhile.
+    /// From when on the lease counts that the answer grants. `None` if it grants none: this replica
+    /// follows, or the voters changed meanwhile.
     pub(crate) lease_from_us: Option<u64>,
 }
 
-/// Whether this replica has caught up with its leader since the node started: it has applied an index that the
-/// leader confirmed shortly before. Until then its state may be arbitrarily old, and the node does not report
-/// itself ready.
+/// Whether this replica has caught up with its leader since the node started: it has applied an
+/// index that the leader confirmed shortly before. Until then its state may be arbitrarily old, and
+/// the node does not report itself ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CatchUp {
     /// No read index was requested yet.
@@ -218,7 +222,8 @@ impl Group {
             || self.replica.has_ready()
     }
 
-    /// Whether the group waits for room in the executors' `backlog` ([`flow_control`](super::flow_control)).
+    /// Whether the group waits for room in the executors' `backlog`
+    /// ([`flow_control`](super::flow_control)).
     pub(crate) fn is_throttled(&self, backlog: &ApplyBacklog) -> bool {
         self.applied < self.committed && backlog.is_full()
     }
@@ -261,7 +266,8 @@ impl Group {
         }
     }
 
-    /// What it counts as in the numbers of replicas and leaders that people see: its partitions, or one for the meta group.
+    /// What it counts as in the numbers of replicas and leaders that people see: its partitions, or
+    /// one for the meta group.
     pub(crate) fn weight(&self) -> usize {
         self.ownership.partitions.len() + usize::from(self.replica.group() == GroupId::META)
     }
@@ -272,8 +278,8 @@ impl Group {
         self.replica.transfer_leader(to);
     }
 
-    /// The preferred leader of a group that never had one need not wait for an election timeout. It asks again at every tick,
-    /// since the other replicas may not exist yet.
+    /// The preferred leader of a group that never had one need not wait for an election timeout. It
+    /// asks again at every tick, since the other replicas may not exist yet.
     pub(crate) fn campaign_if_new(&mut self) {
         if self.preferred_leader == Some(self.id) && self.replica.term() == INITIAL_TERM {
             self.replica.campaign();
@@ -285,12 +291,14 @@ impl Group {
         !self.is_uninitialized() && !self.configuration.nodes.contains_key(&self.id)
     }
 
-    /// Whether this replica was just created and waits for its first snapshot; it has no configuration before.
+    /// Whether this replica was just created and waits for its first snapshot; it has no
+    /// configuration before.
     pub(crate) fn is_uninitialized(&self) -> bool {
         self.configuration.nodes.is_empty()
     }
 
-    /// The members of the group, for this node's reports; empty while a configuration change is not settled.
+    /// The members of the group, for this node's reports; empty while a configuration change is not
+    /// settled.
     pub(crate) fn members(&self, status: &Status) -> Vec<GroupMember> {
         if self.configuration.is_joint() || !status.configuration_settled {
             return Vec::new();
@@ -303,8 +311,8 @@ impl Group {
         self.configuration.nodes.iter().map(member).collect()
     }
 
-    /// Ends all requests because the replica is removed: with `not_done` what was not proposed, and with
-    /// [`RequestError::Unknown`] what was.
+    /// Ends all requests because the replica is removed: with `not_done` what was not proposed, and
+    /// with [`RequestError::Unknown`] what was.
     pub(crate) fn fail_requests(mut self, not_done: &RequestError) {
         self.lease.invalidate();
         for (_, answer) in self.changes {

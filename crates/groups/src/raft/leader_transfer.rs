@@ -1,8 +1,9 @@
-//! Transfers leaderships to other replicas: to the preferred leaders, and away from a node that shuts down or has a defect.
+//! Transfers leaderships to other replicas: to the preferred leaders, and away from a node that
+//! shuts down or has a defect.
 //!
-//! Leaders do more work than followers, so they have to be spread over the nodes. No central balancer does that
-//! (ADR-0004): the placement names a preferred leader for each group, such that they are spread evenly, and
-//! each leader transfers to it as soon as that replica can take over.
+//! Leaders do more work than followers, so they have to be spread over the nodes. No central
+//! balancer does that (ADR-0004): the placement names a preferred leader for each group, such that
+//! they are spread evenly, and each leader transfers to it as soon as that replica can take over.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,8 +15,8 @@ use tracing::info;
 use crate::raft::group::Group;
 use crate::raft::worker::Worker;
 
-/// The most leaderships that are transferred to preferred leaders at a time, so that a node that has just
-/// started is not given all of its own at once.
+/// The most leaderships that are transferred to preferred leaders at a time, so that a node that
+/// has just started is not given all of its own at once.
 const TRANSFERS_PER_PASS: usize = 8;
 
 impl Worker {
@@ -29,8 +30,8 @@ impl Worker {
         self.report();
     }
 
-    /// Transfers every leadership for which there is another replica that can take over. They are spread over the
-    /// nodes that are at most a tick behind.
+    /// Transfers every leadership for which there is another replica that can take over. They are
+    /// spread over the nodes that are at most a tick behind.
     pub(crate) fn transfer_all_leaders(&mut self) {
         self.transfer_leaders_except_to(&BTreeSet::new());
     }
@@ -91,7 +92,8 @@ impl Worker {
         }
     }
 
-    /// The nodes that are more than a tick behind with the log of a group that is led here. Writes would wait for such a leader.
+    /// The nodes that are more than a tick behind with the log of a group that is led here. Writes
+    /// would wait for such a leader.
     fn lagging_nodes(&self) -> BTreeSet<NodeId> {
         let mut lagging = BTreeSet::new();
         for hosted in self.groups.values().filter(|hosted| hosted.is_leader()) {

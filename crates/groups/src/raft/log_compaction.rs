@@ -1,12 +1,12 @@
 //! Keeps the shared log within its size limit: flushes the engine, then drops the oldest entries.
 //!
-//! After a crash the engine returns to its last flush, and the entries after that are applied again. So an
-//! entry may only be dropped once its effects are flushed. The flush runs on a thread of its own; the worker
-//! then gets the flushed indexes.
+//! After a crash the engine returns to its last flush, and the entries after that are applied
+//! again. So an entry may only be dropped once its effects are flushed. The flush runs on a thread
+//! of its own; the worker then gets the flushed indexes.
 //!
-//! A follower that needs a dropped entry gets a snapshot, and one whose snapshot takes longer than entries are kept
-//! never catches up. So only the oldest quarter of the log is dropped, and the limit is higher than the budget while
-//! a follower needs that quarter ([`limit_bytes`]).
+//! A follower that needs a dropped entry gets a snapshot, and one whose snapshot takes longer than
+//! entries are kept never catches up. So only the oldest quarter of the log is dropped, and the
+//! limit is higher than the budget while a follower needs that quarter ([`limit_bytes`]).
 
 use std::collections::BTreeMap;
 
@@ -38,8 +38,9 @@ enum Lagging {
     CatchingUp { data_bytes: u64 },
 }
 
-/// Flushes the engine if old entries or steps of hand-overs are applied and not durable, and returns the applied index of each group that is
-/// durable then, for [`Input::Durable`](crate::mailbox::Input::Durable); `None` while the log is within its budget.
+/// Flushes the engine if old entries or steps of hand-overs are applied and not durable, and
+/// returns the applied index of each group that is durable then, for
+/// [`Input::Durable`](crate::mailbox::Input::Durable); `None` while the log is within its budget.
 ///
 /// # Errors
 /// That of the engine. The node then has to stop, or its log would fill the disk.
@@ -75,7 +76,8 @@ pub fn flush(
     Ok(Some(durable))
 }
 
-/// Whether `group` would have this `ownership` after a power failure. Its replica is created and removed only then.
+/// Whether `group` would have this `ownership` after a power failure. Its replica is created and
+/// removed only then.
 pub(crate) fn is_ownership_durable(
     engine: &dyn Engine,
     group: GroupId,
@@ -86,8 +88,8 @@ pub(crate) fn is_ownership_durable(
 }
 
 impl Worker {
-    /// If the log is over its limit, drops its oldest entries as far as they are `durable`, and deletes the segments that
-    /// only had such entries.
+    /// If the log is over its limit, drops its oldest entries as far as they are `durable`, and
+    /// deletes the segments that only had such entries.
     pub(crate) fn compact(&mut self, durable: &BTreeMap<GroupId, LogIndex>) -> Result<()> {
         let (log, budget) = (&self.deps.log, self.deps.log_budget_bytes);
         let old = log.older_than(kept_bytes(budget));
@@ -138,12 +140,14 @@ impl Worker {
     }
 }
 
-/// How large the log may be. Beyond its budget it takes at most a quarter of the space that other files leave.
+/// How large the log may be. Beyond its budget it takes at most a quarter of the space that other
+/// files leave.
 fn limit_bytes(budget: u64, lagging: Option<Lagging>, log_bytes: u64, disk: DiskSpace) -> u64 {
     let wanted = match lagging {
         None => budget,
         Some(Lagging::Down) => budget.saturating_mul(2),
-        // The time of a snapshot grows with the data, and so do the entries that are written meanwhile.
+        // The time of a snapshot grows with the data, and so do the entries that are written
+        // meanwhile.
         Some(Lagging::CatchingUp { data_bytes }) => budget.saturating_mul(8).max(data_bytes),
     };
     let room = match disk {

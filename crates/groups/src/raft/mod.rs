@@ -1,4 +1,5 @@
-//! The Raft thread: it proposes entries, persists and sends what the replicas have ready, and compacts the log.
+//! The Raft thread: it proposes entries, persists and sends what the replicas have ready, and
+//! compacts the log.
 //!
 //! Start at [`worker`], which owns the replicas, and [`round`], which is one turn of its loop.
 

@@ -60,7 +60,8 @@ impl CatchUpPace {
         CatchUpPace { pace_percent: PACE_PERCENT_MAX }
     }
 
-    /// Lets a tick pass, and divides the next limit among the groups with a follower that catches up.
+    /// Lets a tick pass, and divides the next limit among the groups with a follower that catches
+    /// up.
     pub(crate) fn tick(
         &mut self,
         commits: CommitTimes,
@@ -88,8 +89,8 @@ impl CatchUpPace {
     }
 }
 
-/// Commits are slow if their mean time in a tick exceeds the usual one by this part, and by the margin. Clients that wait for
-/// each reply then still have over half their rate.
+/// Commits are slow if their mean time in a tick exceeds the usual one by this part, and by the
+/// margin. Clients that wait for each reply then still have over half their rate.
 const TOLERANCE: f64 = 0.75;
 const MARGIN_US: f64 = 300.0;
 /// The weight of one tick in the usual time.
@@ -100,7 +101,8 @@ const INCREASE: f64 = 1.1;
 const BYTES_PER_SECOND_MIN: f64 = (32 << 20) as f64;
 /// A limit that has grown to this is lifted.
 const BYTES_PER_SECOND_MAX: f64 = (4_u64 << 30) as f64;
-/// For how many ticks the limit is lifted when the log is about to drop entries that a snapshot needs.
+/// For how many ticks the limit is lifted when the log is about to drop entries that a snapshot
+/// needs.
 const HURRY_TICKS: u32 = 30;
 
 /// The limit for all snapshots that one node sends (ADR 55).
@@ -126,8 +128,8 @@ impl SnapshotPace {
         self.hurry_ticks = HURRY_TICKS;
     }
 
-    /// Lets a `tick` pass, and returns the limit in bytes a second; 0 is none. The node has sent `sent_bytes` of snapshots since
-    /// its start.
+    /// Lets a `tick` pass, and returns the limit in bytes a second; 0 is none. The node has sent
+    /// `sent_bytes` of snapshots since its start.
     pub(crate) fn tick(
         &mut self,
         tick: Duration,

@@ -1,8 +1,8 @@
 //! The writes a leader has proposed and whose fate it does not know yet.
 //!
-//! An entry is named by index *and* term. Whatever commits at an index decides every proposal at or below
-//! it: the same term means this very entry, any other that it was replaced and never happens. It also decides the later proposals
-//! of earlier terms, since the terms in a log never fall.
+//! An entry is named by index *and* term. Whatever commits at an index decides every proposal at or
+//! below it: the same term means this very entry, any other that it was replaced and never happens.
+//! It also decides the later proposals of earlier terms, since the terms in a log never fall.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
 //! Turns what waits for a group into raft proposals and read index requests.
 //!
-//! A round costs about the same whether it has one entry or a hundred: messages, a log record and an fdatasync on every replica. So
-//! all entries that wait when a round begins are proposed together, and all reads share one read index request. Batches grow with
-//! the load, and a single request waits for no other.
+//! A round costs about the same whether it has one entry or a hundred: messages, a log record and
+//! an fdatasync on every replica. So all entries that wait when a round begins are proposed
+//! together, and all reads share one read index request. Batches grow with the load, and a single
+//! request waits for no other.
 
 use flin_replica::ProposeError;
 use flin_storage::ids::{GroupId, Timestamp};
@@ -13,14 +14,16 @@ use crate::executor::task::{Permit, Task};
 use crate::raft::group::{CatchUp, Group, ReadBatch, ReadIndexRequest};
 use crate::routing::requests::RequestError;
 
-/// Read index requests without an answer expire after this many ticks. Raft drops them silently, for example
-/// when the leader changes.
+/// Read index requests without an answer expire after this many ticks. Raft drops them silently,
+/// for example when the leader changes.
 pub(crate) const READ_INDEX_TICKS_MAX: u64 = 10;
 
-/// A replica that takes longer to apply a read index is behind again by then, and requests another one.
+/// A replica that takes longer to apply a read index is behind again by then, and requests another
+/// one.
 const CAUGHT_UP_TICKS_MAX: u64 = 20;
 
-/// For this time after a step of a transaction, a leader announces commits at once, because coordinators read from followers.
+/// For this time after a step of a transaction, a leader announces commits at once, because
+/// coordinators read from followers.
 pub(crate) const EAGER_COMMIT_MS: u64 = 1_000;
 
 impl Group {
@@ -29,7 +32,8 @@ impl Group {
         self.replica.takes_proposals() && self.replica.group() != GroupId::META
     }
 
-    /// Permits the executor to make entries, unless it has a permit or must not. `id` is that of the new one.
+    /// Permits the executor to make entries, unless it has a permit or must not. `id` is that of
+    /// the new one.
     pub(crate) fn grant_permit(&mut self, id: u64) -> Option<Task> {
         if self.permit.is_some() || !self.allows_permit() {
             return None;
@@ -39,7 +43,8 @@ impl Group {
         Some(Task::Permit { group: self.replica.group(), permit })
     }
 
-    /// Revokes the permit if the executor's next entry would not get the index and term that it expects.
+    /// Revokes the permit if the executor's next entry would not get the index and term that it
+    /// expects.
     pub(crate) fn check_permit(&mut self) -> Option<Task> {
         let Permit { term, after, .. } = self.permit?;
         let holds = self.allows_permit()
@@ -54,7 +59,8 @@ impl Group {
         Some(Task::Revoke { group: self.replica.group(), proposed, error: self.not_leader() })
     }
 
-    /// Takes an entry of the executor. An entry with a revoked permit is dropped; the revocation tells the executor so.
+    /// Takes an entry of the executor. An entry with a revoked permit is dropped; the revocation
+    /// tells the executor so.
     pub(crate) fn take_proposal(&mut self, proposal: Proposal) {
         if let Some(permit) = self.permit.filter(|permit| permit.id == proposal.permit) {
             let expected = self.proposals.last().map_or(permit.after, |last| last.index).next();
@@ -63,12 +69,14 @@ impl Group {
         }
     }
 
-    /// Whether entries can be proposed. While earlier ones are not committed they gather, as in Nagle's algorithm (RFC 896).
+    /// Whether entries can be proposed. While earlier ones are not committed they gather, as in
+    /// Nagle's algorithm (RFC 896).
     pub(crate) fn has_proposals(&self) -> bool {
         !self.proposals.is_empty() && self.uncommitted.is_none()
     }
 
-    /// Proposes the executor's entries, whose permit must be valid. If Raft refuses them, the permit is revoked.
+    /// Proposes the executor's entries, whose permit must be valid. If Raft refuses them, the
+    /// permit is revoked.
     pub(crate) fn propose_entries(&mut self, now: Timestamp) -> Option<Task> {
         self.choose_eager_commit(now);
         let entries = self.proposals.drain(..).map(|proposal| proposal.data).collect();
@@ -95,7 +103,8 @@ impl Group {
 
     /// Proposes the waiting changes of the meta state, one entry each.
     pub(crate) fn propose_changes(&mut self) {
-        // Frozen partitions wait until every node knows of their hand-over, and some nodes learn it from a follower.
+        // Frozen partitions wait until every node knows of their hand-over, and some nodes learn it
+        // from a follower.
         self.replica.set_eager_commit(true);
         for (change, answer) in std::mem::take(&mut self.changes) {
             let error = match self.replica.propose(change.encode()) {
@@ -114,8 +123,8 @@ impl Group {
         }
     }
 
-    /// Requests one read index for all waiting reads, of which there may be none. The answer also renews the
-    /// lease, counted from `now_us`.
+    /// Requests one read index for all waiting reads, of which there may be none. The answer also
+    /// renews the lease, counted from `now_us`.
     pub(crate) fn request_read_index(&mut self, context: u64, tick: u64, now_us: u64) {
         if !self.is_leader() {
             let error = self.not_leader();
@@ -131,13 +140,14 @@ impl Group {
                 let request = ReadIndexRequest { batches, since: tick, lease_from_us };
                 self.read_index_requests.insert(context, request);
             }
-            // A new leader has to commit an entry of its term first. The reads stay for the next round.
+            // A new leader has to commit an entry of its term first. The reads stay for the next
+            // round.
             Err(error) => debug!(replica = %self.id, %error, "reads wait"),
         }
     }
 
-    /// Requests the read index that this replica has to apply before the node is ready, unless that has
-    /// happened. The leader may be on another node.
+    /// Requests the read index that this replica has to apply before the node is ready, unless that
+    /// has happened. The leader may be on another node.
     pub(crate) fn request_catch_up(&mut self, context: u64, tick: u64) {
         let is_due = match self.catch_up {
             CatchUp::NotRequested => true,
@@ -150,7 +160,8 @@ impl Group {
         }
     }
 
-    /// Fails the reads whose read index request got no answer in time, so that the router retries them.
+    /// Fails the reads whose read index request got no answer in time, so that the router retries
+    /// them.
     pub(crate) fn expire_reads(&mut self, tick: u64) {
         let is_expired = |since: u64| tick.saturating_sub(since) >= READ_INDEX_TICKS_MAX;
         let mut expired: Vec<ReadBatch> =

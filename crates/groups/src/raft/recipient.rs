@@ -1,4 +1,5 @@
-//! What a leader knows of a follower that it brings up to date: the transfer of its snapshot, and whether it makes progress.
+//! What a leader knows of a follower that it brings up to date: the transfer of its snapshot, and
+//! whether it makes progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::snapshot::{MeterReading, Transfer, TransferId, TransferMeter};
 /// The pause before the second attempt. It doubles with each further one, up to the maximum.
 const RETRY_DELAY_MS: u64 = 250;
 const RETRY_DELAY_MS_MAX: u64 = 16_000;
-/// After so many attempts, one makes progress only beyond the point that an earlier one has reached.
+/// After so many attempts, one makes progress only beyond the point that an earlier one has
+/// reached.
 const FRESH_ATTEMPTS_MAX: u32 = 2;
 /// Rates are measured over this time.
 const RATE_WINDOW_MS: u64 = 3_000;
@@ -67,7 +69,8 @@ impl Recipient {
         Recipient { node, term, progress_ms: now_ms, ..Recipient::default() }
     }
 
-    /// Raft wants a snapshot sent to the follower, which has its log up to `matched`. That cancels the transfer before.
+    /// Raft wants a snapshot sent to the follower, which has its log up to `matched`. That cancels
+    /// the transfer before.
     pub(super) fn request(&mut self, message: Message, matched: LogIndex, now_ms: u64) {
         let delay_ms = self.attempts.checked_sub(1).map_or(0, |failed| {
             RETRY_DELAY_MS.saturating_mul(2_u64.saturating_pow(failed)).min(RETRY_DELAY_MS_MAX)
@@ -112,8 +115,8 @@ impl Recipient {
         Some(running.id)
     }
 
-    /// Whether the transfer is of no use, because the follower can go on with the log from `first` on. One whose frames have all
-    /// arrived is left to end by itself.
+    /// Whether the transfer is of no use, because the follower can go on with the log from `first`
+    /// on. One whose frames have all arrived is left to end by itself.
     pub(super) fn is_overtaken(&self, peer: &PeerProgress, first: LogIndex) -> bool {
         let is_open = match &self.attempt {
             Attempt::None => false,

@@ -2,20 +2,24 @@
 //!
 //! # The problem
 //!
-//! Raft does no input or output itself. After each step it has a [`Ready`]: entries and votes to persist, messages to send, and
-//! entries that are committed. Raft is safe only if a node persists before it answers (Raft paper, figure 2). An acknowledgement
-//! says "this entry is on my disk", and a vote says "I voted for nobody else in this term". A node that forgets either in a crash can
-//! lose a committed write, or help to elect two leaders.
+//! Raft does no input or output itself. After each step it has a [`Ready`]: entries and votes to
+//! persist, messages to send, and entries that are committed. Raft is safe only if a node persists
+//! before it answers (Raft paper, figure 2). An acknowledgement says "this entry is on my disk",
+//! and a vote says "I voted for nobody else in this term". A node that forgets either in a crash
+//! can lose a committed write, or help to elect two leaders.
 //!
-//! A sync is also the slowest part of a write. So all groups of a node share one sync, and other work overlaps with it.
+//! A sync is also the slowest part of a write. So all groups of a node share one sync, and other
+//! work overlaps with it.
 //!
 //! # The order of a round
 //!
 //! 1. The worker proposes the executor's entries, and requests a read index for the waiting reads.
-//! 2. It sends the messages that promise nothing. A leader thus replicates its entries while it writes them itself (Ongaro's
-//!    thesis, 10.2.1). Entries that were committed earlier go to the executor, which applies them during the sync.
+//! 2. It sends the messages that promise nothing. A leader thus replicates its entries while it
+//!    writes them itself (Ongaro's thesis, 10.2.1). Entries that were committed earlier go to the
+//!    executor, which applies them during the sync.
 //! 3. It writes what all groups have to persist as one log record, with one fdatasync.
-//! 4. It sends acknowledgements and votes, and gives the executor the entries that the sync has committed.
+//! 4. It sends acknowledgements and votes, and gives the executor the entries that the sync has
+//!    committed.
 //!
 //! # An example
 //!
@@ -32,16 +36,16 @@
 //!   reply
 //! ```
 //!
-//! The two syncs run at the same time, so the client waits for one sync and one round trip. Entries that the executor makes
-//! meanwhile are [proposed together](super::proposals) after the commit.
+//! The two syncs run at the same time, so the client waits for one sync and one round trip. Entries
+//! that the executor makes meanwhile are [proposed together](super::proposals) after the commit.
 //!
 //! # The invariant
 //!
-//! **No message that promises durability leaves before [`Log::sync`](flin_storage::log::Log::sync) has returned.** This holds
-//! because no other module sends Raft messages.
+//! **No message that promises durability leaves before [`Log::sync`](flin_storage::log::Log::sync)
+//! has returned.** This holds because no other module sends Raft messages.
 //!
-//! A round does not run commands, and does not install snapshots. The [executor](crate::executor) and the
-//! [installer](crate::installer) do that.
+//! A round does not run commands, and does not install snapshots. The [executor](crate::executor)
+//! and the [installer](crate::installer) do that.
 
 use flin_mutant::{Bug, is_active};
 use flin_replica::{Message, Ready, RoleChange};
@@ -55,7 +59,8 @@ use crate::executor::task::Task;
 use crate::raft::group::{CatchUp, Group};
 use crate::raft::worker::Worker;
 
-/// A round takes no further group once it has so many bytes of entries. With one more group it still fits into a record of the log.
+/// A round takes no further group once it has so many bytes of entries. With one more group it
+/// still fits into a record of the log.
 const ROUND_BYTES: usize = 128 << 20;
 /// The record is a copy of the entries. So on a node with little memory, a round is already full
 /// at so many times the memory for large writes.
@@ -100,14 +105,15 @@ impl Worker {
         self.finish_round(readies)
     }
 
-    /// Gives the executor the committed entries that need not wait for the sync. That is safe, because Raft reports an entry as
-    /// committed only if it is already on this node's disk.
+    /// Gives the executor the committed entries that need not wait for the sync. That is safe,
+    /// because Raft reports an entry as committed only if it is already on this node's disk.
     fn apply_early(&mut self, group: GroupId, ready: &mut Ready) -> Result<()> {
         let are_commands = ready.committed.iter().all(|entry| entry.kind == EntryKind::Command);
         if ready.committed.is_empty() || !are_commands || ready.role_changed.is_some() {
             return Ok(());
         }
-        // This follower has learned of the commit together with new entries. No client waits for it, so the executor can apply later.
+        // This follower has learned of the commit together with new entries. No client waits for
+        // it, so the executor can apply later.
         let follows = self.groups.get(&group).is_some_and(|hosted| !hosted.is_leader());
         let may_wait = follows && ready.must_sync && group != GroupId::META;
         self.apply_committed(group, std::mem::take(&mut ready.committed), may_wait)
@@ -177,7 +183,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Tells raft that its `Ready` is persisted, and carries out the part of it that had to wait for that.
+    /// Tells raft that its `Ready` is persisted, and carries out the part of it that had to wait
+    /// for that.
     fn finish_ready(&mut self, group: GroupId, mut ready: Ready) -> Result<()> {
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         let mut committed = std::mem::take(&mut ready.committed);
@@ -202,8 +209,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Hands committed entries to the executor, with the changes that wait for them. If another leader has
-    /// replaced the entry of a change, the change has had no effect, and fails.
+    /// Hands committed entries to the executor, with the changes that wait for them. If another
+    /// leader has replaced the entry of a change, the change has had no effect, and fails.
     fn apply_committed(
         &mut self,
         group: GroupId,

@@ -1,7 +1,9 @@
-//! Suspends a group while the [installer](crate::installer) replaces its state, or the executor deletes that.
+//! Suspends a group while the [installer](crate::installer) replaces its state, or the executor
+//! deletes that.
 //!
-//! Both may wait for the disk for longer than an election timeout, so the worker goes on with the other groups. A
-//! suspended group gets no ticks, its messages are dropped, and no new replica of it is created on this node.
+//! Both may wait for the disk for longer than an election timeout, so the worker goes on with the
+//! other groups. A suspended group gets no ticks, its messages are dropped, and no new replica of
+//! it is created on this node.
 
 use std::mem;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
@@ -23,8 +25,9 @@ use crate::routing::requests::RequestError;
 use crate::snapshot::SnapshotContent;
 
 impl Worker {
-    /// Gives raft the message of a snapshot whose content is staged in the engine. Raft may ignore it, for
-    /// example when the log has caught up meanwhile. The group gets no other snapshot before `done`.
+    /// Gives raft the message of a snapshot whose content is staged in the engine. Raft may ignore
+    /// it, for example when the log has caught up meanwhile. The group gets no other snapshot
+    /// before `done`.
     pub(crate) fn step_snapshot(
         &mut self,
         message: Message,
@@ -54,15 +57,17 @@ impl Worker {
         Ok(())
     }
 
-    /// Begins to replace a group's state by the staged snapshot, first in the engine and then in the log. After a crash
-    /// between the two the engine is ahead of the log, which [`flin_replica::repair_log`] mends at start.
+    /// Begins to replace a group's state by the staged snapshot, first in the engine and then in
+    /// the log. After a crash between the two the engine is ahead of the log, which
+    /// [`flin_replica::repair_log`] mends at start.
     pub(crate) fn begin_install(&mut self, group: GroupId, ready: Ready) -> Result<()> {
         let partitions = self.staged.remove(&group).ok_or(Fatal::SnapshotNotStaged { group })?;
         self.begin_replacement(group, NewState::Snapshot(partitions), Some(ready), None)
     }
 
-    /// Discards the data of a replica that lacks the snapshot which `message` announces. A majority without this replica has
-    /// committed that snapshot, so it has everything that these data have. The log and the vote stay.
+    /// Discards the data of a replica that lacks the snapshot which `message` announces. A majority
+    /// without this replica has committed that snapshot, so it has everything that these data have.
+    /// The log and the vote stay.
     pub(crate) fn make_room(&mut self, message: &Message, done: oneshot::Sender<()>) -> Result<()> {
         let group = message.group;
         let is_allowed = self.deps.cluster_view.topology().allows(FeatureLevel::FOURTH);

@@ -21,14 +21,16 @@ use crate::read::lease;
 use crate::routing::cluster_view::UPGRADING;
 use crate::routing::requests::RequestError;
 
-/// Ticks between two reports to the peers, and between two checks of placement and preferred leaders.
+/// Ticks between two reports to the peers, and between two checks of placement and preferred
+/// leaders.
 const REPORT_TICKS: u64 = 10;
 /// Ticks between two sweeps for expired keys and due timers, and between two that also measure.
 const SWEEP_TICKS: u64 = 5;
 const UPKEEP_TICKS: u64 = 2 * SWEEP_TICKS;
 /// The most ticks for which deleted partitions keep their space.
 const RECLAIM_TICKS: u64 = 300;
-/// A replica is behind if it takes longer than this to apply a committed entry. Followers gather entries for less time.
+/// A replica is behind if it takes longer than this to apply a committed entry. Followers gather
+/// entries for less time.
 const BEHIND_TIME: Duration = Duration::from_millis(100);
 /// An executor counts as stuck once a request has run for so long that its client has given up.
 const EXECUTION_TIME_MAX: Duration = Duration::from_secs(10);
@@ -105,7 +107,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Freeing the space of deleted partitions can cost a compaction, so the replicas that leave during a rebalance share one.
+    /// Freeing the space of deleted partitions can cost a compaction, so the replicas that leave
+    /// during a rebalance share one.
     fn request_reclaim(&self) {
         let is_moving = self.cluster.as_ref().is_some_and(|cluster| !cluster.jobs.is_empty());
         let is_due = !is_moving || self.reported_short || self.tick.is_multiple_of(RECLAIM_TICKS);
@@ -134,8 +137,9 @@ impl Worker {
         }
     }
 
-    /// An executor that is stuck, as on a failing disk, stops no heartbeats. So after two election timeouts the node gives
-    /// its leaderships away, and the requests that wait here look for the next leader.
+    /// An executor that is stuck, as on a failing disk, stops no heartbeats. So after two election
+    /// timeouts the node gives its leaderships away, and the requests that wait here look for the
+    /// next leader.
     fn check_executors(&mut self) {
         let mut is_stuck = false;
         let queues = self.shared.executors.queues();
@@ -216,13 +220,14 @@ impl Worker {
         self.deps.cluster_view.set_replicas(replicas);
     }
 
-    /// Reports to the peers, and to this node's own view, which groups this node leads and how they are.
+    /// Reports to the peers, and to this node's own view, which groups this node leads and how they
+    /// are.
     pub(crate) fn report(&self) {
         self.report_elected(&[]);
     }
 
-    /// The same, right after this node was elected in some groups. Their followers have not answered yet, so these groups keep
-    /// their last known health until the next tick.
+    /// The same, right after this node was elected in some groups. Their followers have not
+    /// answered yet, so these groups keep their last known health until the next tick.
     pub(crate) fn report_elected(&self, elected: &[GroupId]) {
         let cluster_view = &self.deps.cluster_view;
         let led = self.groups.iter().filter(|(_, hosted)| hosted.is_leader());

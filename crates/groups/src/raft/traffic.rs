@@ -49,7 +49,8 @@ struct Candidate {
 }
 
 impl Traffic {
-    /// Counts the reads of keys. Scans are left out, so that an open console does not make a partition look busy.
+    /// Counts the reads of keys. Scans are left out, so that an open console does not make a
+    /// partition look busy.
     pub(crate) fn count_reads(&self, reads: &[Read]) {
         let count = reads.iter().filter(|read| !read.keys().is_empty()).count();
         self.add_reads(count as u64);

@@ -1,14 +1,16 @@
 //! Begins and ends the transfers of snapshots for the groups that are led here.
 //!
-//! Raft asks for a snapshot with a message, and sends that follower nothing else until it has a report. A transfer can take an hour,
-//! and a leadership can end after a second. Raft forgets the transfer then, but the network does not. If the node is elected again,
-//! two transfers replace each other at the receiver, and each failure makes raft begin a third. So:
+//! Raft asks for a snapshot with a message, and sends that follower nothing else until it has a
+//! report. A transfer can take an hour, and a leadership can end after a second. Raft forgets the
+//! transfer then, but the network does not. If the node is elected again, two transfers replace
+//! each other at the receiver, and each failure makes raft begin a third. So:
 //!
-//! - **A follower has one transfer at a time, which belongs to a term.** It is cancelled when the term ends, when raft asks for
-//!   another, and when the follower leaves the group or can go on with the log.
+//! - **A follower has one transfer at a time, which belongs to a term.** It is cancelled when the
+//!   term ends, when raft asks for another, and when the follower leaves the group or can go on
+//!   with the log.
 //! - **A report names its transfer.** That of any other is ignored.
-//! - **Attempts follow each other with a growing delay**, until the follower has caught up. That includes a snapshot that arrived and
-//!   was ignored.
+//! - **Attempts follow each other with a growing delay**, until the follower has caught up. That
+//!   includes a snapshot that arrived and was ignored.
 
 use flin_meta::Placement;
 use flin_mutant::{Bug, is_active};
@@ -62,7 +64,8 @@ impl Worker {
         self.dirty.insert(group);
     }
 
-    /// Looks after the followers that need a snapshot, or that a move adds. It is called at every tick.
+    /// Looks after the followers that need a snapshot, or that a move adds. It is called at every
+    /// tick.
     pub(crate) fn drive_transfers(&mut self) {
         let now_ms = self.deps.clock.monotonic_ms();
         for group in Vec::from_iter(self.groups.keys().copied()) {
@@ -143,7 +146,8 @@ impl Group {
         });
     }
 
-    /// Cancels the transfers whose followers can go on with the log, which has the entries from `first` on.
+    /// Cancels the transfers whose followers can go on with the log, which has the entries from
+    /// `first` on.
     fn end_overtaken_transfers(&mut self, first: LogIndex) {
         let status = self.replica.status();
         for (to, recipient) in &mut self.recipients {

@@ -1,20 +1,25 @@
-//! The raft worker: the one thread that owns all raft replicas of a node, and the log that they share.
+//! The raft worker: the one thread that owns all raft replicas of a node, and the log that they
+//! share.
 //!
-//! Raft is a state machine: it takes messages, proposals and clock ticks, and says what to write to disk, what
-//! to send and what is committed. A node has hundreds of raft groups and one disk. So one thread steps all of
-//! them, and writes what they want written with one record and one fdatasync (as TiKV's raftstore does with its
-//! batch system). The more groups are busy, the more of them share a sync.
+//! Raft is a state machine: it takes messages, proposals and clock ticks, and says what to write to
+//! disk, what to send and what is committed. A node has hundreds of raft groups and one disk. So
+//! one thread steps all of them, and writes what they want written with one record and one
+//! fdatasync (as TiKV's raftstore does with its batch system). The more groups are busy, the more
+//! of them share a sync.
 //!
 //! The worker is an event loop. Each turn of it
 //! 1. takes inputs from the [mailbox](crate::mailbox): raft messages of peers, and reads;
-//! 2. takes over from the [executors](crate::executor) how far they have got, and their new entries;
+//! 2. takes over from the [executors](crate::executor) how far they have got, and their new
+//!    entries;
 //! 3. lets one raft tick pass, if one is due ([`ticks`](crate::raft::ticks));
-//! 4. persists, sends and hands over to the executor what all groups have ready ([`round`](crate::raft::round)).
+//! 4. persists, sends and hands over to the executor what all groups have ready
+//!    ([`round`](crate::raft::round)).
 //!
-//! Nobody else touches a [`Replica`](flin_replica::Replica) or writes the log while the worker runs, so none of
-//! this needs a lock. The price: whatever blocks the worker blocks all groups, and after an election timeout the
-//! node loses its leaderships. So it waits for the log's disk, and leaves everything else to others. While the
-//! executor is busy, only new entries ([`flow_control`](crate::raft::flow_control)) or one group
+//! Nobody else touches a [`Replica`](flin_replica::Replica) or writes the log while the worker
+//! runs, so none of this needs a lock. The price: whatever blocks the worker blocks all groups, and
+//! after an election timeout the node loses its leaderships. So it waits for the log's disk, and
+//! leaves everything else to others. While the executor is busy, only new entries
+//! ([`flow_control`](crate::raft::flow_control)) or one group
 //! ([`suspension`](crate::raft::suspension)) wait for it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +53,8 @@ pub(crate) struct Worker {
     pub(crate) groups: BTreeMap<GroupId, Group>,
     /// Groups that wait for the installer or the executor; they are not in `groups` meanwhile.
     pub(crate) suspended: BTreeMap<GroupId, Suspended>,
-    /// Replicas of dissolved groups, each with the tick at which it is removed. Until then backups can read its log.
+    /// Replicas of dissolved groups, each with the tick at which it is removed. Until then backups
+    /// can read its log.
     pub(crate) retired: BTreeMap<GroupId, (ReplicaId, u64)>,
     /// The partitions of the snapshots that raft may take.
     pub(crate) staged: BTreeMap<GroupId, BTreeSet<PartitionId>>,
@@ -149,7 +155,8 @@ impl Worker {
         self.step_appends()?;
         let now_ms = self.deps.clock.monotonic_ms();
         if now_ms >= self.next_tick_ms {
-            // One tick per turn: a burst of ticks after a pause would make healthy leaders step down.
+            // One tick per turn: a burst of ticks after a pause would make healthy leaders step
+            // down.
             self.next_tick_ms = now_ms + tick_ms(self.deps.timing);
             self.tick()?;
         }
@@ -170,13 +177,15 @@ impl Worker {
         self.shared.executors.wake(self.deps.clock.monotonic_ms());
     }
 
-    /// When the next turn is due if no input comes before, by the monotonic clock; 0 while there is work.
+    /// When the next turn is due if no input comes before, by the monotonic clock; 0 while there is
+    /// work.
     pub(crate) fn due_ms(&self) -> u64 {
         let takes_appends = self.deferred.has_any(appendable(&self.groups, &self.progress.backlog));
         if self.dirty.is_empty() && !takes_appends { self.next_tick_ms } else { 0 }
     }
 
-    /// A new context for a read index request, or id of a permit. Contexts ascend, so that an answer belongs to one request only.
+    /// A new context for a read index request, or id of a permit. Contexts ascend, so that an
+    /// answer belongs to one request only.
     pub(crate) fn next_context(&mut self) -> u64 {
         self.last_context += 1;
         self.last_context
@@ -269,7 +278,8 @@ impl Worker {
         self.groups.iter().chain(installing)
     }
 
-    /// Gives raft a message of a peer. Messages that raft may not see are dropped, as if they had been lost.
+    /// Gives raft a message of a peer. Messages that raft may not see are dropped, as if they had
+    /// been lost.
     fn step(&mut self, message: Message) -> Result<()> {
         let group = message.group;
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
@@ -287,8 +297,8 @@ impl Worker {
         Ok(())
     }
 
-    /// The node of a replica of a group that has a replica here. One that waits for its first snapshot has no
-    /// configuration yet; then the meta state knows where the leader is.
+    /// The node of a replica of a group that has a replica here. One that waits for its first
+    /// snapshot has no configuration yet; then the meta state knows where the leader is.
     pub(crate) fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
         let known = self.groups.get(&group)?.configuration.nodes.get(&replica).copied();
         known.or_else(|| self.cluster.as_ref()?.node_of(group, replica))
@@ -387,12 +397,12 @@ impl Worker {
         self.sync_placement()
     }
 
-    /// Removes the replicas that the meta state no longer places on this node, and creates those that it places
-    /// here.
+    /// Removes the replicas that the meta state no longer places on this node, and creates those
+    /// that it places here.
     ///
-    /// Called again from time to time, since not everything is possible at once: a replica is removed only when
-    /// its group no longer needs it ([`removal`](crate::membership::removal)), and a node has at most one replica of a
-    /// group, so the next one is created after that.
+    /// Called again from time to time, since not everything is possible at once: a replica is
+    /// removed only when its group no longer needs it ([`removal`](crate::membership::removal)),
+    /// and a node has at most one replica of a group, so the next one is created after that.
     pub(crate) fn sync_placement(&mut self) -> Result<()> {
         self.remove_stale_replicas()?;
         self.add_missing_replicas()

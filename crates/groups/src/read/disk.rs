@@ -1,8 +1,9 @@
 //! Decides on which thread a read waits for the disk.
 //!
-//! A change of thread costs more than a read from the page cache or from a fast local disk. So reads that miss stay on their event
-//! loop while they are quick. Once they are slow, the loop would wait while the disk could serve many at once. Records are then loaded
-//! by *readers*, and all other reads leave the loop with a permit.
+//! A change of thread costs more than a read from the page cache or from a fast local disk. So
+//! reads that miss stay on their event loop while they are quick. Once they are slow, the loop
+//! would wait while the disk could serve many at once. Records are then loaded by *readers*, and
+//! all other reads leave the loop with a permit.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,9 +21,11 @@ use crate::clock::{Clock, yield_now};
 use crate::dependencies::Dependencies;
 use crate::prefetch::Prefetch;
 
-/// A read is quick if it takes less for each key. What it takes beyond that is a debt, which quicker reads pay off.
+/// A read is quick if it takes less for each key. What it takes beyond that is a debt, which
+/// quicker reads pay off.
 const QUICK_US: u64 = 100;
-/// After so many requests in a row that need no load, the next ones are not checked for that, until the disk is read again.
+/// After so many requests in a row that need no load, the next ones are not checked for that, until
+/// the disk is read again.
 const HITS_MAX: u64 = 10_000;
 /// The disk is slow above half of this debt.
 const DEBT_US_MAX: u64 = 40_000;
@@ -53,8 +56,8 @@ struct Readers {
 }
 
 impl Disk {
-    /// A value may have the greatest size allowed, and is in memory twice before it counts as an unsent reply. So there are as many
-    /// permits as `answer_bytes_max` has room for.
+    /// A value may have the greatest size allowed, and is in memory twice before it counts as an
+    /// unsent reply. So there are as many permits as `answer_bytes_max` has room for.
     pub(crate) fn new(deps: &Dependencies) -> Self {
         let (engine, clock, blocking) = (deps.engine.clone(), deps.clock.clone(), deps.blocking);
         let permits = (deps.answer_bytes_max / (2 * VALUE_BYTES_MAX as u64)).clamp(2, 64) as usize;
@@ -66,7 +69,8 @@ impl Disk {
         self.debt_us.load(Relaxed) <= DEBT_US_MAX / 2
     }
 
-    /// Whether requests should have their records [loaded](Disk::preload_on_reader) before they run.
+    /// Whether requests should have their records [loaded](Disk::preload_on_reader) before they
+    /// run.
     pub(super) fn needs_readers(&self) -> bool {
         !self.is_quick() && self.hits.load(Relaxed) < HITS_MAX
     }
@@ -78,7 +82,8 @@ impl Disk {
         }
         let (began_us, result) = (self.clock.monotonic_us(), read());
         let (debt_us, allowed_us) = (self.debt_us.load(Relaxed), keys as u64 * QUICK_US);
-        // Readers also wait for the processor. A few of them that wait long must not keep the loops from a quick disk.
+        // Readers also wait for the processor. A few of them that wait long must not keep the loops
+        // from a quick disk.
         let counted_us_max = if self.is_quick() { u64::MAX } else { 2 * allowed_us };
         let took_us = (self.clock.monotonic_us() - began_us).min(counted_us_max);
         let new_us = (debt_us + took_us).saturating_sub(allowed_us).min(DEBT_US_MAX);
@@ -88,7 +93,8 @@ impl Disk {
         result
     }
 
-    /// Loads so many `missing` records among `keys` into the cache, on this thread. An error is left to the reads themselves.
+    /// Loads so many `missing` records among `keys` into the cache, on this thread. An error is
+    /// left to the reads themselves.
     pub(super) fn preload(&self, keys: &Prefetch, missing: usize) {
         let _ = self.timed(missing, || self.engine.preload(&mut keys.preloaded()));
     }
@@ -108,8 +114,8 @@ impl Disk {
         let _ = is_loaded.await;
     }
 
-    /// Starts one if a load waits, and none is starting. While the processors are busy that takes long, and the running ones take the
-    /// loads meanwhile.
+    /// Starts one if a load waits, and none is starting. While the processors are busy that takes
+    /// long, and the running ones take the loads meanwhile.
     fn start_reader(self: &Arc<Self>) {
         let mut readers = lock(&self.readers);
         if !readers.loads.is_empty() && !readers.is_starting && readers.running < READERS {

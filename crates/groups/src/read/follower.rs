@@ -1,13 +1,14 @@
 //! Reads from followers, for clients that accept a reply of at most [`STALENESS_MAX`] ago.
 //!
-//! Adding replicas spreads reads only if followers answer them without the leader. They may, if they know how
-//! stale they are. A follower finds that out with a read index request: the leader answers, after a majority
-//! has confirmed it, with the index that is committed. Once the follower has applied that index, its state has
-//! every write that was acknowledged before it *asked* ([`freshness`](crate::read::freshness)).
+//! Adding replicas spreads reads only if followers answer them without the leader. They may, if
+//! they know how stale they are. A follower finds that out with a read index request: the leader
+//! answers, after a majority has confirmed it, with the index that is committed. Once the follower
+//! has applied that index, its state has every write that was acknowledged before it *asked*
+//! ([`freshness`](crate::read::freshness)).
 //!
-//! One such check per group serves all readers, and there are none while nobody reads. A follower without a
-//! leader, or too far behind it, becomes too stale after [`STALENESS_MAX`]; then its readers go to the leader
-//! (ADR-0019).
+//! One such check per group serves all readers, and there are none while nobody reads. A follower
+//! without a leader, or too far behind it, becomes too stale after [`STALENESS_MAX`]; then its
+//! readers go to the leader (ADR-0019).
 //!
 //! [`STALENESS_MAX`]: crate::STALENESS_MAX
 
@@ -31,8 +32,8 @@ enum ReadPath {
     Leader,
 }
 
-/// How a read is answered that needs everything that was committed by `oldest_allowed_us`. `is_fresh` tells
-/// whether the follower is known to have that.
+/// How a read is answered that needs everything that was committed by `oldest_allowed_us`.
+/// `is_fresh` tells whether the follower is known to have that.
 fn read_path(is_fresh: bool, check: FreshnessCheck, oldest_allowed_us: u64) -> ReadPath {
     match check {
         _ if is_fresh => ReadPath::Local,
@@ -48,8 +49,8 @@ fn read_path(is_fresh: bool, check: FreshnessCheck, oldest_allowed_us: u64) -> R
 }
 
 impl Worker {
-    /// Answers reads from this node's replica of their partition if it follows. They are dropped if it leads or is
-    /// too stale; the caller then asks the leader.
+    /// Answers reads from this node's replica of their partition if it follows. They are dropped if
+    /// it leads or is too stale; the caller then asks the leader.
     pub(crate) fn read_replica(&mut self, reads: Reads) {
         let Some(group) = self.shared.partitions.group_of(reads.partition) else { return };
         let (context, tick) = (self.next_context(), self.tick);
@@ -78,7 +79,8 @@ impl Worker {
         }
     }
 
-    /// Starts a freshness check in every group that is read here, is led elsewhere, and will soon be too stale.
+    /// Starts a freshness check in every group that is read here, is led elsewhere, and will soon
+    /// be too stale.
     pub(crate) fn refresh_followers(&mut self) {
         let now_us = self.deps.clock.boot_us();
         // One context is enough for all groups: each replica has its own requests.
@@ -117,7 +119,8 @@ impl Group {
         }
     }
 
-    /// The leader has answered the request `context`; ignored unless that is the one of the freshness check.
+    /// The leader has answered the request `context`; ignored unless that is the one of the
+    /// freshness check.
     pub(crate) fn on_freshness_index(&mut self, context: u64, index: LogIndex) {
         if let FreshnessCheck::Requested { context: own, from_us } = self.freshness_check
             && own == context
@@ -127,7 +130,8 @@ impl Group {
         }
     }
 
-    /// Ends the freshness check if its index is applied, and publishes the result to readers on all threads.
+    /// Ends the freshness check if its index is applied, and publishes the result to readers on all
+    /// threads.
     pub(crate) fn update_freshness(&mut self) {
         if let FreshnessCheck::Confirmed { index, from_us } = self.freshness_check
             && index <= self.applied

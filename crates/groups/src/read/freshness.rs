@@ -1,21 +1,21 @@
 //! How stale a follower's state is, published by the worker to readers on any thread.
 //!
-//! The worker finds it out (see [`crate::read::follower`]). Times count from *before* the leader was asked, on
-//! a clock that goes on while the machine is suspended, so a slow answer makes a follower look staler than it
-//! is and never fresher.
+//! The worker finds it out (see [`crate::read::follower`]). Times count from *before* the leader
+//! was asked, on a clock that goes on while the machine is suspended, so a slow answer makes a
+//! follower look staler than it is and never fresher.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How stale a reply of a follower may be: it has every write that was acknowledged longer ago than this. It is
-/// long enough for followers to answer while a new leader is elected.
+/// How stale a reply of a follower may be: it has every write that was acknowledged longer ago than
+/// this. It is long enough for followers to answer while a new leader is elected.
 pub const STALENESS_MAX: Duration = Duration::from_secs(3);
 
 /// While somebody reads, the next freshness check begins this long after the last one.
 const REFRESH_AFTER_US: u64 = 500_000;
 
-/// A follower that is read at `now_us` needs everything that was committed by the returned time, both by
-/// [`crate::clock::Clock::boot_us`].
+/// A follower that is read at `now_us` needs everything that was committed by the returned time,
+/// both by [`crate::clock::Clock::boot_us`].
 pub(crate) fn oldest_allowed_us(now_us: u64) -> u64 {
     let staleness_us = u64::try_from(STALENESS_MAX.as_micros()).unwrap_or(u64::MAX);
     // Zero means unknown, even if the machine has just started.

@@ -26,7 +26,8 @@ use crate::read::position::Position;
 use crate::routing::in_flight::LARGE_BYTES;
 use crate::routing::requests::RequestError;
 
-/// A step ends after about so long. The executor and other clients may wait for the same event loop.
+/// A step ends after about so long. The executor and other clients may wait for the same event
+/// loop.
 const STEP_US: u64 = 2_000;
 
 /// Why this node's replica may answer.

@@ -1,26 +1,26 @@
 //! Leader leases: linearizable reads without a network round trip.
 //!
-//! A read is linearizable if it sees every write that was acknowledged before it began. A leader cannot simply
-//! answer from its own state: another one may have been elected, and have acknowledged writes that the old
-//! leader has not heard of. The safe way is a read index: ask a majority whether this is still the leader. That
-//! costs a round trip for every read.
+//! A read is linearizable if it sees every write that was acknowledged before it began. A leader
+//! cannot simply answer from its own state: another one may have been elected, and have
+//! acknowledged writes that the old leader has not heard of. The safe way is a read index: ask a
+//! majority whether this is still the leader. That costs a round trip for every read.
 //!
-//! A lease avoids it (Ongaro's thesis, 6.4.1). Followers that have heard a leader elect no other before an
-//! election timeout has passed ([`Replica::may_lease`]). So if a majority answers a read index request, there
-//! is no other leader until an election timeout after the request was *sent*. Until then the leader answers
-//! reads from its own state.
+//! A lease avoids it (Ongaro's thesis, 6.4.1). Followers that have heard a leader elect no other
+//! before an election timeout has passed ([`Replica::may_lease`]). So if a majority answers a read
+//! index request, there is no other leader until an election timeout after the request was *sent*.
+//! Until then the leader answers reads from its own state.
 //!
 //! What that rests on:
-//! - **The lease counts from before the request left**, not from when the answers came: a follower's timeout
-//!   may have begun at any time in between.
-//! - **It is shorter than the election timeout**, by a tick, because a follower may tick right after it has
-//!   heard the leader, and by a quarter, because clocks do not run at the same speed ([`length_us`]). Nodes report
-//!   what their timeouts allow, and the shortest counts.
+//! - **The lease counts from before the request left**, not from when the answers came: a
+//!   follower's timeout may have begun at any time in between.
+//! - **It is shorter than the election timeout**, by a tick, because a follower may tick right
+//!   after it has heard the leader, and by a quarter, because clocks do not run at the same speed
+//!   ([`length_us`]). Nodes report what their timeouts allow, and the shortest counts.
 //! - **It counts on [`Clock::boot_us`]**, which goes on while the machine is suspended.
-//! - **It is revoked** when this node stops leading, begins to transfer the leadership, or applies a change of
-//!   the voters.
-//! - Readers look at the clock first and at the engine then. What they found is discarded if the lease was
-//!   revoked meanwhile.
+//! - **It is revoked** when this node stops leading, begins to transfer the leadership, or applies
+//!   a change of the voters.
+//! - Readers look at the clock first and at the engine then. What they found is discarded if the
+//!   lease was revoked meanwhile.
 //!
 //! Leases are renewed only while somebody reads (ADR-0017).
 //!
@@ -44,7 +44,8 @@ pub(crate) fn length_us(timing: Timing) -> u64 {
 pub(crate) struct Lease {
     /// When the lease ends, by [`Clock::boot_us`]; 0 if this node has none.
     until_us: AtomicU64,
-    /// How often the lease was revoked. A reader that finds another number afterwards discards what it read.
+    /// How often the lease was revoked. A reader that finds another number afterwards discards what
+    /// it read.
     revocations: AtomicU64,
     /// Whether somebody has read since the worker last looked.
     is_used: AtomicBool,

@@ -18,7 +18,8 @@ use crate::routing::in_flight::InFlightBytes;
 /// A read of more keys would hold up an event loop for long.
 pub(super) const KEYS_MAX: usize = 256;
 
-/// So would one of more bytes. Each row counts as some more, so that this is several milliseconds of any work.
+/// So would one of more bytes. Each row counts as some more, so that this is several milliseconds
+/// of any work.
 const LOOP_BYTES_MAX: usize = 2 << 20;
 const ROW_BYTES: usize = 192;
 

@@ -1,4 +1,5 @@
-//! The partitions of a node as all its threads see them: which replica serves each, and reads under that replica's lease.
+//! The partitions of a node as all its threads see them: which replica serves each, and reads under
+//! that replica's lease.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
@@ -27,7 +28,8 @@ pub(crate) struct Partitions {
 /// What threads other than its executor know of one partition.
 #[derive(Default)]
 pub(crate) struct LocalPartition {
-    /// The replica that serves it here. A read holds the lock, so none is running once the partition is released.
+    /// The replica that serves it here. A read holds the lock, so none is running once the
+    /// partition is released.
     replica: RwLock<Option<(GroupId, Arc<Lease>)>>,
     /// How far the engine is; `None` while that changes.
     position: Mutex<Option<Position>>,
@@ -35,7 +37,8 @@ pub(crate) struct LocalPartition {
     last_time: AtomicU64,
     /// Whether transactions have locked keys. Readers then need the whole record of the partition.
     has_locks: AtomicBool,
-    /// How often running reads have become invalid: `has_locks` has become true, or `last_time` has gone back.
+    /// How often running reads have become invalid: `has_locks` has become true, or `last_time` has
+    /// gone back.
     invalidations: AtomicU64,
     /// Whether the table of transactions has entries.
     has_transactions: AtomicBool,
@@ -64,10 +67,12 @@ impl LocalPartition {
         *lock(&self.position) = Some(Position::of(state));
     }
 
-    /// Tells readers of a state that the engine is about to get. Locks that it releases still count.
+    /// Tells readers of a state that the engine is about to get. Locks that it releases still
+    /// count.
     pub(crate) fn announce(&self, state: &PartitionState) {
         *lock(&self.position) = None;
-        // A reader with the time from before a reset would take the keys that follow it for expired.
+        // A reader with the time from before a reset would take the keys that follow it for
+        // expired.
         let is_reset = self.last_time.swap(state.last_time.0, Ordering::AcqRel) > state.last_time.0;
         // A reader that saw no locks could miss this transaction, and find a write that follows it.
         let locks = holds_readers(state) && !self.has_locks.swap(true, Ordering::AcqRel);

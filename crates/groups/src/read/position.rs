@@ -3,8 +3,9 @@
 use flin_data::keys::PartitionState;
 use flin_data::operation::Reply;
 
-/// Two replicas at the same position have the same rows. The index alone does not say that, because it is used again after a
-/// recovery from a lost quorum; so the term and the partition's time follow it.
+/// Two replicas at the same position have the same rows. The index alone does not say that, because
+/// it is used again after a recovery from a lost quorum; so the term and the partition's time
+/// follow it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position([u64; 3]);
 

@@ -1,9 +1,10 @@
-//! What this node knows of the cluster: its members, and who leads which group. Shared by all threads.
+//! What this node knows of the cluster: its members, and who leads which group. Shared by all
+//! threads.
 //!
-//! There are three sources: the meta state, the replicas on this node, and the reports that leaders send to all
-//! peers. Reports may be late and contradict each other, so a leader of a higher term replaces one of a lower.
-//! What requests need is published as an immutable [`Topology`], which readers take without waiting for each
-//! other.
+//! There are three sources: the meta state, the replicas on this node, and the reports that leaders
+//! send to all peers. Reports may be late and contradict each other, so a leader of a higher term
+//! replaces one of a lower. What requests need is published as an immutable [`Topology`], which
+//! readers take without waiting for each other.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -104,8 +105,8 @@ impl ClusterView {
         self.cluster.subscribe()
     }
 
-    /// Publishes a meta state; returns false, and changes nothing, if one of the same or a later revision is
-    /// known.
+    /// Publishes a meta state; returns false, and changes nothing, if one of the same or a later
+    /// revision is known.
     pub fn set_cluster(&self, state: Arc<ClusterState>) -> bool {
         let is_new = self.cluster.send_if_modified(|current| {
             let is_new = current.as_ref().is_none_or(|known| known.revision < state.revision);
@@ -132,7 +133,8 @@ impl ClusterView {
         if term < known.term || (known.term, known.leader) == (term, leader) {
             return;
         }
-        // A replica that has lost contact to the leader knows less than the leader's report of the same term.
+        // A replica that has lost contact to the leader knows less than the leader's report of the
+        // same term.
         if term == known.term && leader.is_none() && known.leader != Some(self.node) {
             return;
         }
@@ -141,8 +143,9 @@ impl ClusterView {
         self.refresh_topology();
     }
 
-    /// Forgets a term without a leader when this node's replica is removed. The replica may have campaigned in terms that its group
-    /// never reaches, and they would hide the reports of the leader.
+    /// Forgets a term without a leader when this node's replica is removed. The replica may have
+    /// campaigned in terms that its group never reaches, and they would hide the reports of the
+    /// leader.
     pub(crate) fn forget_leaderless_term(&self, group: GroupId) {
         let mut observed = self.observed.write().expect(POISON);
         if let Some(known) = observed.groups.get_mut(&group).filter(|it| it.leader.is_none()) {
@@ -150,7 +153,8 @@ impl ClusterView {
         }
     }
 
-    /// Applies the report of a node: what it leads, how much space it has, and whether it shuts down.
+    /// Applies the report of a node: what it leads, how much space it has, and whether it shuts
+    /// down.
     pub fn apply_report(&self, report: &LeaderReport, now_ms: u64) {
         let node = NodeId(report.node_id);
         let mut changed = false;
@@ -281,7 +285,8 @@ impl ClusterView {
         confirmations.flat_map(|it| [it.source_replica, it.target_replica]).map(ReplicaId).collect()
     }
 
-    /// Whether there is another node that is up and does not shut down, so that it could take leaderships over.
+    /// Whether there is another node that is up and does not shut down, so that it could take
+    /// leaderships over.
     pub fn has_available_peers(&self, now_ms: u64) -> bool {
         let observed = self.observed.read().expect(POISON);
         observed.reported_ms.iter().any(|(node, at)| {
@@ -291,8 +296,8 @@ impl ClusterView {
         })
     }
 
-    /// The nodes that get a leadership only if no other can take it. By their last reports they have a defect, or have yet to apply
-    /// old entries.
+    /// The nodes that get a leadership only if no other can take it. By their last reports they
+    /// have a defect, or have yet to apply old entries.
     pub(crate) fn avoided_leaders(&self) -> BTreeSet<NodeId> {
         let unfit = self.unfit_to_lead();
         &unfit | &self.observed.read().expect(POISON).behind
@@ -323,8 +328,9 @@ impl ClusterView {
         (known.term == reported.as_of.term).then(|| reported.settled(now_ms))?
     }
 
-    /// As [`ClusterView::members`], by a leader of `term` or later. A later term than that leader's may be
-    /// known: a replica that was removed campaigns for ever, in terms that no other member knows of.
+    /// As [`ClusterView::members`], by a leader of `term` or later. A later term than that leader's
+    /// may be known: a replica that was removed campaigns for ever, in terms that no other member
+    /// knows of.
     pub fn members_since(
         &self,
         group: GroupId,
@@ -335,7 +341,8 @@ impl ClusterView {
         observed.members.get(&group).filter(|reported| reported.as_of.term >= term)?.settled(now_ms)
     }
 
-    /// How long ago `node` reported last; `None` if it has not since this node started, and 0 for this node.
+    /// How long ago `node` reported last; `None` if it has not since this node started, and 0 for
+    /// this node.
     pub fn unresponsive_ms(&self, node: NodeId, now_ms: u64) -> Option<u64> {
         if node == self.node {
             return Some(0);
@@ -405,7 +412,8 @@ impl ClusterView {
         nodes.find(|node| self.disk(*node).is_short && self.is_alive(*node, now_ms))
     }
 
-    /// The estimated live data of a partition: by this node's replica, or else as its leader reported.
+    /// The estimated live data of a partition: by this node's replica, or else as its leader
+    /// reported.
     pub(crate) fn estimated_bytes(&self, partition: PartitionId) -> u64 {
         let observed = self.observed.read().expect(POISON);
         let reported = || observed.partitions.get(&partition).map(|load| load.bytes);
@@ -433,8 +441,8 @@ impl ClusterView {
     fn refresh_topology(&self) {
         let cluster = self.cluster.borrow().clone();
         let serving = serving(cluster.as_deref());
-        // What was observed is read under the topology's lock, so that of two concurrent refreshes the later
-        // one never publishes older data.
+        // What was observed is read under the topology's lock, so that of two concurrent refreshes
+        // the later one never publishes older data.
         let mut topology = self.topology.write().expect(POISON);
         let observed = self.observed.read().expect(POISON);
         let groups = cluster.as_ref().map_or_else(Vec::new, |state| observed.owners(state));

@@ -15,7 +15,8 @@ use crate::routing::requests::{BatchResult, RequestError};
 
 /// A run of operations on its way to a peer.
 pub struct Forwarded {
-    /// The meta group, or the [first group](PartitionId::first_group) of the partition, whichever group has that now.
+    /// The meta group, or the [first group](PartitionId::first_group) of the partition, whichever
+    /// group has that now.
     pub group: GroupId,
     /// The encoded operations.
     pub run: Run,
@@ -38,8 +39,8 @@ pub trait Forward: Send + Sync + 'static {
     fn forward(&self, node: NodeId, request: Forwarded) -> Result<(), Forwarded>;
 }
 
-/// Does what another node has forwarded, if the group is led here; tells honestly how that ended. Commands are not known in this
-/// crate, so the caller has to `run_part`.
+/// Does what another node has forwarded, if the group is led here; tells honestly how that ended.
+/// Commands are not known in this crate, so the caller has to `run_part`.
 pub async fn serve<F: Future<Output = BatchResult>>(
     groups: &Groups,
     group: u32,
@@ -74,7 +75,8 @@ pub async fn serve<F: Future<Output = BatchResult>>(
     }
 }
 
-/// The replies as they cross the wire. Large ones are kept until then, since they are counted for as long.
+/// The replies as they cross the wire. Large ones are kept until then, since they are counted for
+/// as long.
 fn encoded(replies: Vec<Reply>) -> Bytes {
     let bytes = Reply::encode_all(&replies);
     if bytes.len() < LARGE_BYTES { bytes } else { attach_guard(bytes, replies) }

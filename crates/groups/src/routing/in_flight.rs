@@ -1,8 +1,8 @@
 //! Limits the bytes of large values and messages that are in memory between two parts of a node.
 //!
-//! Queues are bounded by the number of their items, but an item may have many megabytes, and producers are
-//! faster than consumers: a disk is faster than a client. So large items are counted from when they enter until
-//! the last reference to their bytes is dropped, wherever that is.
+//! Queues are bounded by the number of their items, but an item may have many megabytes, and
+//! producers are faster than consumers: a disk is faster than a client. So large items are counted
+//! from when they enter until the last reference to their bytes is dropped, wherever that is.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -34,8 +34,8 @@ impl InFlightBytes {
         self.bytes_max
     }
 
-    /// Whether an item of `bytes` has room. Small ones always have, and so has one of any size while nothing
-    /// else is in flight.
+    /// Whether an item of `bytes` has room. Small ones always have, and so has one of any size
+    /// while nothing else is in flight.
     pub fn has_room(&self, bytes: usize) -> bool {
         let in_flight = self.bytes.load(Relaxed);
         bytes < LARGE_BYTES || in_flight == 0 || in_flight + bytes as u64 <= self.bytes_max
@@ -54,7 +54,8 @@ impl InFlightBytes {
         InFlightGuard { bytes, in_flight: self.bytes.clone() }
     }
 
-    /// Returns the same `bytes`, counted until their last clone is dropped. Does not check the limit.
+    /// Returns the same `bytes`, counted until their last clone is dropped. Does not check the
+    /// limit.
     pub fn count(&self, bytes: Bytes) -> Bytes {
         if bytes.len() < LARGE_BYTES {
             return bytes;

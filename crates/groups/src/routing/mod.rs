@@ -1,4 +1,5 @@
-//! The way of a request to the leader of its partition, on this node or another, and the way of its reply back.
+//! The way of a request to the leader of its partition, on this node or another, and the way of its
+//! reply back.
 //!
 //! Start at [`router`]. It finds the leaders in the [`cluster_view`].
 

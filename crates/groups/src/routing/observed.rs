@@ -1,4 +1,5 @@
-//! What a node has heard from its replicas and from the reports of its peers, which its [view](super::cluster_view) is made of.
+//! What a node has heard from its replicas and from the reports of its peers, which its
+//! [view](super::cluster_view) is made of.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use flin_storage::ids::{GroupId, NodeId, PartitionId, Term};
 
 use crate::membership::build::Build;
 
-/// A node that has not reported for this long counts as down, in reports and for health checks. Nothing is
-/// moved because of it.
+/// A node that has not reported for this long counts as down, in reports and for health checks.
+/// Nothing is moved because of it.
 pub const LIVENESS_TIMEOUT_MS: u64 = 3_000;
 
 /// A group's leader, and what it last reported.
@@ -128,7 +129,8 @@ impl ReportedMembers {
 }
 
 impl Observed {
-    /// Sets the loads of the partitions of a group. An older version reports them as those of the group.
+    /// Sets the loads of the partitions of a group. An older version reports them as those of the
+    /// group.
     pub(super) fn set_loads(&mut self, group: GroupId, led: &LedGroup) {
         let LedGroup { bytes, reads_per_second, writes_per_second, .. } = *led;
         if let Some(first) =
@@ -153,8 +155,8 @@ impl Observed {
         }
     }
 
-    /// Forgets this node's own sizes of partitions that another node leads. If the leadership came back, they would be
-    /// reported until the next sweep, however old they are.
+    /// Forgets this node's own sizes of partitions that another node leads. If the leadership came
+    /// back, they would be reported until the next sweep, however old they are.
     pub(super) fn forget_sizes(&mut self, led: &LedGroup) {
         let partitions = led.partitions.iter().filter_map(|load| load.partition.try_into().ok());
         for partition in partitions {

@@ -22,7 +22,8 @@ pub enum RequestError {
     /// Surely not done: overload, a cluster that is still forming, or no leader in time.
     #[error("{0}")]
     TryLater(String),
-    /// Surely not done: it needs space, and a disk that the partition is on is nearly full. Deleting helps.
+    /// Surely not done: it needs space, and a disk that the partition is on is nearly full.
+    /// Deleting helps.
     #[error("{0}")]
     NoSpace(String),
     /// A write that may or may not take effect: read before sending it again.
@@ -42,7 +43,8 @@ pub struct Topology {
     pub cluster: Option<Arc<ClusterState>>,
     /// How keys are assigned to partitions; there is one partition until the cluster is known.
     pub partitioner: Partitioner,
-    /// The group that owns each partition. At the end of a hand-over this is ahead of the meta state.
+    /// The group that owns each partition. At the end of a hand-over this is ahead of the meta
+    /// state.
     pub groups: Vec<GroupId>,
     /// The leading node of each partition, as far as known.
     pub leaders: Vec<Option<NodeId>>,
@@ -115,11 +117,13 @@ pub fn read_barrier() -> Read {
 /// Which node may execute operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Whether they are forwarded to the partition's leader if that is another node. Otherwise such a request ends in
+    /// Whether they are forwarded to the partition's leader if that is another node. Otherwise such
+    /// a request ends in
     /// [`RequestError::NotLeader`]: at once if the leader is known, else after it has waited briefly for the next one.
     pub forward: bool,
-    /// Whether reads may be executed by a follower on this node: they return every write that was acknowledged longer than
-    /// [`crate::STALENESS_MAX`] ago, and may lack later ones. If it is not sure of that much, the leader is asked.
+    /// Whether reads may be executed by a follower on this node: they return every write that was
+    /// acknowledged longer than [`crate::STALENESS_MAX`] ago, and may lack later ones. If it is not
+    /// sure of that much, the leader is asked.
     pub stale_reads: bool,
 }
 
@@ -145,8 +149,8 @@ pub struct Batch {
 
 /// One reply for each operation of a batch, or why there are none.
 ///
-/// After a batch of writes [`RequestError::Unknown`] says that they may still take effect; every other error says that
-/// nothing was done.
+/// After a batch of writes [`RequestError::Unknown`] says that they may still take effect; every
+/// other error says that nothing was done.
 pub type BatchResult = Result<Vec<Reply>, RequestError>;
 
 /// Where the result of a batch goes.
@@ -156,7 +160,8 @@ pub type ReplySender = oneshot::Sender<BatchResult>;
 /// [`Router`](crate::routing::router::Router); the simulation adds faults to it. Requests on keys
 /// are [jobs](crate::Job) instead.
 pub trait Requests: Clone + Send + Sync + 'static {
-    /// Executes operations on one partition. Reads are linearizable unless `route` allows stale ones.
+    /// Executes operations on one partition. Reads are linearizable unless `route` allows stale
+    /// ones.
     fn run(
         &self,
         partition: PartitionId,
@@ -164,7 +169,8 @@ pub trait Requests: Clone + Send + Sync + 'static {
         route: Route,
     ) -> impl Future<Output = BatchResult> + Send;
 
-    /// Executes batches of different partitions at the same time, and returns their results in the same order.
+    /// Executes batches of different partitions at the same time, and returns their results in the
+    /// same order.
     fn run_all(&self, batches: Vec<Batch>) -> impl Future<Output = Vec<BatchResult>> + Send {
         let run = |batch: Batch| self.run(batch.partition, batch.operations, batch.route);
         join_all(batches.into_iter().map(run))

@@ -1,8 +1,9 @@
 //! Brings every request to the node that leads its partition, and tells honestly how that ended.
 //!
-//! A request is retried here only while it was surely not done: nobody led, the leader moved on, the
-//! connection was not there. Reads are retried whatever happened. A write that may have been proposed and
-//! whose outcome is lost ends in [`RequestError::Unknown`], once, and is never sent again.
+//! A request is retried here only while it was surely not done: nobody led, the leader moved on,
+//! the connection was not there. Reads are retried whatever happened. A write that may have been
+//! proposed and whose outcome is lost ends in [`RequestError::Unknown`], once, and is never sent
+//! again.
 
 mod follower_reads;
 mod jobs;
@@ -172,7 +173,8 @@ impl Router {
         }
     }
 
-    /// Brings a request to the leader of its group, and looks for another one while it was surely not executed.
+    /// Brings a request to the leader of its group, and looks for another one while it was surely
+    /// not executed.
     async fn execute(&self, to: Destination, request: impl Execute, route: Route) -> BatchResult {
         let mut search = LeaderSearch::new(self, route.forward);
         loop {
@@ -208,8 +210,8 @@ impl Router {
             .unwrap_or_else(|| Err(lost(is_idempotent, TOO_LATE)))
     }
 
-    /// A leader that has frozen answers nothing, so a read leaves it as soon as there is another one. A write has to wait: only
-    /// that leader knows what became of it.
+    /// A leader that has frozen answers nothing, so a read leaves it as soon as there is another
+    /// one. A write has to wait: only that leader knows what became of it.
     async fn forward(&self, leader: NodeId, request: Encoded) -> Attempt {
         let to = request.to;
         let is_read = request.is_idempotent && matches!(to, Destination::Partition(_));

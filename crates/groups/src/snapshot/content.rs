@@ -16,8 +16,9 @@ pub struct SnapshotContent {
     pub(crate) partitions: BTreeMap<PartitionId, PartitionVersion>,
 }
 
-/// The ranges that a snapshot of `group` in this `state` consists of, in their order. A frozen partition that the target has taken
-/// over on this node is left out: the source never needs it again.
+/// The ranges that a snapshot of `group` in this `state` consists of, in their order. A frozen
+/// partition that the target has taken over on this node is left out: the source never needs it
+/// again.
 pub(super) fn ranges(
     reader: &dyn Reader,
     group: GroupId,
@@ -65,7 +66,8 @@ impl ContentReader {
         true
     }
 
-    /// `None` if the rows are of partitions that the group's record does not list, or if a record cannot be read.
+    /// `None` if the rows are of partitions that the group's record does not list, or if a record
+    /// cannot be read.
     pub(super) fn finish(self) -> Option<SnapshotContent> {
         let state = self.state.map(GroupState::decode).transpose().ok()?;
         let version = |(partition, _, record): (PartitionId, Bytes, Option<Bytes>)| {

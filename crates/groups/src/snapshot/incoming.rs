@@ -64,7 +64,8 @@ pub struct TransferIdentity {
 pub struct Handshake {
     /// The transfer of this connection.
     pub identity: TransferIdentity,
-    /// Whether the transfer began on another connection, so that the receiver must have its beginning.
+    /// Whether the transfer began on another connection, so that the receiver must have its
+    /// beginning.
     pub resumed: bool,
     /// About what the snapshot takes on a disk; 0 if the sender does not say.
     pub disk_bytes: u64,

@@ -1,20 +1,22 @@
 //! Sends the state of a group to a follower whose missing log entries are compacted already.
 //!
-//! The sender reads the state from one consistent view of its engine and splits it into frames, so the raft
-//! index in the first frame fits the content ([`read`]). The receiver writes the frames to a staging area of
-//! its engine, and checks their number and checksum. Only when everything is there and durable does raft get
-//! the message, and decide whether to install the snapshot ([`incoming`]).
+//! The sender reads the state from one consistent view of its engine and splits it into frames, so
+//! the raft index in the first frame fits the content ([`read`]). The receiver writes the frames to
+//! a staging area of its engine, and checks their number and checksum. Only when everything is
+//! there and durable does raft get the message, and decide whether to install the snapshot
+//! ([`incoming`]).
 //!
-//! The leader's worker [begins and ends](crate::raft::transfers) each [`Transfer`], and the follower's [installer](crate::installer)
-//! puts the staged state in place of the old one.
+//! The leader's worker [begins and ends](crate::raft::transfers) each [`Transfer`], and the
+//! follower's [installer](crate::installer) puts the staged state in place of the old one.
 //!
-//! A state may be large and a connection may break, so a transfer can be resumed over another connection.
-//! Frames are numbered. The receiver acknowledges how many it has; the sender keeps the frames after that,
-//! within a limit, and continues with the first one that the receiver does not have ([`outgoing`],
-//! [`incoming`]). Both keep this in memory only: after a restart of either a transfer starts again.
+//! A state may be large and a connection may break, so a transfer can be resumed over another
+//! connection. Frames are numbered. The receiver acknowledges how many it has; the sender keeps the
+//! frames after that, within a limit, and continues with the first one that the receiver does not
+//! have ([`outgoing`], [`incoming`]). Both keep this in memory only: after a restart of either a
+//! transfer starts again.
 //!
-//! A receiver that is slower than a minimum rate times out ([`progress_timeout`]), since the sender's view of
-//! the engine keeps old files on its disk.
+//! A receiver that is slower than a minimum rate times out ([`progress_timeout`]), since the
+//! sender's view of the engine keeps old files on its disk.
 //!
 //! ```text
 //! sender                                       receiver
@@ -48,8 +50,8 @@ pub use read::{FrameEncoder, ReadError, pair_bytes, read_frames};
 pub use size::{discardable_bytes, has_discarded};
 pub use transfer::{MeterReading, Transfer, TransferId, TransferMeter};
 
-/// The newest version of the frames. A receiver reads it and every older one; a sender uses it from its
-/// [feature level](flin_storage::feature_level) on.
+/// The newest version of the frames. A receiver reads it and every older one; a sender uses it from
+/// its [feature level](flin_storage::feature_level) on.
 pub const FORMAT: u32 = 1;
 
 #[cfg(test)]
@@ -75,8 +77,8 @@ mod tests {
         Message { group: GROUP, from: ReplicaId(1), to: ReplicaId(2), bytes }
     }
 
-    /// The frames of a state of `count` values, each of which fills a frame: the head, one per value, one with no
-    /// pairs, and the end.
+    /// The frames of a state of `count` values, each of which fills a frame: the head, one per
+    /// value, one with no pairs, and the end.
     pub(super) fn frames(count: u8) -> Vec<SnapshotFrame> {
         let value = vec![b'x'; 256 << 10];
         let (mut framing, head) = FrameEncoder::begin(message(0), 0);

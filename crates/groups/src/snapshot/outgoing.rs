@@ -20,11 +20,13 @@ pub struct InvalidAcknowledgement {
     sent: u64,
 }
 
-/// A transfer whose snapshot is neither installed nor refused yet. Each connection begins with [`Outgoing::open`].
+/// A transfer whose snapshot is neither installed nor refused yet. Each connection begins with
+/// [`Outgoing::open`].
 #[derive(Default)]
 pub struct Outgoing {
     head: SnapshotHead,
-    /// The frames that are not acknowledged, in order: those that were sent, then those that were not.
+    /// The frames that are not acknowledged, in order: those that were sent, then those that were
+    /// not.
     kept: VecDeque<SnapshotFrame>,
     kept_bytes: usize,
     kept_bytes_max: usize,
@@ -32,7 +34,8 @@ pub struct Outgoing {
     taken: u64,
     /// The number of frames that were sent, over all connections.
     sent: u64,
-    /// The last frame that was sent on this connection; `None` before the receiver's first answer on it.
+    /// The last frame that was sent on this connection; `None` before the receiver's first answer
+    /// on it.
     at: Option<u64>,
     /// Whether the receiver has ever answered.
     begun: bool,
@@ -41,16 +44,16 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    /// A transfer that begins with `head`, and keeps frames of at most `kept_bytes_max` in memory and one more.
-    /// `None` if `head` is another kind of frame.
+    /// A transfer that begins with `head`, and keeps frames of at most `kept_bytes_max` in memory
+    /// and one more. `None` if `head` is another kind of frame.
     pub fn new(id: TransferId, head: SnapshotFrame, kept_bytes_max: usize) -> Option<Self> {
         let Some(Frame::Head(head)) = head.frame else { return None };
         let head = SnapshotHead { transfer: id.0, ..head };
         Some(Outgoing { head, kept_bytes_max, ..Outgoing::default() })
     }
 
-    /// Begins a new connection, and returns its first frame. The next one is sent after the receiver has
-    /// answered how many it has.
+    /// Begins a new connection, and returns its first frame. The next one is sent after the
+    /// receiver has answered how many it has.
     pub fn open(&mut self) -> SnapshotFrame {
         self.at = None;
         let head = SnapshotHead { resumed: self.begun, ..self.head.clone() };
@@ -92,8 +95,8 @@ impl Outgoing {
         Some((frame, bytes))
     }
 
-    /// The receiver has `taken` frames. Drops them, and returns the bytes that were acknowledged for the first
-    /// time. The first answer on a connection determines which frame is sent next.
+    /// The receiver has `taken` frames. Drops them, and returns the bytes that were acknowledged
+    /// for the first time. The first answer on a connection determines which frame is sent next.
     ///
     /// # Errors
     /// [`InvalidAcknowledgement`]; nothing is changed then.
@@ -119,8 +122,8 @@ impl Outgoing {
         self.taken
     }
 
-    /// Whether the receiver has to answer before anything else can happen: how many frames it has, or, after
-    /// the last one, whether the snapshot was installed.
+    /// Whether the receiver has to answer before anything else can happen: how many frames it has,
+    /// or, after the last one, whether the snapshot was installed.
     pub fn awaits_answer(&self) -> bool {
         self.at.is_none_or(|at| at > self.taken) || self.is_all_taken()
     }

@@ -1,13 +1,15 @@
 //! A timeout for transfers of any size: it requires progress at a minimum rate.
 //!
-//! A plain timeout would have to fit the largest transfer, and one that starts again with every byte never ends
-//! for a receiver that takes a little now and then; it could block its sender's resources for ever. So this is
-//! a budget of time, as in a token bucket. It begins with `stall`. Every byte that is sent adds the time which
-//! that byte takes at the minimum rate, and waiting for the receiver uses the budget up. Time that the sender
-//! needs for itself, because of a rate limit or a slow disk, does not count.
+//! A plain timeout would have to fit the largest transfer, and one that starts again with every
+//! byte never ends for a receiver that takes a little now and then; it could block its sender's
+//! resources for ever. So this is a budget of time, as in a token bucket. It begins with `stall`.
+//! Every byte that is sent adds the time which that byte takes at the minimum rate, and waiting for
+//! the receiver uses the budget up. Time that the sender needs for itself, because of a rate limit
+//! or a slow disk, does not count.
 //!
-//! So a transfer waits for at most `stall + bytes / minimum rate` in total. A fast receiver saves up nothing
-//! beyond the time for what is in flight: if it stops, it times out as soon as any other.
+//! So a transfer waits for at most `stall + bytes / minimum rate` in total. A fast receiver saves
+//! up nothing beyond the time for what is in flight: if it stops, it times out as soon as any
+//! other.
 
 use std::time::Duration;
 
@@ -22,8 +24,8 @@ pub struct ProgressTimeout {
 }
 
 impl ProgressTimeout {
-    /// A receiver times out after it has taken nothing for `stall`, or less than the minimum rate for about as
-    /// long.
+    /// A receiver times out after it has taken nothing for `stall`, or less than the minimum rate
+    /// for about as long.
     pub fn new(stall: Duration, min_bytes_per_second: u64) -> Self {
         let min_bytes_per_second = min_bytes_per_second.max(1);
         ProgressTimeout { stall, min_bytes_per_second, left: stall, unacknowledged_bytes: 0 }
@@ -64,8 +66,8 @@ mod tests {
     const STALL: Duration = Duration::from_secs(30);
     const MIN_RATE: u64 = 1_000;
 
-    /// When a receiver times out that takes 100 bytes every `every_ms` of 4,000 in flight; `None` if not within
-    /// an hour.
+    /// When a receiver times out that takes 100 bytes every `every_ms` of 4,000 in flight; `None`
+    /// if not within an hour.
     fn timeout_of(every_ms: u64) -> Option<Duration> {
         let mut progress_timeout = ProgressTimeout::new(STALL, MIN_RATE);
         progress_timeout.sent(4_000);

@@ -33,8 +33,9 @@ pub enum ReadError {
     Message(String),
 }
 
-/// Calls `take` with each frame of the snapshot for a `transfer`, until `take` returns false. The consistent
-/// view of the engine stays open until then, so `take` may block to slow the reading down.
+/// Calls `take` with each frame of the snapshot for a `transfer`, until `take` returns false. The
+/// consistent view of the engine stays open until then, so `take` may block to slow the reading
+/// down.
 ///
 /// # Errors
 /// [`ReadError`]; the frames so far are then useless.
@@ -108,7 +109,8 @@ pub struct FrameEncoder {
 }
 
 impl FrameEncoder {
-    /// Begins a snapshot of about `disk_bytes` for raft's `message`, and returns its first frame, the head.
+    /// Begins a snapshot of about `disk_bytes` for raft's `message`, and returns its first frame,
+    /// the head.
     pub fn begin(message: Message, disk_bytes: u64) -> (FrameEncoder, SnapshotFrame) {
         let message = Some(wire(message));
         let head = SnapshotHead { message, format: FORMAT, disk_bytes, ..Default::default() };

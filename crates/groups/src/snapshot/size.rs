@@ -59,7 +59,8 @@ impl<'a> RangeProgress<'a> {
         self.read_bytes += (key.len() + value.len()) as u64;
     }
 
-    /// The live data before `key`. Indexes and prefixes can be most of what is read, so the position in the files counts too.
+    /// The live data before `key`. Indexes and prefixes can be most of what is read, so the
+    /// position in the files counts too.
     pub(super) fn before(&self, key: &[u8]) -> u64 {
         let Some(live_bytes) = self.live_bytes else { return self.read_bytes };
         if self.row_bytes < POSITION_BYTES_MIN {

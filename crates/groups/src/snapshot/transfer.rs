@@ -8,11 +8,13 @@ use flin_storage::ids::NodeId;
 use flin_storage::mutex::lock;
 use tokio_util::sync::CancellationToken;
 
-/// The number that a sender gives to a transfer. The first one is random, so that a restart does not repeat one.
+/// The number that a sender gives to a transfer. The first one is random, so that a restart does
+/// not repeat one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransferId(pub u64);
 
-/// A snapshot to send. Its sender reports the end with [`Input::SnapshotSent`](crate::Input::SnapshotSent).
+/// A snapshot to send. Its sender reports the end with
+/// [`Input::SnapshotSent`](crate::Input::SnapshotSent).
 #[derive(Clone, Debug)]
 pub struct Transfer {
     /// Names it in that report, and to the receiver.

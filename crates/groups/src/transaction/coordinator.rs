@@ -32,7 +32,8 @@ const PAUSE_MIN: Duration = Duration::from_micros(500);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// How many records are fetched at a time before the body runs.
 const CONCURRENT_FETCHES: usize = 28;
-/// The most elements in a page of a large value. The other requests of its group wait while one is staged.
+/// The most elements in a page of a large value. The other requests of its group wait while one is
+/// staged.
 const PAGE_ELEMENTS: u32 = 2_048;
 
 /// Coordinates transactions, any number at a time.
@@ -92,7 +93,8 @@ impl<R: Requests> Coordinator<R> {
         Coordinator { may_block: false, ..self }
     }
 
-    /// For a simulation, whose values are small: those with more than so many `elements` are copied in pages.
+    /// For a simulation, whose values are small: those with more than so many `elements` are copied
+    /// in pages.
     #[must_use]
     pub fn with_pages_of(self, elements: u32) -> Self {
         Coordinator { page_elements: elements, ..self }
@@ -103,12 +105,15 @@ impl<R: Requests> Coordinator<R> {
         self.participants.clock.monotonic_ms() < self.contended_until_ms.load(Ordering::Relaxed)
     }
 
-    /// Runs `body` as a strictly serializable transaction, as often as it takes, and returns the result of the run that committed.
+    /// Runs `body` as a strictly serializable transaction, as often as it takes, and returns the
+    /// result of the run that committed.
     ///
-    /// The records of `keys` are fetched ahead. For other keys, and for elements of collections, the body blocks its thread.
+    /// The records of `keys` are fetched ahead. For other keys, and for elements of collections,
+    /// the body blocks its thread.
     ///
     /// # Errors
-    /// After [`RequestError::Unknown`] the transaction may take effect as a whole; after every other error it has none.
+    /// After [`RequestError::Unknown`] the transaction may take effect as a whole; after every
+    /// other error it has none.
     pub async fn run<T>(
         &self,
         mut keys: BTreeSet<Bytes>,
@@ -137,7 +142,8 @@ impl<R: Requests> Coordinator<R> {
             };
             self.participants.finish(id, &Vec::from_iter(attempt.locked), false).await;
             has_paged_copy |= attempt.has_paged_copy;
-            // Staging may have used up the time. Only once, so that one which always fails comes to an end.
+            // Staging may have used up the time. Only once, so that one which always fails comes to
+            // an end.
             let has_staged =
                 attempt.has_paged_copy && !matches!(failure, Failure::Aborted(Abort::Restart));
             if has_staged && !mem::replace(&mut is_extended, true) {
@@ -187,7 +193,8 @@ impl<R: Requests> Coordinator<R> {
 
         if commit.copy.is_some() || !commit.results.is_empty() {
             attempt.has_paged_copy = true;
-            // Planning a copy costs nothing, and a write of the two keys before the locks would undo it. Messages have no sure marks yet.
+            // Planning a copy costs nothing, and a write of the two keys before the locks would
+            // undo it. Messages have no sure marks yet.
             if !locks_first && (commit.copy.is_some() || !commit.with_messages.is_empty()) {
                 return Err(Failure::Aborted(Abort::Restart));
             }
@@ -296,7 +303,8 @@ impl<R: Requests> Coordinator<R> {
         })
     }
 
-    /// What only reads one partition needs no log entry: it takes effect at a moment when all keys are as it read them.
+    /// What only reads one partition needs no log entry: it takes effect at a moment when all keys
+    /// are as it read them.
     async fn validate(&self, partition: PartitionId, prepare: &Prepare) -> Result<()> {
         let (reads, expected) = prepare.checks();
         let found = self.participants.requests.read(partition, reads).await.map_err(not_done)?;
@@ -325,7 +333,8 @@ impl Attempt {
     }
 }
 
-/// Why a transaction with these replies to `Prepare` has not committed. One participant that surely has not prepared decides it.
+/// Why a transaction with these replies to `Prepare` has not committed. One participant that surely
+/// has not prepared decides it.
 fn failure_of(statuses: Statuses) -> Failure {
     let refusal = statuses.into_values().find_map(|status| match status {
         Ok(Status::Aborted | Status::Restoring) => Some(Failure::Aborted(Abort::Conflict)),

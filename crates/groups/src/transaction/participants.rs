@@ -92,7 +92,8 @@ impl<R: Requests> Participants<R> {
         statuses
     }
 
-    /// Sends steps that may be repeated, until the status of each partition `is_final` or none has made progress for too long.
+    /// Sends steps that may be repeated, until the status of each partition `is_final` or none has
+    /// made progress for too long.
     pub async fn send_with_retries(
         &self,
         id: TransactionId,
@@ -119,7 +120,8 @@ impl<R: Requests> Participants<R> {
         }
     }
 
-    /// Sends each step that prepares once, and asks for the replies that were lost. Each comes with an index from before it.
+    /// Sends each step that prepares once, and asks for the replies that were lost. Each comes with
+    /// an index from before it.
     pub async fn prepare(
         &self,
         id: TransactionId,

@@ -1,4 +1,5 @@
-//! Ends the transactions that coordinators have abandoned. Doing so too early is safe: the coordinator then tries again.
+//! Ends the transactions that coordinators have abandoned. Doing so too early is safe: the
+//! coordinator then tries again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,10 +18,12 @@ use crate::routing::router::Router;
 /// How often the partitions are looked at.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a transaction may stay in a phase. An outcome stays for longer than its coordinator asks for it.
+/// How long a transaction may stay in a phase. An outcome stays for longer than its coordinator
+/// asks for it.
 fn timeout_ms(entry: &Participation) -> u64 {
     match entry.phase {
-        // Between two pages. The whole copy is lost then, so it outlasts an election; writers wait longer still.
+        // Between two pages. The whole copy is lost then, so it outlasts an election; writers wait
+        // longer still.
         Phase::Running if entry.last_page.is_some() => 5_000,
         Phase::Running => 2_000,
         Phase::Prepared => 1_000,
@@ -48,8 +51,8 @@ pub async fn resolve_abandoned(router: Router, clock: Arc<dyn Clock>, stop: Canc
         let (earlier, now_ms) = (std::mem::take(&mut first_seen), clock.monotonic_ms());
         for (partition, table) in router.transactions() {
             for (id, entry) in table.entries {
-                // A transaction that is not prepared does not name its other partitions, so each is resolved by itself.
-                // Its time begins again with each page that it stages.
+                // A transaction that is not prepared does not name its other partitions, so each is
+                // resolved by itself. Its time begins again with each page that it stages.
                 let own = (entry.phase == Phase::Running).then_some((partition, entry.last_page));
                 let task = (id, entry.phase, own);
                 let since_ms = earlier.get(&task).copied().unwrap_or(now_ms);

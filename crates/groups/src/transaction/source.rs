@@ -1,4 +1,5 @@
-//! Fetches rows for a transaction: from this node's replica if that seems up to date, else from the leader.
+//! Fetches rows for a transaction: from this node's replica if that seems up to date, else from the
+//! leader.
 
 use std::sync::OnceLock;
 

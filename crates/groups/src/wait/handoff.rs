@@ -1,4 +1,5 @@
-//! A leader hands what is pushed to the clients that wait for it, before it replies to the push (ADR-0038).
+//! A leader hands what is pushed to the clients that wait for it, before it replies to the push
+//! (ADR-0038).
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -12,7 +13,8 @@ use crate::mailbox::Groups;
 use crate::wait::queue::TURN_MS;
 
 impl Groups {
-    /// Waits for the turns from `pushes`. Earlier ones do not count: the writer may be a waiter that moves a value in its turn.
+    /// Waits for the turns from `pushes`. Earlier ones do not count: the writer may be a waiter
+    /// that moves a value in its turn.
     pub(crate) async fn hand_off(
         &self,
         partition: PartitionId,

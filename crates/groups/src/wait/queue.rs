@@ -3,7 +3,8 @@
 //! A push waits for the turns that it gives, except for those of *watchers*: the readers of a
 //! stream, and the workers of a queue.
 //!
-//! A turn reserves nothing: its waiter takes with an ordinary write. So all of this may be lost at any time.
+//! A turn reserves nothing: its waiter takes with an ordinary write. So all of this may be lost at
+//! any time.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -67,7 +68,8 @@ struct Turn {
     push: u64,
     /// The last push that has given no turn of its own, because this one will be passed on.
     last_push: u64,
-    /// Whether it stands for one item. Otherwise it goes from waiter to waiter until one finds nothing.
+    /// Whether it stands for one item. Otherwise it goes from waiter to waiter until one finds
+    /// nothing.
     is_for_one: bool,
     /// Whether the waiter was told of it.
     is_accepted: bool,
@@ -154,7 +156,8 @@ impl WaitQueues {
 }
 
 impl WaitQueue {
-    /// Adds a waiter or keeps it for longer. The result is notified when it gets a turn or is removed.
+    /// Adds a waiter or keeps it for longer. The result is notified when it gets a turn or is
+    /// removed.
     pub(crate) fn join(
         &mut self,
         id: WaiterId,
@@ -162,7 +165,8 @@ impl WaitQueue {
         is_watcher: bool,
         expires_ms: u64,
     ) -> Arc<Notify> {
-        // An earlier request of the same waiter may still be here, and must not get its notification.
+        // An earlier request of the same waiter may still be here, and must not get its
+        // notification.
         let wake = Arc::<Notify>::default();
         let turn = self.waiters.get(&id).and_then(|waiter| waiter.turn);
         let waiter =
@@ -230,7 +234,8 @@ impl WaitQueue {
         }
     }
 
-    /// Ends the turn of a waiter that found nothing after `last_push`. Returns false if it has to look again.
+    /// Ends the turn of a waiter that found nothing after `last_push`. Returns false if it has to
+    /// look again.
     pub(crate) fn decline(&mut self, id: WaiterId, last_push: Option<u64>) -> bool {
         let Some(waiter) = self.waiters.get_mut(&id).filter(|it| it.turn.is_some()) else {
             return true;
@@ -270,7 +275,8 @@ impl WaitQueue {
         self.waiters.iter().filter(|(_, waiter)| has_turn(waiter)).map(|(id, _)| *id).collect()
     }
 
-    /// Removes all waiters of the nodes that have not used turns from `pushes`. Those of a live node join again.
+    /// Removes all waiters of the nodes that have not used turns from `pushes`. Those of a live
+    /// node join again.
     pub(crate) fn evict(&mut self, pushes: &Range<u64>) {
         let late = self.in_turn(pushes);
         self.remove_if(|id, _| late.iter().any(|late| late.node == id.node));

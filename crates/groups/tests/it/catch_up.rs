@@ -32,7 +32,8 @@ pub fn cluster_with_lag(bytes: u64) -> (TestCluster, usize, usize) {
     (cluster, leader, follower)
 }
 
-/// A cluster with the leader of [`GROUP`], a follower that lags in that group, and another group of the same leader.
+/// A cluster with the leader of [`GROUP`], a follower that lags in that group, and another group of
+/// the same leader.
 fn cluster_with_lag_in_one_group() -> (TestCluster, usize, usize, GroupId) {
     let (mut cluster, ..) = TestCluster::with_partitions(6);
     (0..60).for_each(|_| cluster.run_tick());

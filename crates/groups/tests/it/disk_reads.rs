@@ -1,4 +1,5 @@
-//! On which thread a read waits for the disk, how often it asks the engine, and which writes wait for a slow one.
+//! On which thread a read waits for the disk, how often it asks the engine, and which writes wait
+//! for a slow one.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -144,7 +145,8 @@ fn node_on(disk: &Arc<Disk>, blocking: Blocking) -> TestNode {
     node
 }
 
-/// Reads so many keys that were never read. Returns the keys of each lookup, and whether it was on this thread.
+/// Reads so many keys that were never read. Returns the keys of each lookup, and whether it was on
+/// this thread.
 async fn lookups(node: &TestNode, disk: &Disk, count: usize) -> Vec<(usize, bool)> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     disk.lookups.lock().expect("no panic").clear();

@@ -17,7 +17,8 @@ use flin_storage::log::{Entry, EntryKind, Log, LogEdit};
 use crate::test_cluster::regrouping::{OTHER, Regrouping};
 use crate::test_cluster::{GROUP, PARTITION};
 
-/// A replica of two partitions, and entries that it has not applied. Each increments the key `n` in both.
+/// A replica of two partitions, and entries that it has not applied. Each increments the key `n` in
+/// both.
 struct Backlog {
     engine: Arc<MemoryEngine>,
     log: Arc<dyn Log>,
@@ -33,7 +34,8 @@ impl Backlog {
         Backlog { before: group(&engine).applied, engine, log }
     }
 
-    /// Adds an entry for each of `writes`, which goes to the second partition. All earlier entries are applied.
+    /// Adds an entry for each of `writes`, which goes to the second partition. All earlier entries
+    /// are applied.
     fn append(&self, writes: impl IntoIterator<Item = Write>) {
         let GroupState { applied, applied_term: term, .. } = group(&self.engine);
         let entry = |(write, number): (Write, u64)| {
@@ -79,7 +81,8 @@ impl Backlog {
         Record::parse(&row.expect("it is readable").expect("it exists")).expect("a record").value
     }
 
-    /// Applies the entries, and loses the power after the first engine batch. Returns how many there were.
+    /// Applies the entries, and loses the power after the first engine batch. Returns how many
+    /// there were.
     fn apply_and_crash(&self) -> usize {
         let batches = self.apply();
         self.engine.crash(1);

@@ -103,7 +103,8 @@ impl Reading {
         async move { router.read(PARTITION, vec![Read::Get { key: "a".into() }]).await }
     }
 
-    /// Lets the leader answer what was sent, and returns for each request whether it was a question.
+    /// Lets the leader answer what was sent, and returns for each request whether it was a
+    /// question.
     fn answer(&mut self) -> Vec<bool> {
         let groups = self.cluster.nodes[self.leader].groups.clone();
         let answer = |Forwarded { run, answer, .. }| {

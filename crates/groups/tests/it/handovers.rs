@@ -77,7 +77,8 @@ fn node_that_stops_in_a_hand_over_catches_up_from_a_snapshot() {
     test.catch_up(node);
 }
 
-/// A merged group at `level`, and a follower that lacks entries which the leader has dropped. Returns leader and follower.
+/// A merged group at `level`, and a follower that lacks entries which the leader has dropped.
+/// Returns leader and follower.
 fn needing_a_snapshot(level: FeatureLevel) -> (Regrouping, usize, usize) {
     let mut test = Regrouping::merged();
     test.state.feature_level = level;
@@ -94,7 +95,8 @@ fn needing_a_snapshot(level: FeatureLevel) -> (Regrouping, usize, usize) {
     (test, leader, follower)
 }
 
-/// Tells a node that it has no room for a transfer beside its data. Returns whether it has discarded them.
+/// Tells a node that it has no room for a transfer beside its data. Returns whether it has
+/// discarded them.
 fn make_room(test: &mut Regrouping, node: usize, message: Message) -> bool {
     let (done, mut discarded) = oneshot::channel();
     test.cluster.nodes[node].tell(Input::MakeRoom { message, done });

@@ -1,4 +1,5 @@
-//! Removing very many keys or elements neither stops the clients of a group nor takes all memory of its nodes.
+//! Removing very many keys or elements neither stops the clients of a group nor takes all memory of
+//! its nodes.
 
 use std::ops::Range;
 

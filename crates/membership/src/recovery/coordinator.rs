@@ -50,7 +50,8 @@ pub struct Coordinator<'a, S> {
 type Seen = BTreeMap<GroupId, Vec<Sighting>>;
 
 impl<S: Survivors> Coordinator<'_, S> {
-    /// Does the next step of a recovery from the loss of `lost`. Without `accept` it only returns what would be left.
+    /// Does the next step of a recovery from the loss of `lost`. Without `accept` it only returns
+    /// what would be left.
     ///
     /// # Errors
     /// [`Refusal::Rejected`] when a node named as lost answers, or one that is not named does not;
@@ -83,8 +84,8 @@ impl<S: Survivors> Coordinator<'_, S> {
         Ok(answer)
     }
 
-    /// Checks that every node in `lost` is or was a member, and does not answer. One that is not a member any more was removed,
-    /// perhaps by a recovery that this call repeats.
+    /// Checks that every node in `lost` is or was a member, and does not answer. One that is not a
+    /// member any more was removed, perhaps by a recovery that this call repeats.
     async fn check_lost(
         &self,
         state: &ClusterState,
@@ -113,7 +114,8 @@ impl<S: Survivors> Coordinator<'_, S> {
         }
     }
 
-    /// The replicas of every node but those in `gone`, and the newest cluster state that any of them has.
+    /// The replicas of every node but those in `gone`, and the newest cluster state that any of
+    /// them has.
     async fn survey_all(
         &self,
         state: &ClusterState,
@@ -236,7 +238,8 @@ impl<S: Survivors> Coordinator<'_, S> {
     }
 }
 
-/// Whether a replica was removed before its group gave or got partitions. It cannot continue the group.
+/// Whether a replica was removed before its group gave or got partitions. It cannot continue the
+/// group.
 fn has_missed_handovers(state: &ClusterState, group: GroupId, one: &Sighting) -> bool {
     let partitions = match one.state.is_separate {
         true => one.state.ownership.partitions.clone(),
@@ -245,8 +248,8 @@ fn has_missed_handovers(state: &ClusterState, group: GroupId, one: &Sighting) ->
     !state.names_replica(group, one.replica) && partitions != *state.partitions_of(group)
 }
 
-/// Refuses while a group to be recovered has a leader: it takes a moment to notice the loss of its followers, and may append
-/// until then.
+/// Refuses while a group to be recovered has a leader: it takes a moment to notice the loss of its
+/// followers, and may append until then.
 fn refuse_led(verdicts: &BTreeMap<GroupId, Verdict>, seen: &Seen) -> Result<(), Refusal> {
     let led = verdicts.iter().find(|(group, verdict)| {
         matches!(verdict, Verdict::Alone { .. })

@@ -1,11 +1,13 @@
 //! Carries out a recovery order when the node starts, before any replica runs.
 //!
-//! The whole log of the chosen replica counts as committed, because any entry in it may have been acknowledged. It is applied
-//! to the end, except for changes of the configuration, which were made by voters that are gone. Then the log is reset to
-//! start after an entry that was never written, in a term above all others, with the replica as the only voter. No other log
-//! has that entry, so every other replica, whatever it holds, gets a snapshot and with it the new configuration.
+//! The whole log of the chosen replica counts as committed, because any entry in it may have been
+//! acknowledged. It is applied to the end, except for changes of the configuration, which were made
+//! by voters that are gone. Then the log is reset to start after an entry that was never written,
+//! in a term above all others, with the replica as the only voter. No other log has that entry, so
+//! every other replica, whatever it holds, gets a snapshot and with it the new configuration.
 //!
-//! A step of a hand-over counts only if it is known as committed. The running groups then repeat the steps that were lost.
+//! A step of a hand-over counts only if it is known as committed. The running groups then repeat
+//! the steps that were lost.
 
 use std::sync::Arc;
 
@@ -25,8 +27,8 @@ use tracing::{info, warn};
 
 use super::{ForcedReplica, Order};
 
-/// How many revisions and replica ids the cluster state skips: the lost nodes may have used the next ones, and none may be used
-/// for something else.
+/// How many revisions and replica ids the cluster state skips: the lost nodes may have used the
+/// next ones, and none may be used for something else.
 const SKIPPED_IDS: u64 = 1_000_000;
 /// The same for node ids, which people read.
 const SKIPPED_NODE_IDS: u64 = 1_000;
@@ -115,8 +117,8 @@ fn force_recover_group(
     Ok(())
 }
 
-/// Adds the records of the partitions that `group` has in its new `state`, or may still get. Their new term tells the archive of
-/// the log that entries may have been taken back.
+/// Adds the records of the partitions that `group` has in its new `state`, or may still get. Their
+/// new term tells the archive of the log that entries may have been taken back.
 fn mark_partitions(
     engine: &dyn Engine,
     group: GroupId,

@@ -12,7 +12,8 @@ pub(super) fn check_ids(cluster: &ClusterState, count: usize) -> Result<()> {
     if count > cluster.group_ids_left() { Err(Rejected::NoGroupIds) } else { Ok(()) }
 }
 
-/// Creates a group with new replicas on `nodes`, the preferred leader first. It takes `partitions` from their owners.
+/// Creates a group with new replicas on `nodes`, the preferred leader first. It takes `partitions`
+/// from their owners.
 pub(super) fn create(
     cluster: &mut ClusterState,
     nodes: &[NodeId],
@@ -41,8 +42,8 @@ pub(super) fn dissolve_if_empty(cluster: &mut ClusterState, group: GroupId) {
     }
 }
 
-/// Replaces the groups of the genesis by those that the balancer wants. The cluster has no data yet, so no
-/// hand-over is needed.
+/// Replaces the groups of the genesis by those that the balancer wants. The cluster has no data
+/// yet, so no hand-over is needed.
 pub(super) fn replace_genesis(cluster: &mut ClusterState) {
     let genesis: Vec<_> = cluster.data_groups().collect();
     for (nodes, partitions) in first_layout(cluster) {

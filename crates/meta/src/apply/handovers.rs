@@ -123,7 +123,8 @@ mod tests {
         Change::FinishHandover { id: HandoverId(id), taken }
     }
 
-    /// An upgraded cluster of four partitions on three nodes, in which group 1 has taken the partition of group 2.
+    /// An upgraded cluster of four partitions on three nodes, in which group 1 has taken the
+    /// partition of group 2.
     fn merged() -> ClusterState {
         let mut cluster = ClusterState { feature_level: FeatureLevel::THIRD, ..begun(4, 3, 3) };
         cluster.known.insert(GroupId(2), Position::default());

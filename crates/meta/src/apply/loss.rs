@@ -6,8 +6,8 @@ use crate::apply::{Effect, Result, groups, handovers, members, set};
 use crate::{ClusterState, MemberState, Rejected};
 use flin_storage::ids::{FeatureLevel, GroupId, NodeId};
 
-/// Groups with a surviving replica do not change here: their leaders report the voters, and the balancer adds missing
-/// replicas.
+/// Groups with a surviving replica do not change here: their leaders report the voters, and the
+/// balancer adds missing replicas.
 pub(super) fn accept(
     cluster: &mut ClusterState,
     gone: &BTreeSet<NodeId>,
@@ -46,7 +46,8 @@ pub(super) fn accept(
     Ok(effect)
 }
 
-/// The log of the lost group may have had hand-overs. With a new id, none of their traces applies to the new log.
+/// The log of the lost group may have had hand-overs. With a new id, none of their traces applies
+/// to the new log.
 fn begin_under_new_id(cluster: &mut ClusterState, group: GroupId, node: NodeId) {
     if let Some((id, _)) = cluster.handover_of(group) {
         handovers::finish(cluster, id, false);

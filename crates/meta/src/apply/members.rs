@@ -44,8 +44,8 @@ impl Description<'_> {
     }
 }
 
-/// Two members can have the same address for a while, for example when they exchange theirs. The handshake
-/// between nodes rejects a connection to the wrong node.
+/// Two members can have the same address for a while, for example when they exchange theirs. The
+/// handshake between nodes rejects a connection to the wrong node.
 pub(super) fn describe(
     cluster: &mut ClusterState,
     node: NodeId,
@@ -112,8 +112,8 @@ fn record_scale_up(cluster: &mut ClusterState) {
     }
 }
 
-/// An address that belongs to another serving member is a configuration error: the new node would get replicas
-/// and never be reached.
+/// An address that belongs to another serving member is a configuration error: the new node would
+/// get replicas and never be reached.
 fn addresses_are_free(cluster: &ClusterState, name: &str, described: &Description) -> Result<()> {
     let serve = |member: &Member| member.state == MemberState::Serving && member.name != name;
     for (node, member) in cluster.members.iter().filter(|(_, member)| serve(member)) {
@@ -126,8 +126,8 @@ fn addresses_are_free(cluster: &ClusterState, name: &str, described: &Descriptio
     Ok(())
 }
 
-/// Lost and replaced members keep their state, because their replicas are moved anyway. A drain can always be
-/// reversed; another member can only be drained if enough others serve.
+/// Lost and replaced members keep their state, because their replicas are moved anyway. A drain can
+/// always be reversed; another member can only be drained if enough others serve.
 pub(super) fn set_draining(cluster: &mut ClusterState, nodes: &BTreeSet<NodeId>) -> Result {
     check_known(cluster, nodes)?;
     let present = |state| matches!(state, MemberState::Serving | MemberState::Draining);

@@ -18,8 +18,9 @@ use flin_data::keys::GroupState;
 use flin_storage::engine::{Edit, WriteBatch};
 use flin_storage::ids::{ClusterId, FeatureLevel, GroupId};
 
-/// Applies a run of the meta group's committed entries to `state` and `cluster`, and adds to `out` what
-/// makes them durable together. Returns one result per entry, `Ok` for an entry without a change.
+/// Applies a run of the meta group's committed entries to `state` and `cluster`, and adds to `out`
+/// what makes them durable together. Returns one result per entry, `Ok` for an entry without a
+/// change.
 ///
 /// The entries follow [`GroupState::applied`] without a gap.
 pub fn apply_cluster(
@@ -85,7 +86,8 @@ fn set<T: PartialEq>(place: &mut T, value: T) -> Effect {
 
 /// Validates the change before it modifies anything.
 fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
-    // Changes of level 2 are exempt: one of them raises the level, and replicas of 0.2.0 apply them at any level.
+    // Changes of level 2 are exempt: one of them raises the level, and replicas of 0.2.0 apply them
+    // at any level.
     let (needed, actual) = (change.feature_level(), cluster.feature_level);
     if needed >= FeatureLevel::THIRD && actual < needed {
         return Err(Rejected::LevelTooLow { needed, actual });
@@ -168,8 +170,8 @@ fn confirm_formed(cluster: &mut ClusterState, meant: ClusterId) -> Result {
     Ok(set(&mut cluster.formed, true))
 }
 
-/// Whether the state `there` can have developed from `begun`: a repeated `Form` is not an error, even if addresses have
-/// changed.
+/// Whether the state `there` can have developed from `begun`: a repeated `Form` is not an error,
+/// even if addresses have changed.
 fn began_as(there: &ClusterState, begun: &ClusterState) -> bool {
     there.cluster_id == begun.cluster_id
         && there.partitions == begun.partitions

@@ -84,7 +84,8 @@ pub(super) fn undo(cluster: &mut ClusterState, group: GroupId, id: u64) -> Effec
     }
 }
 
-/// Ends a move. Whether it was done or undone depends on the group's configuration, not on what was requested.
+/// Ends a move. Whether it was done or undone depends on the group's configuration, not on what was
+/// requested.
 pub(super) fn finish(
     cluster: &mut ClusterState,
     group: GroupId,
@@ -123,7 +124,8 @@ pub(super) fn adopt_voters(
     voters: &[Placement],
     as_of: Position,
 ) -> Result {
-    // The end of a running job reports the voters, and a report from before the end of the last one is out of date.
+    // The end of a running job reports the voters, and a report from before the end of the last one
+    // is out of date.
     if cluster.jobs.contains_key(&group) || cluster.is_overtaken(group, as_of) {
         return Ok(Effect::Nothing);
     }
@@ -276,7 +278,8 @@ mod tests {
             assert_eq!(run(&mut cluster, adopt(&before, overtaken)), Ok(false));
         }
         assert_eq!(cluster.replicas_of(GROUP), after);
-        // What is said later is true, even if it is what was before; and from then on that is what is known.
+        // What is said later is true, even if it is what was before; and from then on that is what
+        // is known.
         assert_eq!(run(&mut cluster, adopt(&before, at(4, 90))), Ok(true));
         assert_eq!(run(&mut cluster, adopt(&after, at(3, 101))), Ok(false));
     }

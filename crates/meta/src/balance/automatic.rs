@@ -1,9 +1,10 @@
-//! The number of groups follows the nodes: a group is all partitions with one set of nodes. If these are more than one node should
-//! lead, they form several groups, unless all nodes have all partitions anyway.
-//! The [home set](super::home) and each hot partition have a group of their own.
+//! The number of groups follows the nodes: a group is all partitions with one set of nodes. If
+//! these are more than one node should lead, they form several groups, unless all nodes have all
+//! partitions anyway. The [home set](super::home) and each hot partition have a group of their own.
 //!
-//! While replicas have to move, a group is split if its partitions should end on different nodes. Groups are merged only
-//! once the layout is good enough, so a merge never takes back a split that a move still needs.
+//! While replicas have to move, a group is split if its partitions should end on different nodes.
+//! Groups are merged only once the layout is good enough, so a merge never takes back a split that
+//! a move still needs.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,7 +86,8 @@ fn split(group: &Expected, parts: &[Part]) -> Option<PlannedHandover> {
 
 /// Gives each set of nodes its number of groups.
 fn regrouping(state: &ClusterState, groups: &[Expected], candidates: &Candidates) -> Outline {
-    // Replicas on other nodes are left only if too few nodes serve. They go as soon as there is room.
+    // Replicas on other nodes are left only if too few nodes serve. They go as soon as there is
+    // room.
     let serving =
         |one: &Expected| one.nodes.iter().copied().filter(|node| state.serves(*node)).collect();
     let goals = groups.iter().map(|one| (one.group, serving(one))).collect();
@@ -126,7 +128,8 @@ fn regrouping(state: &ClusterState, groups: &[Expected], candidates: &Candidates
     outline
 }
 
-/// How many groups `size` partitions with the same nodes form: one for each node's share of the leaders.
+/// How many groups `size` partitions with the same nodes form: one for each node's share of the
+/// leaders.
 fn groups_wanted(size: usize, partitions: usize, candidates: &Candidates) -> usize {
     let nodes = candidates.nodes.len();
     let shares = (size * nodes + partitions / 2) / partitions;

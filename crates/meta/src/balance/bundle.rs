@@ -1,8 +1,9 @@
 //! Evens out a layout by moving partitions in bundles, so that few different sets of nodes result.
 //!
-//! Whole groups move first, as long as one fits into what a node has too much and another too little. Only then is
-//! a group cut, and each cut brings a node to its share. So a change of scale cuts about as many groups as there
-//! are nodes, and the piece that a split has produced moves whole in the next plan.
+//! Whole groups move first, as long as one fits into what a node has too much and another too
+//! little. Only then is a group cut, and each cut brings a node to its share. So a change of scale
+//! cuts about as many groups as there are nodes, and the piece that a split has produced moves
+//! whole in the next plan.
 //!
 //! The search is greedy. Its result is only the start for the exact search in `cycle`.
 
@@ -13,7 +14,8 @@ use std::ops::Range;
 use super::layout::{CROWDED, Exchange, Layout};
 use flin_shares::Shares;
 
-/// For each so many partitions of a bundle, one may move without need, if that keeps the bundle whole.
+/// For each so many partitions of a bundle, one may move without need, if that keeps the bundle
+/// whole.
 pub(super) const PARTITIONS_PER_NEEDLESS_MOVE: usize = 10;
 
 /// Partitions of one group that have the same nodes.
@@ -57,8 +59,8 @@ struct Bundler<'a, 'b> {
     sizes: BTreeMap<Vec<usize>, usize>,
 }
 
-/// Gives each partition `replicas` nodes, and brings nodes close to their share. No partition has more nodes
-/// than that. `groups` has the partitions of each group.
+/// Gives each partition `replicas` nodes, and brings nodes close to their share. No partition has
+/// more nodes than that. `groups` has the partitions of each group.
 pub(super) fn even_out(
     layout: &mut Layout<'_>,
     groups: &[Range<usize>],
@@ -119,7 +121,8 @@ impl Bundler<'_, '_> {
         }
     }
 
-    /// Adds the replicas for which only full nodes are left. Those nodes pass other bundles on afterwards.
+    /// Adds the replicas for which only full nodes are left. Those nodes pass other bundles on
+    /// afterwards.
     fn add_missing_anywhere(&mut self, replicas: usize) {
         for bundle in 0..self.bundles.len() {
             let partitions = self.bundles[bundle].partitions.clone();
@@ -183,8 +186,8 @@ impl Bundler<'_, '_> {
         }
     }
 
-    /// Orders steps, the best first. Among the cheapest, it avoids sets with more partitions than one node should lead,
-    /// then splits, and then new sets.
+    /// Orders steps, the best first. Among the cheapest, it avoids sets with more partitions than
+    /// one node should lead, then splits, and then new sets.
     fn rank(&self, step: Step) -> impl Ord + use<> {
         let bundle = &self.bundles[step.bundle];
         let (before, after) = self.sets_around(step);

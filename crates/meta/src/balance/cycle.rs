@@ -1,4 +1,5 @@
-//! Finds negative cycles: exchanges of replicas in a cycle of nodes that lower the total cost (Bellman-Ford).
+//! Finds negative cycles: exchanges of replicas in a cycle of nodes that lower the total cost
+//! (Bellman-Ford).
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,8 @@ use flin_shares::Shares;
 /// The cheapest exchange from each node to each other one.
 pub(super) struct Exchanges {
     nodes: usize,
-    /// Cost and partition by `from * nodes + to`; none if each partition on the one is on the other too.
+    /// Cost and partition by `from * nodes + to`; none if each partition on the one is on the other
+    /// too.
     cheapest: Vec<Option<(i64, usize)>>,
 }
 
@@ -87,7 +89,8 @@ impl Exchanges {
     }
 }
 
-/// The exchanges of a cycle among the edges by which the nodes were reached, if there is one. Only negative cycles occur there.
+/// The exchanges of a cycle among the edges by which the nodes were reached, if there is one. Only
+/// negative cycles occur there.
 fn cycle_among(reached_by: &[Option<Edge>]) -> Option<Vec<Exchange>> {
     const UNSEEN: usize = usize::MAX;
     let mut seen_from = vec![UNSEEN; reached_by.len()];
@@ -140,8 +143,8 @@ fn nodes_of(layout: &Layout<'_>, cycle: &[Exchange]) -> BTreeSet<usize> {
 
 /// Makes the exchanges of a cycle if that lowers the cost, or else those of a part that does.
 ///
-/// The costs of two exchanges of one partition do not always add up. Then the cycle is split into two, each with one
-/// of these exchanges.
+/// The costs of two exchanges of one partition do not always add up. Then the cycle is split into
+/// two, each with one of these exchanges.
 fn exchange(layout: &mut Layout<'_>, cycle: &[Exchange]) -> bool {
     let partitions: BTreeSet<_> = cycle.iter().map(|exchange| exchange.partition).collect();
     let cost = |layout: &Layout<'_>| partitions.iter().map(|p| layout.cost(*p)).sum::<i64>();

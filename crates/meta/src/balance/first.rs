@@ -1,7 +1,8 @@
 //! The groups of a cluster that has no data yet.
 //!
-//! The nodes form a ring in which zones alternate. Each node leads one group, whose other replicas are on the next
-//! nodes of the ring. Neighbouring groups have their share of partitions together, within one, and so has each node.
+//! The nodes form a ring in which zones alternate. Each node leads one group, whose other replicas
+//! are on the next nodes of the ring. Neighbouring groups have their share of partitions together,
+//! within one, and so has each node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +13,11 @@ use crate::{ClusterState, leadership};
 use flin_shares::Shares;
 use flin_storage::ids::{NodeId, PartitionId};
 
-/// The nodes of each group, the preferred leader first, and its partitions. All nodes get equal shares, so the balancer finds nothing to
-/// improve unless a zone has too many nodes.
+/// The nodes of each group, the preferred leader first, and its partitions. All nodes get equal
+/// shares, so the balancer finds nothing to improve unless a zone has too many nodes.
 ///
-/// The state machine uses the result, so every version must compute the same once feature level 3 is released.
+/// The state machine uses the result, so every version must compute the same once feature level 3
+/// is released.
 pub(crate) fn first_layout(state: &ClusterState) -> Vec<(Vec<NodeId>, BTreeSet<PartitionId>)> {
     let mut candidates = Candidates::serving(state);
     if candidates.replicas < usize::from(state.replication_factor) {
@@ -58,7 +60,8 @@ fn ring(zones: &[usize]) -> Vec<usize> {
     ring
 }
 
-/// Zones of different sizes can be neighbours in the ring. The balancer separates them as far as possible.
+/// Zones of different sizes can be neighbours in the ring. The balancer separates them as far as
+/// possible.
 fn separate_zones(candidates: &Candidates, groups: Vec<SizedSet>) -> Vec<SizedSet> {
     let settled = |(set, size): &SizedSet| {
         let phases = set.iter().map(|node| (*node, ReplicaPhase::Settled)).collect();

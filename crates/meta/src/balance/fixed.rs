@@ -4,11 +4,12 @@
 //! 1. Groups with missing replicas, or with replicas on nodes that do not serve, move whole.
 //! 2. Groups that are too large are split.
 //! 3. Groups that are too small fill each other where they share their nodes.
-//! 4. Each group beyond the number, the smallest ones, moves to the nearest group with room and fills it.
+//! 4. Each group beyond the number, the smallest ones, moves to the nearest group with room and
+//!    fills it.
 //! 5. The groups are spread over the nodes like partitions of equal size.
 //!
-//! Stages 3 and 4 never make a group too large, and partitions only go to a group that is at least as large as
-//! their source. So the stages end.
+//! Stages 3 and 4 never make a group too large, and partitions only go to a group that is at least
+//! as large as their source. So the stages end.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +39,8 @@ pub(super) fn outline(state: &ClusterState, count: u16) -> Outline {
         return Outline::whole(&groups, place(state, &groups, sizes));
     }
 
-    // Until its move has ended. A later stage could want the group elsewhere, and would undo the move each time that it begins.
+    // Until its move has ended. A later stage could want the group elsewhere, and would undo the
+    // move each time that it begins.
     let misplaced = |one: &&Expected| {
         [&one.nodes, &state.nodes_of(one.group)].into_iter().any(|nodes| {
             let serving = nodes.iter().filter(|node| state.serves(**node)).count();
@@ -59,8 +61,9 @@ pub(super) fn outline(state: &ClusterState, count: u16) -> Outline {
     Outline { handovers, handovers_waiting, groups: count, ..Outline::whole(&groups, goals) }
 }
 
-/// Stage 5. A node with its share of groups can have many of the larger ones, which matters if groups are small. Then
-/// the two sizes are spread separately, which leaves nodes at most one group of each size apart.
+/// Stage 5. A node with its share of groups can have many of the larger ones, which matters if
+/// groups are small. Then the two sizes are spread separately, which leaves nodes at most one group
+/// of each size apart.
 fn place(state: &ClusterState, groups: &[Expected], sizes: Sizes) -> Goals {
     let candidates = Candidates::serving(state);
     let per_node = sizes.groups * candidates.replicas / candidates.nodes.len().max(1);

@@ -19,7 +19,8 @@ pub(super) struct Candidates {
     pub(super) zones: Vec<usize>,
     /// How many of them each group gets: the replication factor, or all if those are fewer.
     pub(super) replicas: usize,
-    /// Whether zones come before equal shares. Older nodes would move the replicas back whenever they lead the meta group.
+    /// Whether zones come before equal shares. Older nodes would move the replicas back whenever
+    /// they lead the meta group.
     zones_first: bool,
 }
 
@@ -77,7 +78,8 @@ impl Candidates {
     }
 }
 
-/// The nodes that the meta group should end on. If it has to move, it uses the serving nodes with the least `loads`.
+/// The nodes that the meta group should end on. If it has to move, it uses the serving nodes with
+/// the least `loads`.
 pub(super) fn meta_goal(state: &ClusterState, loads: &BTreeMap<NodeId, usize>) -> BTreeSet<NodeId> {
     let mut nodes: Vec<_> = loads.keys().copied().collect();
     nodes.sort_by_key(|node| loads[node]);
@@ -85,8 +87,8 @@ pub(super) fn meta_goal(state: &ClusterState, loads: &BTreeMap<NodeId, usize>) -
     goals.remove(&GroupId::META).unwrap_or_default()
 }
 
-/// Chooses `replicas` nodes for each of `partitions`; there are at least as many nodes, and at least one. `zones` has
-/// the zone of each node.
+/// Chooses `replicas` nodes for each of `partitions`; there are at least as many nodes, and at
+/// least one. `zones` has the zone of each node.
 pub(super) fn choose(
     zones: &[usize],
     partitions: &[PartitionReplicas],

@@ -9,8 +9,8 @@ use flin_storage::ids::{GroupId, NodeId};
 
 /// The hand-overs to begin now: those whose groups are idle and have all their replicas up.
 ///
-/// A split that only prepares a move waits until there is room for that move. Each plan can divide the partitions
-/// differently, so a split far ahead of its move would often be in vain.
+/// A split that only prepares a move waits until there is room for that move. Each plan can divide
+/// the partitions differently, so a split far ahead of its move would often be in vain.
 pub(super) fn next(
     state: &ClusterState,
     down: &BTreeSet<NodeId>,

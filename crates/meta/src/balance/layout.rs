@@ -1,13 +1,15 @@
 //! The best layout of partitions on nodes, and the one that needs the fewest moves.
 //!
-//! In order of importance: every partition has its number of replicas on different nodes; each node holds its
-//! [share](super::share) of the replicas, or one more; as few replicas as possible share a zone with another one of their partition; and as
-//! few as possible are moved. This is a minimum-cost flow from partitions over zones to nodes. As usual for such a
-//! problem, the search begins with any layout within the shares and exchanges replicas along negative cycles until there is none.
+//! In order of importance: every partition has its number of replicas on different nodes; each node
+//! holds its [share](super::share) of the replicas, or one more; as few replicas as possible share
+//! a zone with another one of their partition; and as few as possible are moved. This is a
+//! minimum-cost flow from partitions over zones to nodes. As usual for such a problem, the search
+//! begins with any layout within the shares and exchanges replicas along negative cycles until
+//! there is none.
 //!
-//! The best layout depends only on the nodes, not on the progress of moves, and every finished move lowers the
-//! remaining cost by that of the move. So plans that are made again after every step converge, with no more moves
-//! than the first plan had.
+//! The best layout depends only on the nodes, not on the progress of moves, and every finished move
+//! lowers the remaining cost by that of the move. So plans that are made again after every step
+//! converge, with no more moves than the first plan had.
 
 use std::collections::BTreeSet;
 
@@ -168,9 +170,9 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// How many partitions the other nodes of this partition share with `node`. Nodes that share few are preferred, so
-    /// that the load of a failed node is spread over many others, and a drained node finds more nodes that lack its
-    /// partitions.
+    /// How many partitions the other nodes of this partition share with `node`. Nodes that share
+    /// few are preferred, so that the load of a failed node is spread over many others, and a
+    /// drained node finds more nodes that lack its partitions.
     fn together(&self, partition: usize, node: usize) -> usize {
         self.sets[partition].iter().map(|other| self.shared[node * self.zones.len() + other]).sum()
     }
@@ -211,8 +213,8 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Moves the cheapest replicas from the nodes that are furthest above their share to those furthest below it, until the layout
-    /// is even. All partitions have equally many replicas.
+    /// Moves the cheapest replicas from the nodes that are furthest above their share to those
+    /// furthest below it, until the layout is even. All partitions have equally many replicas.
     pub(super) fn even_out(&mut self, shares: &Shares) {
         while !self.is_even(shares) {
             let excess = |node: &usize| self.excess(*node, shares);
@@ -247,8 +249,8 @@ impl<'a> Layout<'a> {
             return Some(vec![exchange]);
         }
 
-        // A taker with a larger share can have all partitions of `from`. Any partition that it lacks is then on a node that
-        // lacks one of those.
+        // A taker with a larger share can have all partitions of `from`. Any partition that it
+        // lacks is then on a node that lacks one of those.
         let to = *takers.first()?;
         let through = |third: usize| {
             let (first, second) =

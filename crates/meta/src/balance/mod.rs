@@ -1,12 +1,13 @@
-//! The balancer: plans moves of replicas, splits and merges of groups, and changes of leaders, as a pure function of the cluster's state.
+//! The balancer: plans moves of replicas, splits and merges of groups, and changes of leaders, as a
+//! pure function of the cluster's state.
 //!
-//! It runs again whenever the state has changed and keeps no state of its own: running and missing moves are
-//! derived from the cluster's state each time.
+//! It runs again whenever the state has changed and keeps no state of its own: running and missing
+//! moves are derived from the cluster's state each time.
 //!
-//! A plan has two steps. First an `outline` says where partitions should end and which hand-overs lead there: `automatic`
-//! if the number of groups follows the nodes, and `fixed` otherwise. Below feature level 3 the number is that of the
-//! partitions. `home` sets tied partitions aside before `automatic` spreads the others. Then `work`
-//! and `handovers` choose what begins now.
+//! A plan has two steps. First an `outline` says where partitions should end and which hand-overs
+//! lead there: `automatic` if the number of groups follows the nodes, and `fixed` otherwise. Below
+//! feature level 3 the number is that of the partitions. `home` sets tied partitions aside before
+//! `automatic` spreads the others. Then `work` and `handovers` choose what begins now.
 
 mod automatic;
 mod bundle;
@@ -63,17 +64,19 @@ pub struct BalancerInput {
 pub struct Plan {
     /// Moves to begin now. Together with the running ones they are within all limits.
     pub moves: Vec<Move>,
-    /// Running jobs to undo, because their result is not wanted any more: a drain was reversed, or the
-    /// node that gets the replica was lost.
+    /// Running jobs to undo, because their result is not wanted any more: a drain was reversed, or
+    /// the node that gets the replica was lost.
     pub undo: Vec<(GroupId, u64)>,
-    /// Changes of preferred leaders. None while replicas are being moved or groups are split or merged, which
-    /// changes leaders too.
+    /// Changes of preferred leaders. None while replicas are being moved or groups are split or
+    /// merged, which changes leaders too.
     pub leaders: BTreeMap<GroupId, ReplicaId>,
-    /// Replicas of partitions still to be added or removed, running jobs included; one exchanged for another counts once.
+    /// Replicas of partitions still to be added or removed, running jobs included; one exchanged
+    /// for another counts once.
     pub replicas_left: u32,
     /// The live data of the replicas still to be added, running jobs included.
     pub bytes_left: u64,
-    /// Whether every node holds and leads its share as far as the groups allow, and no hand-over is left.
+    /// Whether every node holds and leads its share as far as the groups allow, and no hand-over is
+    /// left.
     pub balanced: bool,
     /// Why necessary moves or hand-overs are not running, with numbers.
     pub blocked: Option<String>,
@@ -89,9 +92,10 @@ pub struct Plan {
 
 /// Plans the next moves and hand-overs.
 ///
-/// They are valid only for the revision of `state`, which [`Change::StartMoves`](super::Change::StartMoves) checks.
-/// Planned again after each change, the moves converge, whatever happens meanwhile; `layout`, `spread` and `fixed` explain why.
-/// A plan costs little more than sorting the replicas if the cluster is balanced, and some milliseconds
+/// They are valid only for the revision of `state`, which
+/// [`Change::StartMoves`](super::Change::StartMoves) checks. Planned again after each change, the
+/// moves converge, whatever happens meanwhile; `layout`, `spread` and `fixed` explain why. A plan
+/// costs little more than sorting the replicas if the cluster is balanced, and some milliseconds
 /// otherwise.
 pub fn plan_moves(state: &ClusterState, sight: &BalancerInput) -> Plan {
     let outline = outline(state);

@@ -1,4 +1,5 @@
-//! What the balancer wants for the groups that hold data, before limits and unreachable nodes are considered.
+//! What the balancer wants for the groups that hold data, before limits and unreachable nodes are
+//! considered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +13,11 @@ pub const HANDOVERS_MAX: usize = 32;
 /// Where partitions should end, and the hand-overs on the way.
 #[derive(Debug, Default)]
 pub(super) struct Outline {
-    /// The parts of each group, the largest first. A group with several parts is split before it moves.
+    /// The parts of each group, the largest first. A group with several parts is split before it
+    /// moves.
     pub(super) parts: BTreeMap<GroupId, Vec<Part>>,
-    /// The next hand-overs, the most useful first; no group is named twice. Their groups may still be busy.
+    /// The next hand-overs, the most useful first; no group is named twice. Their groups may still
+    /// be busy.
     pub(super) handovers: Vec<PlannedHandover>,
     /// An estimate of all hand-overs that have not begun.
     pub(super) handovers_waiting: usize,

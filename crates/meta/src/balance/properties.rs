@@ -206,7 +206,8 @@ proptest! {
         let simulation = Simulation::fresh(partitions, factor, &zones, 0);
         let plan = simulation.plan();
         prop_assert!(plan.moves.iter().all(|planned| planned.group == GroupId::META), "{:?}", plan);
-        // Where partitions do not divide evenly, a group may still be split for the sake of the leaders.
+        // Where partitions do not divide evenly, a group may still be split for the sake of the
+        // leaders.
         let only_splits = plan.handovers.iter().all(|planned| planned.target.is_none());
         prop_assert!(plan.leaders.is_empty() && only_splits, "{:?}", plan);
         prop_assert!(simulation.sizes().len() <= zones.len() * 2, "{:?}", simulation.sizes());

@@ -1,4 +1,5 @@
-//! A simulated cluster whose moves and hand-overs end one by one in random order, done or taken back.
+//! A simulated cluster whose moves and hand-overs end one by one in random order, done or taken
+//! back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -181,7 +182,8 @@ impl Simulation {
         plan
     }
 
-    /// Ends one job of groups that can decide: one that is to be taken back is done at times all the same.
+    /// Ends one job of groups that can decide: one that is to be taken back is done at times all
+    /// the same.
     pub(super) fn end_one_job(&mut self) -> bool {
         let state = &self.state;
         let able: Vec<_> =
@@ -213,7 +215,8 @@ impl Simulation {
         true
     }
 
-    /// Ends one hand-over of groups that can decide. It is called off if one of their nodes is unreachable.
+    /// Ends one hand-over of groups that can decide. It is called off if one of their nodes is
+    /// unreachable.
     pub(super) fn end_one_handover(&mut self) -> bool {
         let state = &self.state;
         let able: Vec<_> =
@@ -237,7 +240,8 @@ impl Simulation {
         (handover_first && self.end_one_handover()) || self.end_one_job() || self.end_one_handover()
     }
 
-    /// Follows plans and ends jobs until neither is left, and returns how many replicas were added meanwhile.
+    /// Follows plans and ends jobs until neither is left, and returns how many replicas were added
+    /// meanwhile.
     pub(super) fn settle(&mut self) -> usize {
         let before = self.added;
         for _ in 0..20_000 {
@@ -343,7 +347,8 @@ impl Simulation {
         assert!(held.iter().all(|held| (held * nodes).abs_diff(all) < 2 * nodes), "{held:?}");
     }
 
-    /// Checks that all groups have their replicas on serving nodes, and that the plan has nothing left.
+    /// Checks that all groups have their replicas on serving nodes, and that the plan has nothing
+    /// left.
     pub(super) fn assert_at_rest(&self) {
         for group in self.state.groups() {
             let nodes = self.state.nodes_of(group);

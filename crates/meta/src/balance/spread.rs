@@ -1,11 +1,13 @@
-//! Spreads the partitions of groups over the nodes: evenly, with few moves, and on few different sets of nodes.
+//! Spreads the partitions of groups over the nodes: evenly, with few moves, and on few different
+//! sets of nodes.
 //!
-//! `bundle` proposes a layout, and the exact search of `layout` and `cycle` corrects it where it is not the cheapest. That
-//! can leave a few partitions of a group with other nodes than the rest. They follow the rest if the loads tolerate it.
+//! `bundle` proposes a layout, and the exact search of `layout` and `cycle` corrects it where it is
+//! not the cheapest. That can leave a few partitions of a group with other nodes than the rest.
+//! They follow the rest if the loads tolerate it.
 //!
-//! Plans converge, however ties are broken: a group moves only when most of its partitions come closer to a
-//! cheapest layout, so each move lowers the remaining cost. Whether a layout is good enough depends only on the
-//! nodes of each partition, so no split or merge changes that.
+//! Plans converge, however ties are broken: a group moves only when most of its partitions come
+//! closer to a cheapest layout, so each move lowers the remaining cost. Whether a layout is good
+//! enough depends only on the nodes of each partition, so no split or merge changes that.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -29,8 +31,9 @@ pub(super) struct Piece {
     sample: usize,
 }
 
-/// Divides each of `groups`, given by its replicas and its number of partitions, into pieces, the largest first.
-/// `zones` has the zone of each node; there is at least one node, and as many as `replicas`.
+/// Divides each of `groups`, given by its replicas and its number of partitions, into pieces, the
+/// largest first. `zones` has the zone of each node; there is at least one node, and as many as
+/// `replicas`.
 ///
 /// Returns `None` if the layout is good enough once the running moves are done.
 pub(super) fn spread(

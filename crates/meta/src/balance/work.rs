@@ -112,7 +112,8 @@ impl GroupWork {
         }
     }
 
-    /// Replicas of partitions to be added or removed by moves that do not run yet; one exchanged for another counts once.
+    /// Replicas of partitions to be added or removed by moves that do not run yet; one exchanged
+    /// for another counts once.
     pub(super) fn replicas_waiting(&self) -> usize {
         self.add.len().max(self.remove.len()) * self.partitions
     }
@@ -134,8 +135,8 @@ impl GroupWork {
         self.can_decide && (self.job.is_some() || ready)
     }
 
-    /// The next move: to a zone in which the group keeps no replica, and there to the node with the fewest additions in
-    /// `incoming`. None while a move runs, or if no node is available.
+    /// The next move: to a zone in which the group keeps no replica, and there to the node with the
+    /// fewest additions in `incoming`. None while a move runs, or if no node is available.
     fn next(&self, state: &ClusterState, incoming: &BTreeMap<NodeId, usize>) -> Option<Move> {
         if self.job.is_some() || !self.can_decide || self.held_back {
             return None;
@@ -159,7 +160,8 @@ impl GroupWork {
     }
 }
 
-/// The moves to begin now: the most urgent first, as many at a time as the settings and each node allow.
+/// The moves to begin now: the most urgent first, as many at a time as the settings and each node
+/// allow.
 pub(super) fn next_moves(state: &ClusterState, work: &[GroupWork]) -> Vec<Move> {
     let mut incoming = BTreeMap::new();
     for added in state.running_jobs().filter_map(|job| job.add) {
@@ -183,9 +185,11 @@ pub(super) fn next_moves(state: &ClusterState, work: &[GroupWork]) -> Vec<Move> 
     moves
 }
 
-/// Whether a group moves whole although its partitions should end on different nodes. It is evened out afterwards.
+/// Whether a group moves whole although its partitions should end on different nodes. It is evened
+/// out afterwards.
 ///
-/// A split needs all replicas up. A lost node does not come back for it, and a draining one is never declared lost.
+/// A split needs all replicas up. A lost node does not come back for it, and a draining one is
+/// never declared lost.
 fn cannot_wait_for_split(state: &ClusterState, down: &BTreeSet<NodeId>, group: GroupId) -> bool {
     let replicas = state.replicas_of(group);
     let must_go = |placement: &Placement| match usefulness(state, placement.node) {

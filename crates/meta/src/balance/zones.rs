@@ -14,7 +14,8 @@ impl ClusterState {
     }
 }
 
-/// Says so if zones of different sizes give the nodes different shares of the data, with the remedy.
+/// Says so if zones of different sizes give the nodes different shares of the data, with the
+/// remedy.
 pub fn uneven_zones(state: &ClusterState) -> Option<String> {
     let candidates = Some(Candidates::serving(state)).filter(|it| !it.nodes.is_empty())?;
     let each = candidates.shares(state.partitions.into()).each;
@@ -66,8 +67,8 @@ mod tests {
         simulation
     }
 
-    /// Scales with the zones in turn, and checks after each step that no zone has a majority. Returns the replicas that moved,
-    /// and the fewest that the shares need.
+    /// Scales with the zones in turn, and checks after each step that no zone has a majority.
+    /// Returns the replicas that moved, and the fewest that the shares need.
     fn scale(simulation: &mut Simulation, nodes: usize) -> (usize, usize) {
         for node in simulation.state.members.len()..nodes {
             simulation.join(ZONES[node % 3]);

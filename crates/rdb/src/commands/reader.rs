@@ -214,7 +214,8 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
         }
     }
 
-    /// Reads a page with the `request` for a number of elements of the key, and adapts the next page to the size of its elements.
+    /// Reads a page with the `request` for a number of elements of the key, and adapts the next
+    /// page to the size of its elements.
     fn page<T>(
         &mut self,
         mut request: impl FnMut(&Bytes, usize) -> Request,

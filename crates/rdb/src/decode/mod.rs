@@ -87,7 +87,8 @@ fn known(version: u16) -> Result<u16, Error> {
     }
 }
 
-/// Refuses the tag of Valkey from Redis, whose release candidates of 7.4 had it for another encoding.
+/// Refuses the tag of Valkey from Redis, whose release candidates of 7.4 had it for another
+/// encoding.
 fn checked(tag: u8, version: u16) -> Result<u8, Error> {
     let is_foreign = tag == tag::VALKEY_EXPIRING_HASH && version != VERSION_VALKEY_9;
     if is_foreign { Err(Error::UnknownType(tag)) } else { Ok(tag) }
@@ -112,7 +113,8 @@ pub fn read_payload(payload: &[u8], bytes_max: usize) -> Result<Vec<Element>, Er
     Ok(elements)
 }
 
-/// The string in a payload of `DUMP`, of which at most `stored_bytes_max` are no zeros; `None` for another data type.
+/// The string in a payload of `DUMP`, of which at most `stored_bytes_max` are no zeros; `None` for
+/// another data type.
 ///
 /// # Errors
 /// As [`read_payload`].

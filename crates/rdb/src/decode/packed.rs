@@ -1,6 +1,7 @@
 //! The compact encodings that keep several strings in one: listpack, ziplist and intset.
 //!
-//! Every redundant size and count is checked, so that a misread entry is an error and not another value.
+//! Every redundant size and count is checked, so that a misread entry is an error and not another
+//! value.
 
 use std::str::FromStr;
 

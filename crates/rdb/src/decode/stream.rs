@@ -39,7 +39,8 @@ pub(super) fn read<E: From<Error>>(tag: u8, input: &mut Input<'_>, emit: Emit<E>
     Ok(())
 }
 
-/// Skips what `XADD IDMP` remembers: two limits, the recent entries of each producer, and two counters.
+/// Skips what `XADD IDMP` remembers: two limits, the recent entries of each producer, and two
+/// counters.
 fn skip_producers(input: &mut Input<'_>) -> Result<(), Error> {
     input.skip_lengths(2)?;
     for _ in 0..input.length()? {
@@ -139,7 +140,8 @@ fn group(tag: u8, input: &mut Input<'_>) -> Result<Group, Error> {
         }
         consumers.push(Consumer { name, seen_ms, pending: assign(input)? });
     }
-    // What `XNACK` has released belongs to a consumer without a name, as `XPENDING` shows it. Any other can claim it at once.
+    // What `XNACK` has released belongs to a consumer without a name, as `XPENDING` shows it. Any
+    // other can claim it at once.
     let released = if tag >= STREAM_5 { assign(input)? } else { Vec::new() };
     if !released.is_empty() {
         consumers.push(Consumer { name: Bytes::new(), seen_ms: 0, pending: released });

@@ -32,7 +32,8 @@ pub struct FileWriter<F: Write> {
     value: ValueEncoder,
     /// Of all complete records.
     checksum: Digest,
-    /// If a part of the current key is written: where it begins, and the checksum of what follows its header.
+    /// If a part of the current key is written: where it begins, and the checksum of what follows
+    /// its header.
     partial: Option<(u64, Digest)>,
 }
 

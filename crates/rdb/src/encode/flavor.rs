@@ -2,10 +2,12 @@
 
 use crate::format::BackLength;
 
-/// The server that is to load a file. Streams and fields that expire have no encoding that all read.
+/// The server that is to load a file. Streams and fields that expire have no encoding that all
+/// read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Flavor {
-    /// An unknown one. Fields that expire need Redis 7.4 or later, and other servers refuse the file.
+    /// An unknown one. Fields that expire need Redis 7.4 or later, and other servers refuse the
+    /// file.
     #[default]
     Any,
     /// Redis 7.0 and 7.2.

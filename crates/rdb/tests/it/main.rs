@@ -1,5 +1,5 @@
-//! Files that releases of Redis and Valkey saved after `files/commands.txt`, intact and damaged. The tests of
-//! `flin-node` check that Redis loads what this crate writes.
+//! Files that releases of Redis and Valkey saved after `files/commands.txt`, intact and damaged.
+//! The tests of `flin-node` check that Redis loads what this crate writes.
 
 #![allow(clippy::unwrap_used)]
 

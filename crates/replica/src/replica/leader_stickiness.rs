@@ -1,12 +1,12 @@
-//! Leader stickiness: a replica that has answered a leader votes for nobody else until an election timeout has
-//! passed (Ongaro's thesis, 4.2.3 and 6.4.1).
+//! Leader stickiness: a replica that has answered a leader votes for nobody else until an election
+//! timeout has passed (Ongaro's thesis, 4.2.3 and 6.4.1).
 //!
-//! A leader lease rests on it. If a majority has answered the leader, no other leader can be elected before an
-//! election timeout has passed on the fastest of their clocks, so until then it may answer reads alone
-//! ([`Replica::may_lease`]).
+//! A leader lease rests on it. If a majority has answered the leader, no other leader can be
+//! elected before an election timeout has passed on the fastest of their clocks, so until then it
+//! may answer reads alone ([`Replica::may_lease`]).
 //!
-//! raft-rs has such a rule too, but forgets the last contact when a message of a later term comes, and at a
-//! restart. So the replica keeps track of it itself.
+//! raft-rs has such a rule too, but forgets the last contact when a message of a later term comes,
+//! and at a restart. So the replica keeps track of it itself.
 
 use flin_storage::ids::Term;
 use flin_storage::log::INITIAL_TERM;
@@ -19,8 +19,8 @@ use super::Replica;
 pub(super) struct LeaderStickiness {
     /// The tick, counted from the start, before which this replica votes for nobody.
     until: u64,
-    /// The last term in which this replica began to transfer its leadership. The new leader's election ignores
-    /// stickiness, and may still take place after the transfer has timed out.
+    /// The last term in which this replica began to transfer its leadership. The new leader's
+    /// election ignores stickiness, and may still take place after the transfer has timed out.
     transferred_in: Term,
 }
 
@@ -37,12 +37,13 @@ impl LeaderStickiness {
 }
 
 impl Replica {
-    /// Whether a read index, once it is answered, gives this leader a lease: no other replica leads for less
-    /// than `election_ticks`, on any member's clock, after the read index was *requested*.
+    /// Whether a read index, once it is answered, gives this leader a lease: no other replica leads
+    /// for less than `election_ticks`, on any member's clock, after the read index was *requested*.
     ///
-    /// False while the leader has not applied an entry of its term, after it has begun to transfer the
-    /// leadership, and while the last configuration change is not settled. A read index that was requested
-    /// before a configuration change was applied gives no lease either; the caller has to check that.
+    /// False while the leader has not applied an entry of its term, after it has begun to transfer
+    /// the leadership, and while the last configuration change is not settled. A read index that
+    /// was requested before a configuration change was applied gives no lease either; the caller
+    /// has to check that.
     pub fn may_lease(&self) -> bool {
         let log = &self.raft.raft.raft_log;
         let term = self.raft.raft.term;

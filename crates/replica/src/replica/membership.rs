@@ -1,17 +1,19 @@
 //! Configuration changes, one at a time.
 //!
-//! Two configurations that differ by one change share a voter in any two majorities, so they cannot elect two
-//! leaders of one term. Configurations that differ by two changes need not. That matters because raft-rs uses a
-//! new configuration from when the entry is *applied*, not from when it is appended: a replica that was down,
-//! or lost in a crash what it knew as committed, may be two changes behind, and be elected by a majority of the
-//! old voters beside a leader of the new ones (etcd issue 11284).
+//! Two configurations that differ by one change share a voter in any two majorities, so they cannot
+//! elect two leaders of one term. Configurations that differ by two changes need not. That matters
+//! because raft-rs uses a new configuration from when the entry is *applied*, not from when it is
+//! appended: a replica that was down, or lost in a crash what it knew as committed, may be two
+//! changes behind, and be elected by a majority of the old voters beside a leader of the new ones
+//! (etcd issue 11284).
 //!
 //! These rules prevent it:
-//! - A replica does not campaign while it knows a change as committed that is not applied (raft-rs does that).
-//! - It does not forget what it knows. The commit index of a change is persisted before any message that tells
-//!   it, and a change is written in one record with the commit index of those before it.
-//! - The next change is proposed only when majorities of the old and of the new voters have durably recorded
-//!   the last one as committed ([`crate::Status::configuration_settled`]).
+//! - A replica does not campaign while it knows a change as committed that is not applied (raft-rs
+//!   does that).
+//! - It does not forget what it knows. The commit index of a change is persisted before any message
+//!   that tells it, and a change is written in one record with the commit index of those before it.
+//! - The next change is proposed only when majorities of the old and of the new voters have durably
+//!   recorded the last one as committed ([`crate::Status::configuration_settled`]).
 
 use std::collections::BTreeSet;
 
@@ -25,11 +27,12 @@ use crate::convert;
 use crate::error::ProposeError;
 
 impl Replica {
-    /// Proposes a configuration change, and returns the index of its entry, as [`Replica::propose`] does.
+    /// Proposes a configuration change, and returns the index of its entry, as [`Replica::propose`]
+    /// does.
     ///
     /// # Errors
-    /// [`ProposeError`]; then it is certainly not in the log. [`ProposeError::ConfigurationPending`] while the
-    /// last change is not settled.
+    /// [`ProposeError`]; then it is certainly not in the log.
+    /// [`ProposeError::ConfigurationPending`] while the last change is not settled.
     pub fn propose_configuration(
         &mut self,
         change: &ConfigurationChange,
@@ -54,17 +57,17 @@ impl Replica {
         Ok(LogIndex(index))
     }
 
-    /// Reports that the configuration change at `index` is applied, with everything before it, and has led to
-    /// `next`. That is the result of [`Configuration::after`], or the unchanged configuration if the change was
-    /// not possible.
+    /// Reports that the configuration change at `index` is applied, with everything before it, and
+    /// has led to `next`. That is the result of [`Configuration::after`], or the unchanged
+    /// configuration if the change was not possible.
     ///
-    /// Has to be called for each committed entry of kind [`flin_storage::log::EntryKind::Configuration`], in
-    /// order, and before [`Replica::applied`] with its index. Entries that a snapshot has replaced meanwhile
-    /// are ignored.
+    /// Has to be called for each committed entry of kind
+    /// [`flin_storage::log::EntryKind::Configuration`], in order, and before [`Replica::applied`]
+    /// with its index. Entries that a snapshot has replaced meanwhile are ignored.
     ///
     /// # Panics
-    /// When the entry was not returned yet, an earlier change was not reported, or the entry does not lead to
-    /// `next`.
+    /// When the entry was not returned yet, an earlier change was not reported, or the entry does
+    /// not lead to `next`.
     pub fn apply_configuration(&mut self, index: LogIndex, next: &Configuration) {
         assert!(index <= self.handed_out, "applied {index}, committed {}", self.handed_out);
         self.assert_advanced();
@@ -98,7 +101,8 @@ impl Replica {
             && (outgoing.is_empty() || majority_of(outgoing))
     }
 
-    /// Whether a configuration change or a required index is committed, and that is not persisted here yet.
+    /// Whether a configuration change or a required index is committed, and that is not persisted
+    /// here yet.
     pub(super) fn must_persist_commit(&self) -> bool {
         self.persisted.commit < self.required_commit
             || self.conf_changes.has_unpersisted_commit(LogIndex(self.raft.raft.raft_log.committed))
@@ -135,7 +139,8 @@ impl Replica {
         let change = self.change_at(index);
         self.unapplied.remove(&index);
         if self.raft.snap().is_some() {
-            // Raft already uses the configuration of a later snapshot, which the next round installs.
+            // Raft already uses the configuration of a later snapshot, which the next round
+            // installs.
             return;
         }
         let changed = self.configuration() != next;
@@ -157,8 +162,9 @@ impl Replica {
         self.reset_election_timeout();
     }
 
-    /// raft-rs requires that a leader is a voter, and that voters do not change during an election. A replica
-    /// may be elected while its own removal is in the log and not known as committed; it steps down here.
+    /// raft-rs requires that a leader is a voter, and that voters do not change during an election.
+    /// A replica may be elected while its own removal is in the log and not known as committed; it
+    /// steps down here.
     fn step_down_if_removed(&mut self) {
         let raft = &mut self.raft.raft;
         let may_stay = match raft.state {

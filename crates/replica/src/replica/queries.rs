@@ -74,8 +74,9 @@ impl Replica {
             let last_contact = self.last_contact.get(&replica);
             let in_snapshot = progress.state == raft::ProgressState::Snapshot;
             let is_close = progress.matched + CAUGHT_UP_LAG_MAX >= raft.raft_log.committed;
-            // After a lost message raft probes a peer until the next append. An idle group may append
-            // nothing for hours, so a probed peer counts as caught up if it has the whole log.
+            // After a lost message raft probes a peer until the next append. An idle group may
+            // append nothing for hours, so a probed peer counts as caught up if it has the whole
+            // log.
             let caught_up = match progress.state {
                 raft::ProgressState::Replicate => is_close,
                 raft::ProgressState::Probe => progress.matched == raft.raft_log.last_index(),

@@ -1,8 +1,8 @@
 //! The contexts of read index requests.
 //!
-//! raft-rs identifies waiting requests by their context alone, whichever replica they come from, and drops a
-//! second one with the same context. That one would get the index of the first, which may be too old. So a
-//! context contains the replica and its incarnation, and ascends within that.
+//! raft-rs identifies waiting requests by their context alone, whichever replica they come from,
+//! and drops a second one with the same context. That one would get the index of the first, which
+//! may be too old. So a context contains the replica and its incarnation, and ascends within that.
 //!
 //! ```text
 //! 0   8 bytes  the incarnation, derived from the seed

@@ -1,5 +1,5 @@
-//! The ready loop: what the replica has for its caller to persist, send and apply, and what the caller reports
-//! back.
+//! The ready loop: what the replica has for its caller to persist, send and apply, and what the
+//! caller reports back.
 
 use flin_mutant::{Bug, is_active};
 use flin_storage::ids::{LogIndex, Term};
@@ -21,7 +21,8 @@ impl Replica {
         self.stopped() || self.raft.has_ready() || self.must_persist_commit()
     }
 
-    /// While `is_throttled`, a page of committed entries has only one. Raft cannot leave them out altogether.
+    /// While `is_throttled`, a page of committed entries has only one. Raft cannot leave them out
+    /// altogether.
     pub fn throttle_committed(&mut self, is_throttled: bool) {
         let bytes = if is_throttled { 0 } else { self.options.committed_page_bytes_max };
         self.raft.raft.set_max_committed_size_per_ready(bytes);
@@ -52,7 +53,8 @@ impl Replica {
         let immediate = join(delayed_messages, self.encode(ready.take_messages()));
         let after_sync = self.encode(ready.take_persisted_messages());
         let (messages, messages_after_sync) = match (must_sync, all_wait) {
-            // There is nothing to persist, and everything earlier is durable since the last advance.
+            // There is nothing to persist, and everything earlier is durable since the last
+            // advance.
             (false, _) => (join(immediate, after_sync), Vec::new()),
             _ if is_active(Bug::SendBeforeSync) => (join(immediate, after_sync), Vec::new()),
             (true, true) => (Vec::new(), join(immediate, after_sync)),
@@ -115,8 +117,8 @@ impl Replica {
     /// Reports that all entries up to `index` are applied. Reports of lower indexes are ignored.
     ///
     /// # Panics
-    /// When the entry at `index` was not returned yet, or a configuration change up to there was not reported with
-    /// [`Replica::apply_configuration`].
+    /// When the entry at `index` was not returned yet, or a configuration change up to there was
+    /// not reported with [`Replica::apply_configuration`].
     pub fn applied(&mut self, index: LogIndex) {
         assert!(index <= self.handed_out, "applied {index}, committed {}", self.handed_out);
         self.assert_advanced();
@@ -143,8 +145,8 @@ impl Replica {
         }
     }
 
-    /// Whether term or vote differ from those in the log. No message of the new term may be sent before they
-    /// are persisted.
+    /// Whether term or vote differ from those in the log. No message of the new term may be sent
+    /// before they are persisted.
     fn has_unpersisted_vote(&self) -> bool {
         let raft = &self.raft.raft;
         raft.term != self.persisted.term.0 || raft.vote != self.persisted.vote.0

@@ -1,11 +1,13 @@
 //! A follower that has discarded its state asks for a snapshot, whatever entries its log has.
 //!
-//! It may do so only if it lacks a committed entry, its [needed snapshot](crate::Options::needed_snapshot). Two things follow. It
-//! cannot win an election, so it votes and campaigns like any other. And a snapshot that covers that entry replaces nothing that
+//! It may do so only if it lacks a committed entry, its [needed
+//! snapshot](crate::Options::needed_snapshot). Two things follow. It cannot win an election, so it
+//! votes and campaigns like any other. And a snapshot that covers that entry replaces nothing that
 //! the follower has helped to commit.
 //!
-//! raft-rs has such requests, but remembers them on both sides, and forgets them on some paths only. So here a request is pending
-//! just while one message is stepped, and the follower repeats it for each append.
+//! raft-rs has such requests, but remembers them on both sides, and forgets them on some paths
+//! only. So here a request is pending just while one message is stepped, and the follower repeats
+//! it for each append.
 
 use flin_storage::ids::{LogIndex, Term};
 use raft::eraftpb::{self, MessageType};
@@ -16,7 +18,8 @@ use crate::message::Message;
 use crate::validation;
 
 impl Replica {
-    /// The last entry in the snapshot that `message` announces, if this replica would install that snapshot now.
+    /// The last entry in the snapshot that `message` announces, if this replica would install that
+    /// snapshot now.
     pub fn lacked_snapshot(&self, message: &Message) -> Option<(LogIndex, Term)> {
         let inner = validation::validate(message, &self.raft.raft, self.newest_replica).ok()?;
         let (head, raft) = (message.snapshot_head().ok()?, &self.raft.raft);
@@ -49,7 +52,8 @@ impl Replica {
         if response.request_snapshot == INVALID_INDEX {
             return false;
         }
-        // A new leader may not know yet that the entry is committed, and may need this very follower to commit anything.
+        // A new leader may not know yet that the entry is committed, and may need this very
+        // follower to commit anything.
         raft.raft_log.maybe_commit(response.request_snapshot, response.commit_term);
         // It has the entry, unless a recovery has taken that back.
         let index = response.request_snapshot.min(raft.raft_log.committed);

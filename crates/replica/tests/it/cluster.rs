@@ -1,5 +1,5 @@
-//! A cluster of replicas in memory, with network, disks and state machines. It runs the ready loop of one
-//! replica at a time, and tests decide everything else.
+//! A cluster of replicas in memory, with network, disks and state machines. It runs the ready loop
+//! of one replica at a time, and tests decide everything else.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -142,7 +142,8 @@ impl Cluster {
         member.durable = member.state.clone();
     }
 
-    /// Makes a replica's state durable, and compacts its log except for the last `left` applied entries.
+    /// Makes a replica's state durable, and compacts its log except for the last `left` applied
+    /// entries.
     pub fn compact(&mut self, id: ReplicaId, left: u64) {
         self.flush(id);
         let member = self.member(id);
@@ -186,8 +187,8 @@ impl Cluster {
         }
     }
 
-    /// Runs the ready loop of a replica until there is nothing to do, or crashes it at `crash_point` in the
-    /// first round. Returns what happened.
+    /// Runs the ready loop of a replica until there is nothing to do, or crashes it at
+    /// `crash_point` in the first round. Returns what happened.
     pub fn run_ready_loop(&mut self, id: ReplicaId, crash_point: Option<CrashPoint>) -> Vec<Event> {
         let mut events = Vec::new();
         if self.members.get(&id).is_none_or(|member| member.replica.is_none()) {

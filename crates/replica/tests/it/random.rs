@@ -1,12 +1,12 @@
 //! A simulation of one group with random faults, from a seed.
 //!
-//! Messages are dropped, duplicated and reordered, replicas crash anywhere in a round and lose what was not
-//! synced, the network is partitioned, and leaderships are transferred. At every moment there must be one
-//! leader per term, equal logs, no lost committed entry, and linearizable reads. After the faults the group
-//! must work again.
+//! Messages are dropped, duplicated and reordered, replicas crash anywhere in a round and lose what
+//! was not synced, the network is partitioned, and leaderships are transferred. At every moment
+//! there must be one leader per term, equal logs, no lost committed entry, and linearizable reads.
+//! After the faults the group must work again.
 //!
-//! A failure prints its seed; `FLIN_REPLICA_SEED=seed cargo test -p flin-replica random` runs it alone,
-//! `FLIN_REPLICA_SEEDS=count` runs more of them.
+//! A failure prints its seed; `FLIN_REPLICA_SEED=seed cargo test -p flin-replica
+//! random` runs it alone, `FLIN_REPLICA_SEEDS=count` runs more of them.
 
 use std::collections::BTreeMap;
 
@@ -169,8 +169,8 @@ impl Simulation {
         }
     }
 
-    /// Delivers, drops or duplicates some messages, mostly the oldest. Several at a time let the group make
-    /// progress.
+    /// Delivers, drops or duplicates some messages, mostly the oldest. Several at a time let the
+    /// group make progress.
     fn deliver(&mut self) {
         for _ in 0..=self.rng.below(8) {
             if self.cluster.network.is_empty() {
@@ -343,7 +343,8 @@ impl Simulation {
         self.totals.reads += answered;
     }
 
-    /// Ends all faults. The group must elect a leader, commit, and bring all replicas to the same state.
+    /// Ends all faults. The group must elect a leader, commit, and bring all replicas to the same
+    /// state.
     fn recover(&mut self) {
         self.side.clear();
         let ids: Vec<_> = self.cluster.members.keys().copied().collect();

@@ -25,7 +25,8 @@ impl Rng {
     }
 }
 
-/// The seeds to run: `FLIN_REPLICA_SEED` alone, or as many as `FLIN_REPLICA_SEEDS` says, or `count`.
+/// The seeds to run: `FLIN_REPLICA_SEED` alone, or as many as `FLIN_REPLICA_SEEDS` says, or
+/// `count`.
 pub struct Seeds {
     pub range: Range<u64>,
     /// Whether one seed was chosen: then there is nothing to count.

@@ -1,5 +1,5 @@
-//! Checks the safety properties of raft while a random schedule runs: one leader per term, and equal logs and
-//! states.
+//! Checks the safety properties of raft while a random schedule runs: one leader per term, and
+//! equal logs and states.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,8 @@ pub struct Committed {
 struct Write {
     by: ReplicaId,
     data: Bytes,
-    /// The greatest index that was applied anywhere when it was proposed. It must get a greater one.
+    /// The greatest index that was applied anywhere when it was proposed. It must get a greater
+    /// one.
     floor: LogIndex,
 }
 
@@ -60,8 +61,8 @@ impl SafetyChecker {
         assert!(known.is_none(), "{index} of term {term} is proposed twice");
     }
 
-    /// A crashed replica has persisted no term after `term`. A single voter that had not persisted its own vote
-    /// may so lead twice in one term; no other replica has heard of the first time.
+    /// A crashed replica has persisted no term after `term`. A single voter that had not persisted
+    /// its own vote may so lead twice in one term; no other replica has heard of the first time.
     pub fn crashed(&mut self, id: ReplicaId, term: Term) {
         self.writes.retain(|(_, of), write| write.by != id || *of <= term);
     }
@@ -84,7 +85,8 @@ impl SafetyChecker {
         self.committed.iter().find(|(_, entry)| entry.data == *data).map(|(index, _)| *index)
     }
 
-    /// Checks that the state has every committed command once and in order, and the configuration of its index.
+    /// Checks that the state has every committed command once and in order, and the configuration
+    /// of its index.
     pub fn check_state(&self, id: ReplicaId, state: &State) {
         let so_far = || self.committed.range(..=state.index);
         let is_write =
@@ -100,8 +102,8 @@ impl SafetyChecker {
     }
 }
 
-/// Checks that logs with the same entry have the same entries before it (log matching), and that no log could
-/// forget two committed configuration changes.
+/// Checks that logs with the same entry have the same entries before it (log matching), and that no
+/// log could forget two committed configuration changes.
 pub fn check_logs(cluster: &Cluster) {
     let logs: Vec<BTreeMap<LogIndex, Entry>> =
         cluster.members.values().map(|member| entries(&member.log)).collect();

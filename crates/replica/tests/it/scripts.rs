@@ -1,4 +1,5 @@
-//! Golden scripts for a cluster of replicas. `UPDATE_GOLDENFILES=1` writes what the replicas do now.
+//! Golden scripts for a cluster of replicas. `UPDATE_GOLDENFILES=1` writes what the replicas do
+//! now.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;

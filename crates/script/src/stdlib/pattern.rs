@@ -1,6 +1,7 @@
 //! Lua's patterns (section 5.4.1 of its manual).
 //!
-//! Lua's own matcher cannot be interrupted while it backtracks, which can take years, and a long pattern overflows its stack.
+//! Lua's own matcher cannot be interrupted while it backtracks, which can take years, and a long
+//! pattern overflows its stack.
 
 use std::ops::Range;
 
@@ -35,7 +36,8 @@ impl<'a> Matcher<'a> {
         Matcher { subject, captures: Vec::new(), found: 0..0, depth: 0, meter: Meter::new(limits) }
     }
 
-    /// Looks for the first match that begins at `from` or, unless it is `anchored`, later. Returns whether there is one.
+    /// Looks for the first match that begins at `from` or, unless it is `anchored`, later. Returns
+    /// whether there is one.
     pub(super) fn find(&mut self, pattern: &[u8], from: usize, anchored: bool) -> Result<bool> {
         self.captures.clear();
         for start in from..=if anchored { from } else { self.subject.len() } {
@@ -47,7 +49,8 @@ impl<'a> Matcher<'a> {
         Ok(false)
     }
 
-    /// The end of the match that begins `at` an offset. Without a match the captures stay as they were.
+    /// The end of the match that begins `at` an offset. Without a match the captures stay as they
+    /// were.
     fn matches(&mut self, pattern: &[u8], at: usize) -> Result<Option<usize>> {
         if self.depth > DEPTH_MAX {
             return Err(message("pattern too complex"));

@@ -1,4 +1,5 @@
-//! The library `struct`: values to and from the binary layouts of C, on a little-endian machine of 64 bits.
+//! The library `struct`: values to and from the binary layouts of C, on a little-endian machine of
+//! 64 bits.
 
 use crate::errors::{Result, message};
 use crate::limits::Buffer;

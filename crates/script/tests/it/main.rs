@@ -1,4 +1,5 @@
-//! The interpreter with a host in memory. The differential tests of the node compare its libraries with those of Redis.
+//! The interpreter with a host in memory. The differential tests of the node compare its libraries
+//! with those of Redis.
 
 mod calls;
 mod host;

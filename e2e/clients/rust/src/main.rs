@@ -1,5 +1,5 @@
-//! Plays a scenario through the crate redis and prints the answer to each step as a line of JSON. ../README.md has the
-//! format.
+//! Plays a scenario through the crate redis and prints the answer to each step as a line of JSON.
+//! ../README.md has the format.
 //!
 //!     flin-clients HOST:PORT plain|cluster 2|3 SCENARIO
 
@@ -128,7 +128,8 @@ fn play(server: &mut Server, other: &mut Server, step: &Json, kept: &Kept) -> Re
     })
 }
 
-/// One try of a transaction; the crate's own function tries again until nothing that is watched has changed.
+/// One try of a transaction; the crate's own function tries again until nothing that is watched has
+/// changed.
 fn transaction(
     server: &mut Server,
     other: &mut Server,

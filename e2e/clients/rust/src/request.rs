@@ -5,7 +5,8 @@ use serde_json::Value as Json;
 
 use crate::neutral::Kept;
 
-/// The command as the method of its name makes it. Those with options, and those that have no method, are sent as they are.
+/// The command as the method of its name makes it. Those with options, and those that have no
+/// method, are sent as they are.
 pub(crate) fn request(command: &[Json], kept: &Kept) -> Cmd {
     if command.iter().any(Json::is_object) {
         return raw(command, kept);

@@ -1,4 +1,5 @@
-//! The hit rate of `allkeys-lru` in one node of Flin, in Redis, and in an exact LRU, on one trace and with the same bytes stored.
+//! The hit rate of `allkeys-lru` in one node of Flin, in Redis, and in an exact LRU, on one trace
+//! and with the same bytes stored.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -40,7 +41,8 @@ struct Report {
     host: Host,
     flin: String,
     redis: String,
-    /// For Flin, Redis and the exact LRU: the hits of the last phase, and the bytes of keys and values after it.
+    /// For Flin, Redis and the exact LRU: the hits of the last phase, and the bytes of keys and
+    /// values after it.
     caches: [(usize, usize); 3],
 }
 

@@ -1,4 +1,5 @@
-//! The disk under the data: what it needs for a durable write, which no store can undercut, and what it has written.
+//! The disk under the data: what it needs for a durable write, which no store can undercut, and
+//! what it has written.
 
 use std::fs::File;
 use std::io;
@@ -44,9 +45,9 @@ pub(super) fn sync_us(folder: &Path) -> Result<u64> {
     Ok(u64::try_from(median.as_micros())?)
 }
 
-/// What the disk that `folder` is on has written since the machine started, for any process; `None` if it is no disk of
-/// this machine. What the kernel counts for processes is no use here: a byte written to a large part of a file that is in
-/// memory as a whole counts as all of it.
+/// What the disk that `folder` is on has written since the machine started, for any process; `None`
+/// if it is no disk of this machine. What the kernel counts for processes is no use here: a byte
+/// written to a large part of a file that is in memory as a whole counts as all of it.
 pub(super) fn written_bytes(folder: &Path) -> Option<u64> {
     let device = rustix::fs::stat(folder).ok()?.st_dev;
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));

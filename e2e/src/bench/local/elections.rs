@@ -1,7 +1,8 @@
 //! Finds unplanned elections in the log of a node.
 //!
-//! A replica that misses its leader first asks for pre-votes, and becomes a candidate if a majority misses the leader, too. The target
-//! of a transfer of leadership becomes a candidate at once. So the changes of role tell the two apart, which the terms cannot.
+//! A replica that misses its leader first asks for pre-votes, and becomes a candidate if a majority
+//! misses the leader, too. The target of a transfer of leadership becomes a candidate at once. So
+//! the changes of role tell the two apart, which the terms cannot.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The embedded library beside RocksDB. This program links neither, so an example of the library measures both.
+//! The embedded library beside RocksDB. This program links neither, so an example of the library
+//! measures both.
 
 use std::process::Command;
 

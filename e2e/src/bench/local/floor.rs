@@ -1,7 +1,8 @@
-//! The floor: the least work that a synced, replicated write can cost on this machine. No real store is faster.
+//! The floor: the least work that a synced, replicated write can cost on this machine. No real
+//! store is faster.
 //!
-//! Each process has one thread. The leader takes every request for a write, and stores nothing but its log. It elects nobody and
-//! recovers nothing.
+//! Each process has one thread. The leader takes every request for a write, and stores nothing but
+//! its log. It elects nobody and recovers nothing.
 //!
 //! ```text
 //! clients ──requests──> leader ──one batch──> followers
@@ -251,8 +252,9 @@ struct Log {
 }
 
 impl Log {
-    /// Writes the whole file first, so that a later sync has no metadata to write. It goes page by page, because after larger
-    /// writes the kernel keeps larger units, each of which is synced as a whole.
+    /// Writes the whole file first, so that a later sync has no metadata to write. It goes page by
+    /// page, because after larger writes the kernel keeps larger units, each of which is synced as
+    /// a whole.
     fn create(path: &Path) -> Result<Log> {
         let mut file = File::create(path)?;
         for _ in (0..LOG_BYTES).step_by(PAGE_BYTES) {

@@ -1,7 +1,9 @@
-//! Random reads and writes on data ten times as large as the memory of the server, in one node of Flin and in Kvrocks.
+//! Random reads and writes on data ten times as large as the memory of the server, in one node of
+//! Flin and in Kvrocks.
 //!
-//! The kernel keeps the files of both in its page cache, which no setting of a server limits. So everything is measured twice:
-//! with the data files in that cache, and while a thread keeps dropping them from it.
+//! The kernel keeps the files of both in its page cache, which no setting of a server limits. So
+//! everything is measured twice: with the data files in that cache, and while a thread keeps
+//! dropping them from it.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -33,7 +35,8 @@ const VALUE_BYTES: u32 = 1_024;
 /// How often the data files are dropped from the page cache.
 const DROP_EVERY: Duration = Duration::from_millis(50);
 
-/// The workloads, and whether the page cache is dropped during each. Those come last, because they leave it empty.
+/// The workloads, and whether the page cache is dropped during each. Those come last, because they
+/// leave it empty.
 const WORKLOADS: [(Workload, bool); 4] = [
     (Workload::new("M1", "GET, page cache kept", 64, 1, VALUE_BYTES, 100), false),
     (Workload::new("M2", "SET, page cache kept", 64, 1, VALUE_BYTES, 0), false),
@@ -75,7 +78,8 @@ struct Report {
 struct Resident {
     /// The most, loading included.
     peak_mib: u64,
-    /// The part that is mapped files at the end. That is the code of the program, which the kernel can take back.
+    /// The part that is mapped files at the end. That is the code of the program, which the kernel
+    /// can take back.
     files_mib: u64,
 }
 

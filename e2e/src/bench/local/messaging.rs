@@ -1,5 +1,5 @@
-//! How the clusters of others that keep messages are started. Everything is at its default but for three copies, and the sync before
-//! each acknowledgement where that is not the default.
+//! How the clusters of others that keep messages are started. Everything is at its default but for
+//! three copies, and the sync before each acknowledgement where that is not the default.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,8 @@ use super::system::Ports;
 /// The id of every cluster of Kafka here: 16 bytes in base64.
 const KAFKA_CLUSTER: &str = "ZmxpbmJlbmNobWFya3MuLg";
 
-/// The only file or folder in `folder` that is called so, but for its version, which is returned with it.
+/// The only file or folder in `folder` that is called so, but for its version, which is returned
+/// with it.
 pub(super) fn versioned(folder: &Path, prefix: &str, suffix: &str) -> Result<(PathBuf, String)> {
     let entries = fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
     for entry in entries {

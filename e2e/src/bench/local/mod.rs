@@ -1,9 +1,9 @@
-//! The benchmark without Kubernetes: nodes of Flin and a Redis on loopback, in alternation, under `flin bench`; if there are
-//! programs for them also clusters of others, under `flin-e2e load`
-//! or the program in `e2e/peers/load`.
+//! The benchmark without Kubernetes: nodes of Flin and a Redis on loopback, in alternation, under
+//! `flin bench`; if there are programs for them also clusters of others, under `flin-e2e load` or
+//! the program in `e2e/peers/load`.
 //!
-//! Each workload is run on each store once per round, beginning with another store each time. What the servers used of
-//! processor and disk meanwhile is read from the kernel.
+//! Each workload is run on each store once per round, beginning with another store each time. What
+//! the servers used of processor and disk meanwhile is read from the kernel.
 
 mod admin;
 pub(crate) mod cache;
@@ -67,7 +67,8 @@ pub(crate) struct Options {
     /// Where the figures go, as JSON.
     #[arg(long)]
     out: Option<PathBuf>,
-    /// The page whose marked part shows the figures; left alone when it is not there. Drawings go beside it.
+    /// The page whose marked part shows the figures; left alone when it is not there. Drawings go
+    /// beside it.
     #[arg(long, default_value = "docs/reference/benchmarks.md")]
     page: PathBuf,
 }
@@ -182,8 +183,8 @@ fn one(store: &Store, workload: &Workload, round: u32, seconds: u32) -> Result<R
     let (warm_up, seconds) = (warm_up(seconds.into()).as_secs().to_string(), seconds.to_string());
     let mut more = vec!["--seconds", &seconds];
     if !store.system.is_peer() && !workload.has_messages() {
-        // `flin bench` writes every key first unless an option prevents it. Its warm-up is whole seconds, and may be none: it
-        // connects before it measures.
+        // `flin bench` writes every key first unless an option prevents it. Its warm-up is whole
+        // seconds, and may be none: it connects before it measures.
         more.extend(["--no-fill", "--warm-up", &warm_up]);
     }
     let load = load(store, workload, &more)?;
@@ -201,7 +202,8 @@ fn fill(store: &Store, value_bytes: u32) -> Result<()> {
     store.fill(&workload.prefix(), workload.keys, value_bytes as usize)
 }
 
-/// What the generator reaches when nothing has to be stored. It wants a server to ask something, once.
+/// What the generator reaches when nothing has to be stored. It wants a server to ask something,
+/// once.
 fn ceiling(store: &Store, workload: &Workload) -> Result<f64> {
     let once = ["--ceiling", "--no-fill", "--requests", "1", "--warm-up", "0"];
     load(store, workload, &once)?.ceiling_per_second.context("`flin bench` reports its ceiling")

@@ -1,4 +1,5 @@
-//! The processes of a cluster on loopback. Unlike those of `flin-node dev`, each can be started and killed by itself.
+//! The processes of a cluster on loopback. Unlike those of `flin-node dev`, each can be started and
+//! killed by itself.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -21,7 +22,8 @@ use crate::bench::output;
 pub(super) const MEMORY_MIB: u64 = 1_024;
 const NODES_MAX: u16 = 9;
 const PAUSE: Duration = Duration::from_millis(50);
-/// A compaction that waits for the disk takes little processor time, but its file grows within this time.
+/// A compaction that waits for the disk takes little processor time, but its file grows within this
+/// time.
 const QUIET: Duration = Duration::from_secs(3);
 const COMPACTIONS_TIME_MAX: Duration = Duration::from_secs(900);
 /// The addresses of a node, by their distance from its first port.
@@ -121,8 +123,8 @@ impl Nodes {
         self.start(node)
     }
 
-    /// Kills a node, and takes its data away. They are deleted by [`Nodes::delete_lost_data`], because a lost volume does not
-    /// keep the disks of other nodes busy.
+    /// Kills a node, and takes its data away. They are deleted by [`Nodes::delete_lost_data`],
+    /// because a lost volume does not keep the disks of other nodes busy.
     pub(super) fn lose(&mut self, node: u16) -> Result<()> {
         let mut child = self.running.remove(&node).context("the node does not run")?;
         child.kill()?;
@@ -216,7 +218,8 @@ impl Nodes {
         Ok(new)
     }
 
-    /// The disk space of a node without its Raft log. Deleted files count while the node has them open.
+    /// The disk space of a node without its Raft log. Deleted files count while the node has them
+    /// open.
     pub(super) fn state_bytes(&self, node: u16) -> u64 {
         let state = self.data.join(name(node)).join("state");
         let deleted = |descriptor: PathBuf| {

@@ -1,5 +1,5 @@
-//! Latency against throughput, drawn: each store is a line, each point of it so many connections. The median is above
-//! the 99th percentile.
+//! Latency against throughput, drawn: each store is a line, each point of it so many connections.
+//! The median is above the 99th percentile.
 
 use std::error::Error;
 use std::fmt::Write as _;

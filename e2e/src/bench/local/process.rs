@@ -132,7 +132,8 @@ fn number(path: &Path) -> Option<u32> {
     path.file_name()?.to_str()?.parse().ok()
 }
 
-/// The numbers behind the name and state of a process; the parent is the second from 0 on (`man 5 proc_pid_stat`).
+/// The numbers behind the name and state of a process; the parent is the second from 0 on
+/// (`man 5 proc_pid_stat`).
 fn fields(stat: &str) -> impl Iterator<Item = u64> {
     // A name may have blanks and brackets of its own.
     let rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest);

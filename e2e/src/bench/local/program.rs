@@ -188,7 +188,8 @@ impl Programs {
         command
     }
 
-    /// Kvrocks has no setting for all its memory. Its block cache gets a half, and its four write buffers a quarter.
+    /// Kvrocks has no setting for all its memory. Its block cache gets a half, and its four write
+    /// buffers a quarter.
     fn kvrocks(&self, port: u16, folder: &Path) -> Result<Command> {
         let program = self.kvrocks.as_ref().context("no program of Kvrocks was named")?;
         let mut command = Command::new(program);
@@ -202,7 +203,8 @@ impl Programs {
     }
 }
 
-/// Everything at its default, but for the quota: old versions of keys stay, and those of long rounds need more than 2 GiB.
+/// Everything at its default, but for the quota: old versions of keys stay, and those of long
+/// rounds need more than 2 GiB.
 fn etcd_arguments(ports: Ports, node: u16, nodes: u16) -> Vec<String> {
     let client = format!("http://127.0.0.1:{}", ports.client(node));
     let peer = |node| format!("http://127.0.0.1:{}", ports.peer(node));
@@ -220,7 +222,8 @@ fn etcd_arguments(ports: Ports, node: u16, nodes: u16) -> Vec<String> {
     ]
 }
 
-/// Everything at its default, but for the sync before each acknowledgement, which Flin and etcd do unasked.
+/// Everything at its default, but for the sync before each acknowledgement, which Flin and etcd do
+/// unasked.
 fn nats_settings(ports: Ports, node: u16, nodes: u16, data: &Path) -> String {
     let routes: Vec<String> =
         (0..nodes).map(|node| format!("\"nats://127.0.0.1:{}\"", ports.peer(node))).collect();
@@ -238,7 +241,8 @@ fn nats_settings(ports: Ports, node: u16, nodes: u16, data: &Path) -> String {
     )
 }
 
-/// Debian's redis-tools have one program for everything: it does what the name says that it is started by.
+/// Debian's redis-tools have one program for everything: it does what the name says that it is
+/// started by.
 fn redis_server(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.arg0("redis-server");

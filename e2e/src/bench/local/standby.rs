@@ -28,7 +28,8 @@ const FOLDER: &str = "regions";
 const LOAD: &str = "--keys 100000 --reads 0 --value-size 256 --connections 64 --warm-up 0";
 /// The sizes of the standbys that are promoted, in values of 4 KiB.
 const PROMOTED_MIB: [u32; 2] = [100, 2_048];
-/// The disk is idle when it has synced a small file for [`IDLE_TIME`], and no sync took longer than [`IDLE_SYNC`].
+/// The disk is idle when it has synced a small file for [`IDLE_TIME`], and no sync took longer than
+/// [`IDLE_SYNC`].
 const IDLE_TIME: Duration = Duration::from_secs(3);
 const IDLE_SYNC: Duration = Duration::from_millis(50);
 /// How long a standby may take to reach a moment, and the disk to become idle.
@@ -139,7 +140,8 @@ fn watch_a_minute(regions: &Regions, [archive, follower]: &[Background; 2]) -> R
 fn promotion_ms(regions: &Regions, mib: u32) -> Result<u64> {
     regions.source.fill("key:", mib * 256, 4_096)?;
     drop(regions.follow()?);
-    // Deleting gigabytes would slow down the syncs of the promotion, and so would writing them back.
+    // Deleting gigabytes would slow down the syncs of the promotion, and so would writing them
+    // back.
     fs::rename(regions.folder.join("store"), regions.folder.join("lost"))?;
     regions.source.await_idle()?;
     regions.standby.await_idle()?;
@@ -192,7 +194,8 @@ impl Regions {
         Ok(command)
     }
 
-    /// Makes a backup, starts the archive and the follower, and returns them once the standby has a moment.
+    /// Makes a backup, starts the archive and the follower, and returns them once the standby has a
+    /// moment.
     fn follow(&self) -> Result<[Background; 2]> {
         let start = |words, cluster, log| {
             let log = File::create(self.folder.join(log))?;

@@ -142,7 +142,8 @@ impl Store {
         connect(self.leader_port()?)
     }
 
-    /// Writes random values to the keys that `flin bench` and `redis-benchmark` use: the prefix and twelve digits.
+    /// Writes random values to the keys that `flin bench` and `redis-benchmark` use: the prefix and
+    /// twelve digits.
     ///
     /// # Errors
     /// When a write is refused.
@@ -190,8 +191,8 @@ impl Store {
         &self.folder
     }
 
-    /// The load generator for it, with the addresses of the nodes: in a cluster of Flin to the leaders. Queues and
-    /// topics have one and the same for all.
+    /// The load generator for it, with the addresses of the nodes: in a cluster of Flin to the
+    /// leaders. Queues and topics have one and the same for all.
     ///
     /// # Errors
     /// When it is not built.
@@ -255,7 +256,8 @@ impl Store {
         Ok(all)
     }
 
-    /// Ends it in order and removes its data. Servers that may wait for each other then are just ended.
+    /// Ends it in order and removes its data. Servers that may wait for each other then are just
+    /// ended.
     ///
     /// # Errors
     /// When it does not end.

@@ -109,8 +109,8 @@ fn busiest(report: &Report, is_one: impl Fn(System) -> bool) -> f64 {
     runs.map(|run| run.generator * 100.0).fold(0.0, f64::max)
 }
 
-/// A row for each workload and a column for each store that was measured. One node and three of Flin share a column,
-/// because no workload is given to both.
+/// A row for each workload and a column for each store that was measured. One node and three of
+/// Flin share a column, because no workload is given to both.
 fn table(
     report: &Report,
     name: &str,

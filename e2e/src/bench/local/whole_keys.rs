@@ -1,5 +1,5 @@
-//! Whether a command on a whole large key holds up others: each one that removes, stores or copies a key runs on three nodes of Flin
-//! and on Redis, beside a client that increments another key.
+//! Whether a command on a whole large key holds up others: each one that removes, stores or copies
+//! a key runs on three nodes of Flin and on Redis, beside a client that increments another key.
 
 use std::fmt::Write as _;
 use std::fs::{File, read_to_string};
@@ -26,7 +26,8 @@ const PART: Part = Part("cargo xtask bench --whole-keys");
 
 /// The longest wait that is always allowed.
 const ALLOWED_MS: u64 = 100;
-/// The other client pauses so long between two requests, and goes on for so long after the reply to the command.
+/// The other client pauses so long between two requests, and goes on for so long after the reply to
+/// the command.
 const PAUSE: Duration = Duration::from_millis(1);
 const AFTERMATH: Duration = Duration::from_millis(300);
 /// The pause between two syncs that watch the disk.
@@ -34,8 +35,9 @@ const SYNC_PAUSE: Duration = Duration::from_millis(20);
 /// Values of this size push everything else out of the table in memory.
 const PADDING_BYTES: usize = 16 << 20;
 
-/// For each data type the commands, in their order. Each works on what the ones before it have left, beginning with `a`. The keys
-/// `a` and `b` are in different partitions. `all` is the number of elements, and `payload` the last reply to `DUMP`.
+/// For each data type the commands, in their order. Each works on what the ones before it have
+/// left, beginning with `a`. The keys `a` and `b` are in different partitions. `all` is the number
+/// of elements, and `payload` the last reply to `DUMP`.
 const SEQUENCES: [(&str, &str); 6] = [
     (
         "set",

@@ -31,7 +31,8 @@ pub(super) enum About {
     Keys,
     /// So many queues: each message in three steps.
     Queues(u32),
-    /// A topic with so many shards, to which all connections publish while a group of consumers reads it.
+    /// A topic with so many shards, to which all connections publish while a group of consumers
+    /// reads it.
     Topic(u32),
 }
 
@@ -134,8 +135,8 @@ impl Workload {
         }
     }
 
-    /// Whether a store can be given this: not all have keys, queues or topics, and the clients of peers have one request in flight and no
-    /// favourite keys.
+    /// Whether a store can be given this: not all have keys, queues or topics, and the clients of
+    /// peers have one request in flight and no favourite keys.
     pub(super) fn suits(&self, system: System) -> bool {
         match self.about {
             About::Queues(_) => system.has_queues(),
@@ -152,7 +153,8 @@ impl Workload {
         (1..100).contains(&self.reads)
     }
 
-    /// What the names of keys begin with, so that each size of values has its own. NATS takes no colon.
+    /// What the names of keys begin with, so that each size of values has its own. NATS takes no
+    /// colon.
     pub(super) fn prefix(&self) -> String {
         format!("v{}/", self.value_bytes)
     }

@@ -1,6 +1,6 @@
-//! Watches a FlinCluster while a scenario runs: the object, its pods, its PodDisruptionBudget, and what a Job
-//! beside the cluster measures. The status is compared with the measurements every second; the first wrong status
-//! ends the scenario.
+//! Watches a FlinCluster while a scenario runs: the object, its pods, its PodDisruptionBudget, and
+//! what a Job beside the cluster measures. The status is compared with the measurements every
+//! second; the first wrong status ends the scenario.
 
 mod observation;
 mod pods;
@@ -245,7 +245,8 @@ async fn compare(cluster: &FlinCluster, observer: &Observer) -> Result<Infallibl
     let (begin, mut checker) = (Instant::now(), StatusChecker::default());
     loop {
         sleep(COMPARE_EVERY).await;
-        // Without an active operator the status may be old; the next operator gets time to update it.
+        // Without an active operator the status may be old; the next operator gets time to update
+        // it.
         let operator = operator::active_pod(&cluster.namespace.kubernetes).await;
         let is_active = operator.is_ok_and(|pod| pod.is_some());
         let (observation, pods) = (observer.now(), observer.pods());

@@ -75,8 +75,8 @@ impl Observation {
         self.cluster().is_some_and(|cluster| cluster.moving > 0)
     }
 
-    /// Whether the cluster has reached its desired state: so many nodes, all ready and balanced, nothing in progress, and a status
-    /// that says so.
+    /// Whether the cluster has reached its desired state: so many nodes, all ready and balanced,
+    /// nothing in progress, and a status that says so.
     pub(crate) fn is_settled(&self, nodes: u32) -> bool {
         let status = &self.object["status"];
         let is_reported = self.is_current()
@@ -114,7 +114,8 @@ impl Observation {
         members.filter(|member| member["leaders"].as_u64() > Some(0)).count() as u64
     }
 
-    /// The members of the status with their replicas, in the zones that the nodes of `cluster` report. Empty if one is not reported.
+    /// The members of the status with their replicas, in the zones that the nodes of `cluster`
+    /// report. Empty if one is not reported.
     fn shown_members(&self, cluster: &ClusterInfo) -> Vec<MemberInfo> {
         let member = |shown: &Value| {
             let reported = cluster.members.iter().find(|member| shown["name"] == member.name)?;
@@ -130,8 +131,8 @@ impl Observation {
         self.cluster().is_some_and(|cluster| cluster.moving > 0 || cluster.replicas_left > 0)
     }
 
-    /// The nodes that the status shows, that should be there and well, and are not among `ready`: those within the
-    /// number asked for that have been well before.
+    /// The nodes that the status shows, that should be there and well, and are not among `ready`:
+    /// those within the number asked for that have been well before.
     pub(super) fn missed(&self, ready: &BTreeSet<&str>) -> Vec<&str> {
         let names = |pointer: &str| self.object.pointer(pointer).and_then(Value::as_array);
         let joining: Vec<_> = names("/status/scale/joining").into_iter().flatten().collect();
@@ -159,7 +160,8 @@ impl Observation {
     }
 }
 
-/// Whether nodes hold about equally much if their zones are equally large. A node of a smaller zone may hold more.
+/// Whether nodes hold about equally much if their zones are equally large. A node of a smaller zone
+/// may hold more.
 fn have_even_shares(members: &[MemberInfo]) -> bool {
     let zone_size = |one: &MemberInfo| members.iter().filter(|it| it.zone == one.zone).count();
     let is_fair = |one: &MemberInfo, other: &MemberInfo| {

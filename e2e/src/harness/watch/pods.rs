@@ -12,7 +12,8 @@ pub(crate) struct Pods {
     there: BTreeMap<String, (String, bool)>,
     /// Every uid that a name had.
     pub(crate) uids: BTreeMap<String, BTreeSet<String>>,
-    /// The most pods that were not ready or not there at one moment, of all the names that were seen.
+    /// The most pods that were not ready or not there at one moment, of all the names that were
+    /// seen.
     pub(crate) missing_max: usize,
 }
 

@@ -1,5 +1,5 @@
-//! Rules that the status must keep, compared with measurements. The status may be late; it is wrong when it stays
-//! different.
+//! Rules that the status must keep, compared with measurements. The status may be late; it is wrong
+//! when it stays different.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,8 @@ pub(super) struct StatusChecker {
 }
 
 impl StatusChecker {
-    /// Checks one observation. `now` is the time of any clock, `ready` the names of the ready pods. Returns the broken rule.
+    /// Checks one observation. `now` is the time of any clock, `ready` the names of the ready pods.
+    /// Returns the broken rule.
     pub(super) fn check(
         &mut self,
         now: Duration,
@@ -164,7 +165,8 @@ mod tests {
         conditions.expect("there are some").push(rebalancing);
     }
 
-    /// Checks the same observation every second with so many ready pods; returns the second at which a rule was broken.
+    /// Checks the same observation every second with so many ready pods; returns the second at
+    /// which a rule was broken.
     fn seconds_until_wrong(observation: &Observation, ready: usize) -> Option<u64> {
         let ready = ["demo-0", "demo-1", "demo-2"].into_iter().take(ready).collect();
         let mut checker = StatusChecker::default();

@@ -1,4 +1,5 @@
-//! Writes gigabytes in large requests, and checks them later. `load fill` and `load verify` do that in a Job.
+//! Writes gigabytes in large requests, and checks them later. `load fill` and `load verify` do that
+//! in a Job.
 
 mod retry;
 mod series;
@@ -84,7 +85,8 @@ impl<'a> Bulk<'a> {
         Ok(failures)
     }
 
-    /// Reads every value, which empties the queues. `unknown_writes` requests of the fill may have been done twice.
+    /// Reads every value, which empties the queues. `unknown_writes` requests of the fill may have
+    /// been done twice.
     ///
     /// # Errors
     /// At the first value that is missing or wrong.
@@ -185,7 +187,8 @@ async fn check_strings(client: &mut RetryingClient, series: &Series, batch: &[u6
     compare(series, batch, &elements(client.call(series.tag(batch[0]), &words).await?)?)
 }
 
-/// Reads the members by rank. Finding one of them by its name shows that the other index is there, too.
+/// Reads the members by rank. Finding one of them by its name shows that the other index is there,
+/// too.
 async fn check_members(client: &mut RetryingClient, series: &Series, batch: &[u64]) -> Result<()> {
     let (first, last) = (batch[0], batch[batch.len() - 1]);
     let words = [b"ZRANGE".to_vec(), series.key(0), decimal(first), decimal(last)];

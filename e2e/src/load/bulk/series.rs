@@ -1,4 +1,5 @@
-//! Numbered values that can be computed again from their numbers, so that checking gigabytes needs no record of them.
+//! Numbered values that can be computed again from their numbers, so that checking gigabytes needs
+//! no record of them.
 
 use std::sync::LazyLock;
 

@@ -18,7 +18,8 @@ impl Bucket {
         Bucket(Server::new(address))
     }
 
-    /// Creates the bucket with a copy on each of three servers, else as the official clients do it. It may be there.
+    /// Creates the bucket with a copy on each of three servers, else as the official clients do it.
+    /// It may be there.
     ///
     /// # Errors
     /// Why it is not there, or not known to be.
@@ -50,8 +51,8 @@ impl Bucket {
         accepted(&self.0.request(&format!("{KEYS}{key}"), value).await?)
     }
 
-    /// Reads a key from whichever copy answers, as the official clients do. Nothing makes sure that this copy knows
-    /// of the last acknowledged write: the value may be an old one.
+    /// Reads a key from whichever copy answers, as the official clients do. Nothing makes sure that
+    /// this copy knows of the last acknowledged write: the value may be an old one.
     ///
     /// # Errors
     /// Why there was no answer.

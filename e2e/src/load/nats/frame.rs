@@ -59,7 +59,8 @@ impl Frame {
 }
 
 impl Message {
-    /// Takes a message of `all` bytes that begins at `begin`, once it is there with the end of its line.
+    /// Takes a message of `all` bytes that begins at `begin`, once it is there with the end of its
+    /// line.
     fn take(
         received: &mut BytesMut,
         begin: usize,
@@ -85,7 +86,8 @@ impl Message {
     }
 }
 
-/// The bytes of the headers and of all: the last numbers of a line, behind subjects that may be numbers too.
+/// The bytes of the headers and of all: the last numbers of a line, behind subjects that may be
+/// numbers too.
 fn sizes(line: &str, has_headers: bool) -> Option<(usize, usize)> {
     let mut words = line.rsplit(' ').map(str::parse::<usize>);
     let all = words.next()?.ok()?;

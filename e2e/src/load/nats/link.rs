@@ -85,7 +85,8 @@ impl Server {
         .await
     }
 
-    /// Asks for messages, and returns those that come until there are so many or the server says that there are no more.
+    /// Asks for messages, and returns those that come until there are so many or the server says
+    /// that there are no more.
     ///
     /// # Errors
     /// Why there was no answer.
@@ -111,7 +112,8 @@ impl Server {
         .await
     }
 
-    /// Creates a stream with a copy on each of three servers, which keeps everything that `retention` lets it. It may be there.
+    /// Creates a stream with a copy on each of three servers, which keeps everything that
+    /// `retention` lets it. It may be there.
     ///
     /// # Errors
     /// Why it is not there, or not known to be.
@@ -141,7 +143,8 @@ impl Server {
         talk: impl AsyncFnOnce(&mut Link) -> Result<T, String>,
     ) -> Result<T, String> {
         let exchange = async {
-            // Only a connection that had its answer is used again: a late one would be taken for that to the next request.
+            // Only a connection that had its answer is used again: a late one would be taken for
+            // that to the next request.
             let mut link = match self.link.take() {
                 Some(link) => link,
                 None => Link::open(&self.address).await?,

@@ -1,7 +1,8 @@
-//! A queue in JetStream: a stream whose messages go once they are acknowledged, and a consumer from which workers pull.
+//! A queue in JetStream: a stream whose messages go once they are acknowledged, and a consumer from
+//! which workers pull.
 //!
-//! 64 queues on one stream, a subject and a consumer for each, were no faster than 64 streams: what each consumer knows is
-//! replicated and synced by itself.
+//! 64 queues on one stream, a subject and a consumer for each, were no faster than 64 streams: what
+//! each consumer knows is replicated and synced by itself.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ pub(in crate::load) struct Queue {
 pub(in crate::load) struct Leased(String);
 
 impl Queue {
-    /// The queue of this name on the server at `host:port`, which is connected to at the first request.
+    /// The queue of this name on the server at `host:port`, which is connected to at the first
+    /// request.
     pub(in crate::load) fn new(address: &str, name: &str) -> Queue {
         Queue { server: Server::new(address), name: name.to_owned() }
     }

@@ -1,4 +1,5 @@
-//! A topic in JetStream: a stream whose subjects are the shards, and a consumer for each reader of some of them.
+//! A topic in JetStream: a stream whose subjects are the shards, and a consumer for each reader of
+//! some of them.
 
 use std::time::{Duration, Instant};
 
@@ -26,13 +27,15 @@ pub(in crate::load) struct Topic {
 }
 
 impl Topic {
-    /// The topic of this name on the server at `host:port`, which is connected to at the first request.
+    /// The topic of this name on the server at `host:port`, which is connected to at the first
+    /// request.
     pub(in crate::load) fn new(address: &str, name: &str, shards: u32) -> Topic {
         let (name, said) = (name.to_owned(), Instant::now());
         Topic { server: Server::new(address), name, shards, unsaid: None, said }
     }
 
-    /// Creates it with a copy on each of three servers, and so many readers who share the shards. It may be there.
+    /// Creates it with a copy on each of three servers, and so many readers who share the shards.
+    /// It may be there.
     ///
     /// # Errors
     /// Why it is not there, or not known to be.
@@ -61,7 +64,8 @@ impl Topic {
         Ok(())
     }
 
-    /// Adds messages, each to the shard of its key. They are acknowledged one by one, once a majority of the copies has them.
+    /// Adds messages, each to the shard of its key. They are acknowledged one by one, once a
+    /// majority of the copies has them.
     ///
     /// # Errors
     /// Why there was no acknowledgement of one; it may be there.
@@ -74,8 +78,8 @@ impl Topic {
         self.server.request_all(messages).await?.iter().try_for_each(accepted)
     }
 
-    /// Takes what there is for a reader, or waits a while for it, and returns how many messages that were. Now and then it says that
-    /// they are done.
+    /// Takes what there is for a reader, or waits a while for it, and returns how many messages
+    /// that were. Now and then it says that they are done.
     ///
     /// # Errors
     /// Why there was no answer; the messages come again then.

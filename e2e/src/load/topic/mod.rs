@@ -1,5 +1,6 @@
-//! `flin-e2e load topic`: publishers that each add one entry after the other to a topic, while a group of consumers reads all of
-//! them. The latency is that of publishing; entries that no consumer has read in the end count as misses.
+//! `flin-e2e load topic`: publishers that each add one entry after the other to a topic, while a
+//! group of consumers reads all of them. The latency is that of publishing; entries that no
+//! consumer has read in the end count as misses.
 
 mod log;
 

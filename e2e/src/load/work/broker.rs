@@ -54,7 +54,8 @@ impl Broker {
         }
     }
 
-    /// Leases a message and ends it, and returns once a majority knows that; false when there was none.
+    /// Leases a message and ends it, and returns once a majority knows that; false when there was
+    /// none.
     ///
     /// # Errors
     /// Why that is not known.

@@ -1,5 +1,5 @@
-//! `flin-e2e load work`: workers that each push a message, lease one, and acknowledge it, one step after the other. The
-//! latency of a message is that of all three requests.
+//! `flin-e2e load work`: workers that each push a message, lease one, and acknowledge it, one step
+//! after the other. The latency of a message is that of all three requests.
 
 mod broker;
 

@@ -41,7 +41,8 @@ impl Session {
         cluster.namespace.connect(&format!("{}-0", cluster.name), credentials).await.map(Self)
     }
 
-    /// Repeats the command during elections. A write that takes effect twice does so before the content is read.
+    /// Repeats the command during elections. A write that takes effect twice does so before the
+    /// content is read.
     pub(super) async fn call(&mut self, command: &str) -> Result<Value> {
         let words: Vec<_> = command.split(' ').map(str::as_bytes).collect();
         let is_transient = |error: &str| {

@@ -1,5 +1,5 @@
-//! A cluster is backed up under load, deleted with its volumes, and restored with other numbers of nodes and
-//! partitions to a moment between two known writes.
+//! A cluster is backed up under load, deleted with its volumes, and restored with other numbers of
+//! nodes and partitions to a moment between two known writes.
 
 mod data;
 pub(super) mod settings;

@@ -1,5 +1,6 @@
-//! Each Secret and the store of a schedule change in turn under writes: from a volume to S3, whose keys are then revoked.
-//! Then the cluster and the volume are deleted, and the newest settings alone restore all data up to the last write.
+//! Each Secret and the store of a schedule change in turn under writes: from a volume to S3, whose
+//! keys are then revoked. Then the cluster and the volume are deleted, and the newest settings
+//! alone restore all data up to the last write.
 
 use std::cell::Cell;
 use std::time::Duration;

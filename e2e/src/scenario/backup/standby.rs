@@ -1,5 +1,6 @@
-//! A standby of another size follows a source through S3 while that scales. It takes over by a planned switch, and the old source
-//! becomes its standby. Then it is destroyed without warning, and the old source takes over again.
+//! A standby of another size follows a source through S3 while that scales. It takes over by a
+//! planned switch, and the old source becomes its standby. Then it is destroyed without warning,
+//! and the old source takes over again.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -97,7 +98,8 @@ async fn switch(bank: &mut Bank, source: &FlinCluster, standby: &FlinCluster) ->
     Ok(pause)
 }
 
-/// Returns how many transfers are missing after a forced promotion, and in what time they were acknowledged.
+/// Returns how many transfers are missing after a forced promotion, and in what time they were
+/// acknowledged.
 async fn lose(
     bank: &mut Bank,
     source: &FlinCluster,
@@ -176,7 +178,8 @@ impl Bank {
     }
 }
 
-/// Checks that accounts, queue and topic have exactly the first so many transfers, and returns their number.
+/// Checks that accounts, queue and topic have exactly the first so many transfers, and returns
+/// their number.
 async fn audit(session: &mut Session) -> Result<usize> {
     let count: usize = from_redis_value(session.call("SCARD done").await?)?;
     let mut expected = [0; ACCOUNTS];

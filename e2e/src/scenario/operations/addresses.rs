@@ -1,4 +1,5 @@
-//! Running nodes learn their zones as before Kubernetes 1.35, and advertise ports of their machines.
+//! Running nodes learn their zones as before Kubernetes 1.35, and advertise ports of their
+//! machines.
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{Pod, Service};

@@ -1,5 +1,5 @@
-//! All volumes fill up, until no node can start. The status advises to grow them, and never says that data is lost. Once they
-//! have grown, the cluster comes back by itself with every key.
+//! All volumes fill up, until no node can start. The status advises to grow them, and never says
+//! that data is lost. Once they have grown, the cluster comes back by itself with every key.
 
 use std::time::Duration;
 
@@ -119,7 +119,8 @@ async fn ensure_writes_are_refused(cluster: &FlinCluster) -> Result<()> {
     Ok(())
 }
 
-/// Restarts the pods until each has failed for lack of space. What a node frees meanwhile is taken, too.
+/// Restarts the pods until each has failed for lack of space. What a node frees meanwhile is taken,
+/// too.
 async fn restart_on_full_disks(cluster: &FlinCluster, disks: &SmallDisks) -> Result<()> {
     let api = cluster.namespace.api::<Pod>();
     let mut restarts = 0;
@@ -151,7 +152,8 @@ fn has_run_out_of_space(pod: &Pod) -> bool {
         && (has_exited("state") || (node["state"]["running"].is_null() && has_exited("lastState")))
 }
 
-/// Each reason of the condition Degraded leaves an event, also one that lasted too briefly for a poll to see it.
+/// Each reason of the condition Degraded leaves an event, also one that lasted too briefly for a
+/// poll to see it.
 async fn ensure_no_loss_was_reported(namespace: &TestNamespace) -> Result<()> {
     let events = namespace.api::<Event>().list(&ListParams::default()).await?.items;
     let find = |reason: &str| events.iter().find(|event| event.reason.as_deref() == Some(reason));

@@ -73,7 +73,8 @@ async fn grow(cluster: &FlinCluster, disks: &SmallDisks) -> Result<()> {
     ensure_refused(cluster.change(size("1Gi")).await, "never shrinks")
 }
 
-/// Grows the volumes to 2Gi once their claims ask for it. The kind cluster has no storage driver that would do this.
+/// Grows the volumes to 2Gi once their claims ask for it. The kind cluster has no storage driver
+/// that would do this.
 pub(super) async fn expand(cluster: &FlinCluster, disks: &SmallDisks) -> Result<()> {
     let claims = cluster.namespace.api::<PersistentVolumeClaim>();
     let requested =

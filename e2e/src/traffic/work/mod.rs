@@ -1,6 +1,6 @@
-//! Producers push numbered messages to queues; workers lease them and acknowledge them, return them, or
-//! disconnect. Every request and its answer is recorded. Once all queues are drained, the checker judges the
-//! history.
+//! Producers push numbered messages to queues; workers lease them and acknowledge them, return
+//! them, or disconnect. Every request and its answer is recorded. Once all queues are drained, the
+//! checker judges the history.
 
 mod producer;
 mod recording_client;

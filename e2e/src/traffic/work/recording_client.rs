@@ -46,7 +46,8 @@ pub(super) struct WorkState {
 #[derive(Default)]
 pub(super) struct RequestLog {
     pub(super) records: Vec<Record>,
-    /// Requests for messages without an answer: the queue, and the most messages that they may have leased.
+    /// Requests for messages without an answer: the queue, and the most messages that they may have
+    /// leased.
     pub(super) unanswered_takes: Vec<(String, u64)>,
 }
 
@@ -85,14 +86,16 @@ impl WorkState {
 }
 
 impl<'a> RecordingClient<'a> {
-    /// A client. Every other one sends requests to the node of the queue, the others to the Service.
+    /// A client. Every other one sends requests to the node of the queue, the others to the
+    /// Service.
     pub(super) fn new(state: &'a WorkState, number: u32) -> Self {
         let target = if number.is_multiple_of(2) { &state.routed } else { &state.proxied };
         let client = Client::new(Arc::clone(target), Arc::clone(&state.topology));
         Self { state, log: RequestLog::default(), target, client }
     }
 
-    /// Sends a request once; returns the time at which it began, too. The queue is inserted after the command.
+    /// Sends a request once; returns the time at which it began, too. The queue is inserted after
+    /// the command.
     pub(super) async fn call(&mut self, queue: &str, parts: &[&[u8]]) -> (u64, Answer) {
         let (command, rest) = parts.split_first().expect("a request has a command");
         let parts = [&[*command, queue.as_bytes()], rest].concat();
@@ -112,7 +115,8 @@ impl<'a> RecordingClient<'a> {
         self.retry(queue, parts, |_, _, _| {}).await
     }
 
-    /// Sends a request until there is an answer. Every attempt that may have had an effect is recorded.
+    /// Sends a request until there is an answer. Every attempt that may have had an effect is
+    /// recorded.
     ///
     /// # Errors
     /// As [`RecordingClient::call_until_answered`].
@@ -138,7 +142,8 @@ impl<'a> RecordingClient<'a> {
         }
     }
 
-    /// Sends a request until there is an answer, and calls `attempted` for each attempt that may have had an effect.
+    /// Sends a request until there is an answer, and calls `attempted` for each attempt that may
+    /// have had an effect.
     async fn retry(
         &mut self,
         queue: &str,

@@ -13,7 +13,8 @@ use crate::client::{Answer, Message};
 const COUNT: u64 = 3;
 /// The lease of each.
 const LEASE_MS: u64 = 5_000;
-/// Leases may be measured so much shorter than asked for: queues count in milliseconds, and clocks are adjusted.
+/// Leases may be measured so much shorter than asked for: queues count in milliseconds, and clocks
+/// are adjusted.
 const CLOCK_ERROR_US: u64 = 20_000;
 /// How long it waits for one.
 const WAIT_MS: u64 = 1_000;

@@ -27,7 +27,8 @@ use scan::Inventory;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a viewer waits for the first snapshot.
 const WAIT_TIME: Duration = Duration::from_secs(2);
-/// A snapshot is dropped after this long without demand, so that the next viewer does not take it for current.
+/// A snapshot is dropped after this long without demand, so that the next viewer does not take it
+/// for current.
 const AGE_MAX: Duration = Duration::from_secs(10);
 /// The most rows of a list over gRPC.
 const BACKLOG_ROWS_MAX: u32 = 1_000;

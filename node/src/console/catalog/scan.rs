@@ -13,13 +13,14 @@ use tokio::time::sleep;
 
 use crate::console::reader::{Gaps, ReadResult, Reader, few_at_a_time};
 
-/// About the most keys that are kept, and the most bytes of them. Each partition has an equal share.
+/// About the most keys that are kept, and the most bytes of them. Each partition has an equal
+/// share.
 const KEYS_MAX: usize = 16_384;
 const BYTES_MAX: usize = 8 << 20;
 /// The pause between two pages of a partition, in which its node applies writes.
 const PAGE_PAUSE: Duration = Duration::from_millis(2);
-/// The rest after a scan: for each key that was examined, for each that was found, and for each page. It is about a hundred times what
-/// they cost.
+/// The rest after a scan: for each key that was examined, for each that was found, and for each
+/// page. It is about a hundred times what they cost.
 const REST_PER_KEY: Duration = Duration::from_micros(100);
 const REST_PER_FIND: Duration = Duration::from_millis(1);
 const REST_PER_PAGE: Duration = Duration::from_millis(10);
@@ -70,7 +71,8 @@ impl Inventory {
         all
     }
 
-    /// Continues where partitions have failed. A scan of many keys outlasts their leaders, and the next one may be hours away.
+    /// Continues where partitions have failed. A scan of many keys outlasts their leaders, and the
+    /// next one may be hours away.
     pub(super) async fn resume(&mut self, reader: &Reader) {
         self.read_unfinished(|partition, from| {
             reader.scan(partition, Read::Database(DatabaseRead::Catalog { from }))
@@ -105,7 +107,8 @@ impl Inventory {
             + REST_PER_PAGE * self.pages
     }
 
-    /// Reads the lengths of the queues with the most messages again. What cannot be read keeps its counts.
+    /// Reads the lengths of the queues with the most messages again. What cannot be read keeps its
+    /// counts.
     pub(super) async fn recount(&mut self, reader: &Reader) {
         let mut queues: Vec<_> =
             self.keys.iter_mut().filter(|(_, it)| it.kind == Kind::Queue).collect();

@@ -20,7 +20,8 @@ const LAG_READS_MAX: u32 = 256;
 
 /// What viewers get to see.
 pub(in crate::console) struct Snapshot {
-    /// Those of Flin and of BullMQ. Those with the most dead messages first, then those with the most ready ones.
+    /// Those of Flin and of BullMQ. Those with the most dead messages first, then those with the
+    /// most ready ones.
     queues: Vec<Row>,
     /// Topics and streams, by name.
     topics: Vec<Row>,
@@ -161,7 +162,8 @@ async fn bullmq_queues(reader: &Reader, streams: &[Row], gaps: &mut Gaps) -> (Ve
     (queues, prefixes.len() <= bullmq::QUEUES_MAX)
 }
 
-/// Adds the counts of shards to those of their queue or topic. The first shard of a queue is the queue itself.
+/// Adds the counts of shards to those of their queue or topic. The first shard of a queue is the
+/// queue itself.
 fn fold_shards(keys: &BTreeMap<Bytes, Found>) -> impl Iterator<Item = Row> {
     let mut rows = BTreeMap::new();
     for (key, found) in keys {

@@ -1,4 +1,5 @@
-//! Several writes in one call: batches and deletions, which are atomic in each partition, and transactions.
+//! Several writes in one call: batches and deletions, which are atomic in each partition, and
+//! transactions.
 
 use bytes::Bytes;
 use flin_data::operation::{Read, Reply, Write};

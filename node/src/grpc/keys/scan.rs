@@ -1,9 +1,10 @@
 //! Pages of pairs in the order of keys, over all partitions.
 //!
-//! Keys lie in partitions by hash, so a page needs the first pairs of every one of them. They are asked a
-//! few at a time, and only the smallest pairs so far are kept: whatever lies beyond the last of them (the
-//! *horizon*) need not be asked for any more. Memory is bounded by what is kept and what the few partitions
-//! under way can answer, and the later partitions are hardly read beyond what is returned.
+//! Keys lie in partitions by hash, so a page needs the first pairs of every one of them. They are
+//! asked a few at a time, and only the smallest pairs so far are kept: whatever lies beyond the
+//! last of them (the *horizon*) need not be asked for any more. Memory is bounded by what is kept
+//! and what the few partitions under way can answer, and the later partitions are hardly read
+//! beyond what is returned.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +25,8 @@ use crate::auth::Login;
 const LIMIT_DEFAULT: u32 = 1_000;
 /// The most pairs of a page.
 const LIMIT_MAX: u32 = 10_000;
-/// A page ends once its keys and values exceed this; it holds at least one pair. A client's default limit
-/// for a message is 4 MiB.
+/// A page ends once its keys and values exceed this; it holds at least one pair. A client's default
+/// limit for a message is 4 MiB.
 const PAGE_BYTES_MAX: usize = 3 << 20;
 /// Partitions asked at a time.
 const PARTITIONS_AT_ONCE: usize = 4;
@@ -57,8 +58,9 @@ impl Range {
     }
 }
 
-/// The first page of the pairs in `range` that `login` may `GET`. Neither its length nor the position of the next page depends on
-/// other keys: a caller who varies the range could work out their names from that.
+/// The first page of the pairs in `range` that `login` may `GET`. Neither its length nor the
+/// position of the next page depends on other keys: a caller who varies the range could work out
+/// their names from that.
 pub(super) async fn readable_page(
     keyspace: &Keyspace<'_>,
     mut range: Range,
@@ -108,8 +110,8 @@ async fn page(keyspace: &Keyspace<'_>, range: &Range) -> Result<ScanResponse, St
     Ok(page.into_response())
 }
 
-/// The smallest pairs found so far: every pair of the range below the horizon is in it, as far as the
-/// partitions merged go.
+/// The smallest pairs found so far: every pair of the range below the horizon is in it, as far as
+/// the partitions merged go.
 struct Page {
     limit: usize,
     pairs: BTreeMap<Bytes, Bytes>,

@@ -15,7 +15,8 @@ use crate::resp::Port;
 /// The subcommands of CLIENT among them.
 pub(super) const OF_CLIENT: [&str; 5] = ["kill", "list", "pause", "unblock", "unpause"];
 
-/// A line of CLIENT LIST that parsers accept and that matches no client. The name of a node follows.
+/// A line of CLIENT LIST that parsers accept and that matches no client. The name of a node
+/// follows.
 const MISSING_LINE: &str = "id=0 addr=0.0.0.0:0 laddr=0.0.0.0:0 name= age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 \
     multi=-1 cmd=NULL user= lib-name= lib-ver= resp=2 missing-node=";
 
@@ -26,7 +27,8 @@ pub(in crate::resp) fn serve_peers(port: &Arc<Port>) {
     port.options.broker.port_handler.get_or_init(|| Box::new(handler));
 }
 
-/// The reply to the connection `client_id`. `rest` is the subcommand with the right number of arguments.
+/// The reply to the connection `client_id`. `rest` is the subcommand with the right number of
+/// arguments.
 pub(super) fn reply(port: Arc<Port>, client_id: u64, rest: &[Bytes]) -> LaterReply {
     let subcommand = String::from_utf8_lossy(&rest[0]).to_ascii_lowercase();
     let request = PortRequest { subcommand, arguments: rest[1..].to_vec(), client_id };
@@ -77,7 +79,8 @@ fn execute(port: &Port, request: &PortRequest) -> Result<PortReply, Value> {
     Ok(reply)
 }
 
-/// Whether the request is about a single connection, and a node has acted on it; or all connections to list are found.
+/// Whether the request is about a single connection, and a node has acted on it; or all connections
+/// to list are found.
 fn has_found_its_client(request: &PortRequest, replies: &[PortReply]) -> bool {
     let is_unique =
         |name: &Bytes| name.eq_ignore_ascii_case(b"id") || name.eq_ignore_ascii_case(b"addr");

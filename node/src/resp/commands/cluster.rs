@@ -1,11 +1,13 @@
 //! CLUSTER: the topology in the words of Redis Cluster.
 //!
-//! Every address is a member's port 6384, whichever port was asked. A partition without a known leader is
-//! shown with its preferred one, because clients treat a missing slot as a broken cluster.
+//! Every address is a member's port 6384, whichever port was asked. A partition without a known
+//! leader is shown with its preferred one, because clients treat a missing slot as a broken
+//! cluster.
 //!
-//! On port 6380 SLOTS and SHARDS show replicas only after READONLY: `flin-client` asks there, and expects leaders alone.
-//! On port 6384 they always do, because clients of Redis Cluster ask before they send READONLY. NODES shows none,
-//! since a line calls a node either a master or a replica, and here every node is both.
+//! On port 6380 SLOTS and SHARDS show replicas only after READONLY: `flin-client` asks there, and
+//! expects leaders alone. On port 6384 they always do, because clients of Redis Cluster ask before
+//! they send READONLY. NODES shows none, since a line calls a node either a master or a replica,
+//! and here every node is both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,9 +87,9 @@ fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> V
     ranges
 }
 
-/// The same slots, but every leader is named for one of them by itself before anybody is named as a replica. Clients
-/// take a node for what it is called first (redis-py), and one that took a leader for a mere replica would leave it out
-/// when it counts or scans all keys.
+/// The same slots, but every leader is named for one of them by itself before anybody is named as a
+/// replica. Clients take a node for what it is called first (redis-py), and one that took a leader
+/// for a mere replica would leave it out when it counts or scans all keys.
 fn leaders_first(ranges: Vec<Range>) -> Vec<Range> {
     let (mut alone, mut rest, mut named) = (Vec::new(), Vec::new(), BTreeSet::new());
     for mut range in ranges {

@@ -11,7 +11,8 @@ use crate::resp::diagnostics::slow_log;
 use crate::resp::{KEEPALIVE_IDLE, RespOptions};
 
 /// Checks `CONFIG name arguments`, for any subcommand but GET. Only `notify-keyspace-events` can
-/// change: its new value is returned, if there is one. Any other setting must have the given value already.
+/// change: its new value is returned, if there is one. Any other setting must have the given value
+/// already.
 pub(super) fn check_change<'a>(
     options: &RespOptions,
     name: &str,

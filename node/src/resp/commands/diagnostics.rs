@@ -87,7 +87,8 @@ fn histograms(options: &RespOptions, names: &[Bytes]) -> Value {
     Value::Map(commands.map(|counts| (Value::text(counts.name), histogram(&counts))).collect())
 }
 
-/// The calls that took at most each bound; as in Redis, buckets without calls of their own are left out.
+/// The calls that took at most each bound; as in Redis, buckets without calls of their own are left
+/// out.
 fn histogram(counts: &CommandCounts) -> Value {
     let (mut buckets, mut calls) = (Vec::new(), 0);
     let bounds_us = LATENCY_BOUNDS_US.into_iter().chain([i64::MAX.cast_unsigned()]);

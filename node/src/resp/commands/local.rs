@@ -117,7 +117,8 @@ pub(in crate::resp) fn reply(
     }))
 }
 
-/// The reply to a command that a running transaction leaves to the node. It has no effects, so it can be repeated.
+/// The reply to a command that a running transaction leaves to the node. It has no effects, so it
+/// can be repeated.
 pub(in crate::resp) fn reply_in_transaction(
     port: &Arc<Port>,
     login: &Login,
@@ -139,7 +140,8 @@ fn login(session: &Session) -> Result<&Login, Value> {
     session.login.as_ref().ok_or(errors::NOAUTH)
 }
 
-/// The name of the subcommand that begins `rest`, if it has the right number of arguments; else, and for `HELP`, the answer.
+/// The name of the subcommand that begins `rest`, if it has the right number of arguments; else,
+/// and for `HELP`, the answer.
 fn subcommand(container: &'static Command, rest: &[Bytes]) -> Result<&'static str, Value> {
     let Some(command) = container.subcommand(&rest[0]) else {
         return Err(errors::unknown_subcommand(container, &rest[0]));

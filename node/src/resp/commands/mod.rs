@@ -1,4 +1,5 @@
-//! Commands on the connection, the node, the topology and the users. Those on keys are in [`flin_commands::redis`].
+//! Commands on the connection, the node, the topology and the users. Those on keys are in
+//! [`flin_commands::redis`].
 
 mod acl;
 pub(super) mod all_nodes;

@@ -15,7 +15,8 @@ use crate::resp::session::REDIS_VERSION;
 use crate::resp::stats::{CommandCounts, percentile_us};
 use crate::resp::{Port, RespOptions};
 
-/// `WAIT replicas timeout` and `WAITAOF local replicas timeout`. A majority has synced every write that was acknowledged.
+/// `WAIT replicas timeout` and `WAITAOF local replicas timeout`. A majority has synced every write
+/// that was acknowledged.
 pub(super) fn wait(topology: &Topology, arguments: &[Bytes]) -> Value {
     let followers = topology.cluster.as_ref().and_then(|cluster| {
         cluster.data_groups().map(|group| cluster.replicas_of(group).len() / 2).min()
@@ -128,8 +129,8 @@ fn clients(port: &Port) -> Fields {
     ]
 }
 
-/// In a cache, `used_memory` is the live data of the cluster, of which `maxmemory` is the limit. Otherwise it is the resident memory
-/// of the process.
+/// In a cache, `used_memory` is the live data of the cluster, of which `maxmemory` is the limit.
+/// Otherwise it is the resident memory of the process.
 fn memory(port: &Port) -> Fields {
     let options = &port.options;
     let [resident, peak] = ["VmRSS:", "VmHWM:"].map(|name| process_bytes(name).unwrap_or(0));

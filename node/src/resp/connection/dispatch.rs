@@ -1,4 +1,5 @@
-//! Decides what becomes of a request: it is refused, queued for EXEC, answered at once, or added to the pipeline.
+//! Decides what becomes of a request: it is refused, queued for EXEC, answered at once, or added to
+//! the pipeline.
 
 use std::mem;
 
@@ -178,7 +179,8 @@ impl Connection<'_> {
     }
 }
 
-/// Whether a request can take effect together with others. Any other one aborts its transaction before anything has run.
+/// Whether a request can take effect together with others. Any other one aborts its transaction
+/// before anything has run.
 fn fits_transaction(command: &Command, arguments: &[Bytes]) -> bool {
     let innermost = command.innermost(arguments).map(|it| it.name);
     match command.name {

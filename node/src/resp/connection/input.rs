@@ -30,8 +30,8 @@ pub(super) async fn receive(
 }
 
 impl Connection<'_> {
-    /// If the last read has filled the buffer, adds what else has arrived. A long pipeline of writes would otherwise wait for a
-    /// sync after each small buffer.
+    /// If the last read has filled the buffer, adds what else has arrived. A long pipeline of
+    /// writes would otherwise wait for a sync after each small buffer.
     pub(super) fn receive_backlog(&mut self) {
         if self.input.len() < self.input.capacity() || !self.session.admits(&[]) {
             return;
@@ -64,8 +64,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Borrows memory for the request that is being received. If there is none, says that it was not done, and skips
-    /// the rest of it.
+    /// Borrows memory for the request that is being received. If there is none, says that it was
+    /// not done, and skips the rest of it.
     pub(super) async fn make_room(&mut self) -> io::Result<()> {
         let bytes = self.decoder.request_bytes().max(self.input.len());
         if !self.reservation.is_open() {

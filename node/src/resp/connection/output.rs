@@ -16,8 +16,8 @@ impl Connection<'_> {
         self.send_reading_ahead(if self.session.admits(&[]) { half } else { 0 }).await
     }
 
-    /// Sends what is encoded. Some clients read only after they have written a whole pipeline, so the input may meanwhile grow to
-    /// `input_bytes_max`.
+    /// Sends what is encoded. Some clients read only after they have written a whole pipeline, so
+    /// the input may meanwhile grow to `input_bytes_max`.
     pub(super) async fn send_reading_ahead(&mut self, input_bytes_max: u64) -> io::Result<usize> {
         let sent = self.output.len();
         if sent == 0 {
@@ -72,7 +72,8 @@ impl Connection<'_> {
     }
 }
 
-/// Writes a part of `output` and returns its size, or flushes what TLS has kept once `output` is empty.
+/// Writes a part of `output` and returns its size, or flushes what TLS has kept once `output` is
+/// empty.
 async fn write_some(
     writer: &mut (impl AsyncWrite + Unpin),
     output: &mut BytesMut,

@@ -83,9 +83,11 @@ impl Connection<'_> {
         Flow::Go
     }
 
-    /// Publishes the messages of a pipeline that has run. Returns the place of each one's reply, and the number of its receivers.
+    /// Publishes the messages of a pipeline that has run. Returns the place of each one's reply,
+    /// and the number of its receivers.
     pub(super) async fn publish(&mut self) -> Vec<(usize, u64)> {
-        // The other nodes count a subscription before it is confirmed: any batch carries it to them.
+        // The other nodes count a subscription before it is confirmed: any batch carries it to
+        // them.
         if !mem::take(&mut self.has_changed_subscriptions) && self.publications.is_empty() {
             return Vec::new();
         }

@@ -9,8 +9,8 @@ use flin_resp::Protocol;
 use super::Connection;
 
 impl Connection<'_> {
-    /// Notes a request before it is executed, and returns whether a follower may do that. Not for a client that caches: it
-    /// would keep a value whose invalidation has passed already.
+    /// Notes a request before it is executed, and returns whether a follower may do that. Not for a
+    /// client that caches: it would keep a value whose invalidation has passed already.
     pub(super) fn note_request(
         &mut self,
         command: &Command,

@@ -1,4 +1,5 @@
-//! The most frequent keys among sampled requests, in bounded memory (Misra and Gries, "Finding repeated elements", 1982).
+//! The most frequent keys among sampled requests, in bounded memory (Misra and Gries, "Finding
+//! repeated elements", 1982).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! What a connection reports to the slow log and the hot keys. A request that is neither slow nor sampled takes no lock,
-//! allocates nothing and reads no clock.
+//! What a connection reports to the slow log and the hot keys. A request that is neither slow nor
+//! sampled takes no lock, allocates nothing and reads no clock.
 
 use std::time::Duration;
 
@@ -59,7 +59,8 @@ impl Sampler {
         }
     }
 
-    /// Ends the pipeline, and logs it if it was slow. One that may have waited for data has no `duration`.
+    /// Ends the pipeline, and logs it if it was slow. One that may have waited for data has no
+    /// `duration`.
     pub(in crate::resp) fn finish(
         &mut self,
         options: &RespOptions,

@@ -51,8 +51,8 @@ impl Invalidations {
         self.filled.notified().await;
     }
 
-    /// Takes all as messages; in RESP2 they look like those of a channel. A client that may not see one of the keys
-    /// any more is told to flush its cache instead.
+    /// Takes all as messages; in RESP2 they look like those of a channel. A client that may not see
+    /// one of the keys any more is told to flush its cache instead.
     pub(crate) fn take<F: Fn(&Bytes) -> bool>(
         &self,
         protocol: Protocol,

@@ -50,8 +50,8 @@ impl Registration {
         }
     }
 
-    /// Precedes a pipeline with these keys of `writes` and of `transactions`. NOLOOP cannot hide the latter: a group commit
-    /// merges the changes of several clients.
+    /// Precedes a pipeline with these keys of `writes` and of `transactions`. NOLOOP cannot hide
+    /// the latter: a group commit merges the changes of several clients.
     pub(crate) async fn begin_pipeline(&mut self, writes: Vec<Bytes>, transactions: Vec<Bytes>) {
         if mem::take(&mut self.is_starting) {
             self.tracker.start().await;
@@ -63,7 +63,8 @@ impl Registration {
         self.written = [writes, transactions].concat();
     }
 
-    /// Waits for the invalidations of the pipeline's writes, so that its client does not find older values in its cache.
+    /// Waits for the invalidations of the pipeline's writes, so that its client does not find older
+    /// values in its cache.
     pub(crate) async fn end_pipeline(&mut self, requests: &impl Requests, has_failed: bool) {
         if self.written.is_empty() {
             return;

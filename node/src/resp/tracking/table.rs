@@ -1,4 +1,5 @@
-//! Which clients of a port may have cached which keys. As in Redis, a name stands for its keys in all databases.
+//! Which clients of a port may have cached which keys. As in Redis, a name stands for its keys in
+//! all databases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,8 +29,8 @@ struct Client {
     receiver: Arc<ConnectionInfo>,
     keys: BTreeSet<Bytes>,
     bytes: usize,
-    /// How many of the next writes of each key it is not told of. It does not matter whose these are: if there are more than its
-    /// own, it is told of the last.
+    /// How many of the next writes of each key it is not told of. It does not matter whose these
+    /// are: if there are more than its own, it is told of the last.
     ignored_writes: BTreeMap<Bytes, usize>,
 }
 

@@ -45,7 +45,8 @@ impl Tracker {
         self.table().key_count()
     }
 
-    /// Waits until every further change will be noticed. The caller is in the table, and has not read anything yet.
+    /// Waits until every further change will be noticed. The caller is in the table, and has not
+    /// read anything yet.
     pub(super) async fn start(&self) {
         if !*self.is_following.borrow() {
             self.wanted.notify_one();

@@ -1,9 +1,10 @@
 //! Transfers one snapshot, over as many connections as necessary.
 //!
-//! A broken connection costs the frames in flight, not those that the receiver has. A transfer ends with the receiver's
-//! decision, or at a limit: the receiver is too slow, does not decide, or no connection makes progress for too long. Before
-//! the receiver has acknowledged the transfer it cannot be resumed, and a break ends it at once: raft sends another snapshot
-//! when it hears of the follower again.
+//! A broken connection costs the frames in flight, not those that the receiver has. A transfer ends
+//! with the receiver's decision, or at a limit: the receiver is too slow, does not decide, or no
+//! connection makes progress for too long. Before the receiver has acknowledged the transfer it
+//! cannot be resumed, and a break ends it at once: raft sends another snapshot when it hears of the
+//! follower again.
 
 use std::time::Duration;
 
@@ -77,8 +78,8 @@ pub(super) enum SendError {
     Stopping(#[from] AcquireError),
 }
 
-/// Whether the receiver itself refused. Any other error may come from the connection; if it did not, the receiver repeats it
-/// on the next one.
+/// Whether the receiver itself refused. Any other error may come from the connection; if it did
+/// not, the receiver repeats it on the next one.
 fn is_refusal(status: &Status) -> bool {
     matches!(
         status.code(),
@@ -180,7 +181,8 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         Ok(())
     }
 
-    /// Sends frames over one connection until the receiver has decided. [`SendError::Open`] says how the connection ended.
+    /// Sends frames over one connection until the receiver has decided. [`SendError::Open`] says
+    /// how the connection ended.
     async fn connection(&self, transfer: &mut TransferState) -> Result<(), SendError> {
         let (out, frames) = mpsc::channel(1);
         out.try_send(transfer.outgoing.open()).expect("a new channel has room for one");
@@ -189,7 +191,8 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         let opened = timeout_at(limit, self.connector.open(ReceiverStream::new(frames))).await;
         transfer.progress_timeout.waited(began.elapsed());
         let mut answers = opened.map_err(|_| self.timed_out(transfer, deadline, silence()))??;
-        // Whether the rate limit lets the next frame pass, and whether the call still accepts frames.
+        // Whether the rate limit lets the next frame pass, and whether the call still accepts
+        // frames.
         let (mut is_due, mut is_taken) = (false, true);
         loop {
             // A receiver that has acknowledged everything still has to take the frame that is due.

@@ -1,9 +1,10 @@
 //! Receives snapshots: one per group at a time, each staged beside the engine.
 //!
-//! Every group that receives has a [`GroupReceiver`]: a task that owns the staged data, serves one connection after the
-//! other, and ends when nothing is staged. After a broken connection it keeps the staged data for a while, and tells the
-//! sender's next connection how much of it there is. Another transfer of the same group replaces the data, unless it is of
-//! an earlier term, or raft decides about a complete snapshot: until then they belong to that snapshot's message.
+//! Every group that receives has a [`GroupReceiver`]: a task that owns the staged data, serves one
+//! connection after the other, and ends when nothing is staged. After a broken connection it keeps
+//! the staged data for a while, and tells the sender's next connection how much of it there is.
+//! Another transfer of the same group replaces the data, unless it is of an earlier term, or raft
+//! decides about a complete snapshot: until then they belong to that snapshot's message.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -167,7 +168,8 @@ impl GroupReceiver {
         }
     }
 
-    /// The next connection. If there is none this receiver ends, and a later connection starts another.
+    /// The next connection. If there is none this receiver ends, and a later connection starts
+    /// another.
     fn next_or_close(&mut self) -> Option<Connection> {
         let mut receivers = self.context.receivers.lock().expect(POISON);
         let next = self.connections.try_recv().ok();
@@ -225,7 +227,8 @@ impl GroupReceiver {
         (retained, None)
     }
 
-    /// The transfer that a connection continues or starts. If it can do neither, what is kept, and the answer.
+    /// The transfer that a connection continues or starts. If it can do neither, what is kept, and
+    /// the answer.
     async fn admit(
         &self,
         sender_handle: &SenderHandle,
@@ -300,8 +303,9 @@ impl GroupReceiver {
         Room { engine, tell, free_bytes, freeing_time, has_discarded: false, staged_bytes: 0 }
     }
 
-    /// Waits for raft to decide about a complete snapshot of so many `frames`. Other transfers are refused meanwhile: their senders
-    /// do not know of this one yet. The sender may lose its connection, and get the decision on another one.
+    /// Waits for raft to decide about a complete snapshot of so many `frames`. Other transfers are
+    /// refused meanwhile: their senders do not know of this one yet. The sender may lose its
+    /// connection, and get the decision on another one.
     async fn decide(
         &mut self,
         sender_handle: &SenderHandle,

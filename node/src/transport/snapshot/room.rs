@@ -1,7 +1,8 @@
 //! Makes sure that the disk has room for a snapshot, before it is staged and at each frame.
 //!
-//! Staging stays out of the reserve, so the node never becomes a reason to refuse the writes of clients. A follower keeps its old
-//! data until the snapshot is complete, if both fit. If only one does, it discards the old data first (ADR 55).
+//! Staging stays out of the reserve, so the node never becomes a reason to refuse the writes of
+//! clients. A follower keeps its old data until the snapshot is complete, if both fit. If only one
+//! does, it discards the old data first (ADR 55).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use tonic::Status;
 /// How often a transfer looks whether the space of discarded data is free.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A snapshot up to this size needs no room, so that a full node still learns the state of the cluster.
+/// A snapshot up to this size needs no room, so that a full node still learns the state of the
+/// cluster.
 const SMALL_BYTES: u64 = 1 << 20;
 
 /// Passes an input to the raft worker, blocking; returns false once that has stopped.
@@ -33,7 +35,8 @@ pub(super) struct Room {
     pub(super) tell: Arc<Tell>,
     pub(super) free_bytes: Arc<FreeBytes>,
     pub(super) freeing_time: Duration,
-    /// Whether the replica has discarded its data, for this transfer or an earlier one. Their files are deleted gradually.
+    /// Whether the replica has discarded its data, for this transfer or an earlier one. Their files
+    /// are deleted gradually.
     pub(super) has_discarded: bool,
     pub(super) staged_bytes: u64,
 }
@@ -44,7 +47,8 @@ impl Room {
         if bytes <= SMALL_BYTES { Ok(()) } else { self.make(message, bytes).await }
     }
 
-    /// Returns once the snapshot can go on after a frame of `bytes`, which has left so many bytes `free`.
+    /// Returns once the snapshot can go on after a frame of `bytes`, which has left so many bytes
+    /// `free`.
     pub(super) async fn go_on(
         &mut self,
         message: &Message,
@@ -82,8 +86,9 @@ impl Room {
         spawn_blocking(move || free_bytes()).await.unwrap_or(0)
     }
 
-    /// Has the replica discard its data if that frees more than `lacking_bytes`, and returns whether they are gone. A replica
-    /// without data then tries every snapshot: an estimate that is too high must not leave it empty for good.
+    /// Has the replica discard its data if that frees more than `lacking_bytes`, and returns
+    /// whether they are gone. A replica without data then tries every snapshot: an estimate that is
+    /// too high must not leave it empty for good.
     async fn discard(&self, message: &Message, lacking_bytes: u64) -> bool {
         let (engine, tell, message) = (self.engine.clone(), self.tell.clone(), message.clone());
         let (done, discarded) = oneshot::channel();

@@ -26,8 +26,8 @@ use crate::transport::rate_limiter::RateLimiter;
 /// Frames read ahead of those that wait for their acknowledgement.
 const READ_AHEAD_MAX: usize = 2;
 
-/// Sends a few snapshots at a time, all together within the rate that is set for the cluster. Without one they give way to
-/// clients.
+/// Sends a few snapshots at a time, all together within the rate that is set for the cluster.
+/// Without one they give way to clients.
 pub(crate) struct SnapshotSender {
     engine: Arc<dyn Engine>,
     peers: Arc<Peers>,
@@ -51,7 +51,8 @@ impl SnapshotSender {
         SnapshotSender { engine, peers, rate_limiter, metrics, slots: Slots::new(&limits), limits }
     }
 
-    /// Sends the state of a group and reports the outcome to the raft worker, unless that cancels the transfer before.
+    /// Sends the state of a group and reports the outcome to the raft worker, unless that cancels
+    /// the transfer before.
     pub(crate) async fn send(self: Arc<Self>, transfer: Transfer) {
         let (group, node) = (transfer.message.group, transfer.node);
         let Some(sent) = transfer.cancel.run_until_cancelled(self.deliver(&transfer)).await else {
@@ -81,8 +82,8 @@ impl SnapshotSender {
         let (group, engine, transfer) =
             (transfer.message.group, self.engine.clone(), transfer.clone());
         let (read, frames) = mpsc::channel(READ_AHEAD_MAX);
-        // Sending a frame fails only once the delivery has ended, which returns the reason. The view of the engine is kept
-        // until then, across connections.
+        // Sending a frame fails only once the delivery has ended, which returns the reason. The
+        // view of the engine is kept until then, across connections.
         let mut feed = move |frame| read.blocking_send(frame).is_ok();
         let reading = spawn_yielding(move || read_frames(&*engine, &transfer, &mut feed));
         let delivery = Delivery {

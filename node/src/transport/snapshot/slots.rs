@@ -1,6 +1,7 @@
 //! Limits how many snapshots are sent at a time: in total, and to the same node.
 //!
-//! Snapshots for a slow node wait in the queue of that node, and hold no slot that another node could use.
+//! Snapshots for a slow node wait in the queue of that node, and hold no slot that another node
+//! could use.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

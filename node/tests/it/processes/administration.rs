@@ -58,7 +58,8 @@ impl Cluster {
         admin.set_raft_groups(request).await.map(drop)
     }
 
-    /// Fixes the number of Raft groups, and waits until the cluster has them with their leaders in place.
+    /// Fixes the number of Raft groups, and waits until the cluster has them with their leaders in
+    /// place.
     pub async fn regroup(&self, count: usize) -> Answer {
         self.set_raft_groups(0, count as u32).await.expect("the cluster agrees");
         let is_done = |answer: &Answer| {
@@ -86,7 +87,8 @@ impl Cluster {
         admin.remove_member(request).await.expect("the cluster agrees");
     }
 
-    /// The member that a node is now, by its name, as node `at` says; the one that lost its name is not meant.
+    /// The member that a node is now, by its name, as node `at` says; the one that lost its name is
+    /// not meant.
     pub async fn member(&self, at: usize, node: usize) -> Member {
         let answer = self.ask(at, |answer| named(answer, node).is_some()).await;
         named(&answer, node).cloned().expect("it was there")

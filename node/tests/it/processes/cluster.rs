@@ -24,7 +24,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a node may take to answer one question of the harness before it is asked again.
 pub const ANSWER_TIME: Duration = Duration::from_secs(10);
 
-/// The nodes of one cluster, in a directory that goes with it. The first ones found it as nodes 1..=n.
+/// The nodes of one cluster, in a directory that goes with it. The first ones found it as nodes
+/// 1..=n.
 pub struct Cluster {
     pub id: &'static str,
     directory: TempDir,
@@ -50,7 +51,8 @@ impl Node {
         Node { place, ports: free_ports(), settings, variables, version, process: None }
     }
 
-    /// Where it listens: for Redis clients, gRPC, HTTP, other nodes, and clients that know the cluster.
+    /// Where it listens: for Redis clients, gRPC, HTTP, other nodes, and clients that know the
+    /// cluster.
     fn addresses(&self) -> [String; 5] {
         self.ports.map(|port| format!("{}:{port}", self.place.address))
     }
@@ -116,7 +118,8 @@ impl Cluster {
         self.ready().await;
     }
 
-    /// Declares the cluster formed, as whoever founds one does: again until every partition is led at that moment.
+    /// Declares the cluster formed, as whoever founds one does: again until every partition is led
+    /// at that moment.
     async fn confirm_formed(&self) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -315,8 +318,8 @@ impl Cluster {
         wait_for_exit(&mut process).await
     }
 
-    /// A Redis connection to a node. The client itself waits: the library's own limit is half a second, which an
-    /// election on a busy machine may well take.
+    /// A Redis connection to a node. The client itself waits: the library's own limit is half a
+    /// second, which an election on a busy machine may well take.
     pub async fn redis(&self, node: usize) -> MultiplexedConnection {
         let address = self.resp_address(node);
         let client = redis::Client::open(format!("redis://{address}/")).expect("an address");
@@ -408,7 +411,8 @@ impl Cluster {
         self.directory.path().join(name)
     }
 
-    /// Writes the bootstrap file, which names the founders and nobody else, for the nodes that start from now on.
+    /// Writes the bootstrap file, which names the founders and nobody else, for the nodes that
+    /// start from now on.
     pub fn write_bootstrap(&self, phase: &str) {
         let members: Vec<_> = (self.nodes.iter().take(self.founders).enumerate())
             .map(|(at, node)| {

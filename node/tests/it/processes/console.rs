@@ -1,4 +1,5 @@
-//! What the tests in a browser (`console/test`) cannot set up: an upgrade, no console, and the catalog over gRPC.
+//! What the tests in a browser (`console/test`) cannot set up: an upgrade, no console, and the
+//! catalog over gRPC.
 
 use std::time::{Duration, Instant};
 

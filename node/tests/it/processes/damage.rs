@@ -158,7 +158,8 @@ async fn until_repaired_or_scrubbed(cluster: &Cluster, node: usize) -> bool {
     true
 }
 
-/// Damages one of the two nodes that have the last writes, and starts all in an `order`. Returns whether it repaired itself.
+/// Damages one of the two nodes that have the last writes, and starts all in an `order`. Returns
+/// whether it repaired itself.
 async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
     let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
     let (data, older) = (cluster.data(DAMAGED), cluster.data(DAMAGED).with_extension("older"));
@@ -199,7 +200,8 @@ async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
 /// So many trials run at a time.
 const WIDTH: usize = 6;
 
-/// Runs trials side by side, since they mostly wait. Returns those after which the node did not repair itself.
+/// Runs trials side by side, since they mostly wait. Returns those after which the node did not
+/// repair itself.
 async fn run_trials(trials: Vec<(Kind, Damage, [usize; 3])>) -> Vec<(Kind, Damage)> {
     let run = |(number, (kind, how, order))| async move {
         // Clusters that all form at once would starve each other.

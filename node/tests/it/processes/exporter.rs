@@ -12,7 +12,8 @@ use super::cluster::{Cluster, TIMEOUT};
 use super::place::free_ports;
 use super::pubsub::connect;
 
-/// What the panels of the exporter's `grafana_prometheus_redis_dashboard.json` query, without `redis_`.
+/// What the panels of the exporter's `grafana_prometheus_redis_dashboard.json` query, without
+/// `redis_`.
 const OF_PANELS: &str = "blocked_clients commands_duration_seconds_total commands_total connected_clients db_keys \
     db_keys_expiring evicted_keys_total expired_keys_total keyspace_hits_total keyspace_misses_total memory_max_bytes \
     memory_used_bytes net_input_bytes_total net_output_bytes_total uptime_in_seconds";

@@ -132,8 +132,8 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, new_r
         let is_asked = |request: &&str| {
             request.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case(command.name))
         };
-        // Flushing would end the test for the other nodes, and a batch is binary: it is sent below. One script
-        // stands for all.
+        // Flushing would end the test for the other nodes, and a batch is binary: it is sent below.
+        // One script stands for all.
         let is_elsewhere = ["flushall", "flushdb", "t.batch"].contains(&command.name)
             || matches!(command.group, Group::Scripting | Group::PubSub);
         let is_tried = is_elsewhere || requests.iter().chain(&NEW_REQUESTS).any(is_asked);

@@ -128,7 +128,8 @@ async fn write_until(mut redis: MultiplexedConnection, stop: Arc<AtomicBool>) ->
             Err(_) => {
                 recorded.maybe.insert(key, number);
                 keys[slot] = format!("live-after-{number}");
-                // A connection that is gone fails at once, and a loop that never rests cannot be cancelled.
+                // A connection that is gone fails at once, and a loop that never rests cannot be
+                // cancelled.
                 tokio::task::yield_now().await;
             }
         }

@@ -1,5 +1,5 @@
-//! More than a node can serve: its memory stays within bounds, whoever is refused is told so, everybody else is
-//! served, and nothing acknowledged is lost.
+//! More than a node can serve: its memory stays within bounds, whoever is refused is told so,
+//! everybody else is served, and nothing acknowledged is lost.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -47,8 +47,8 @@ fn value(number: usize, bytes: usize) -> Vec<u8> {
     format!("{number}|").bytes().cycle().take(bytes).collect()
 }
 
-/// Sends a request until it is done; answers with the reply and how often it was told to try later. An error that does
-/// not say what happened fails the test.
+/// Sends a request until it is done; answers with the reply and how often it was told to try later.
+/// An error that does not say what happened fails the test.
 async fn insist(wire: &mut Wire, request: &[u8]) -> (Value, usize) {
     let deadline = Instant::now() + 2 * TIMEOUT;
     let mut refused = 0;
@@ -203,7 +203,8 @@ async fn endless_pipelines_are_slowed_and_nobody_else_is_stopped() {
     assert_peak(&cluster, 1, 256.0).await;
 }
 
-/// Sends a transaction of 300 MiB to a node with so much `memory`, and returns the one refusal among the replies to its commands.
+/// Sends a transaction of 300 MiB to a node with so much `memory`, and returns the one refusal
+/// among the replies to its commands.
 async fn refusal_of_large_transaction(memory: &'static str) -> String {
     let (cluster, address) = start(1, memory).await;
     let bystander = Bystander::start(address).await;
@@ -238,7 +239,8 @@ async fn transaction_of_300_mib_is_refused_at_its_limit_while_others_go_on() {
     let refusal = refusal_of_large_transaction("2GiB").await;
     assert!(refusal.starts_with(TOO_LARGE), "{refusal}");
 
-    // A small node runs out of memory for clients before, unless no other client needs any just then.
+    // A small node runs out of memory for clients before, unless no other client needs any just
+    // then.
     let refusal = refusal_of_large_transaction("1GiB").await;
     assert!(refusal.starts_with(TOO_LARGE) || refusal.contains("memory for clients"), "{refusal}");
 }

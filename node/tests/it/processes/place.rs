@@ -20,13 +20,14 @@ impl Default for Place {
     }
 }
 
-/// Five ports that nobody else is given. They lie below those that the system hands out for outgoing
-/// connections, which could take one between its choice and its use.
+/// Five ports that nobody else is given. They lie below those that the system hands out for
+/// outgoing connections, which could take one between its choice and its use.
 pub fn free_ports() -> [u16; 5] {
     const FIRST: u16 = 20_000;
     const COUNT: u16 = 10_000;
     static TAKEN: AtomicU16 = AtomicU16::new(0);
-    // Test programs that start together have neighbouring ids, and must not begin at neighbouring ports.
+    // Test programs that start together have neighbouring ids, and must not begin at neighbouring
+    // ports.
     let start = u16::try_from(std::process::id().wrapping_mul(3_821) % u32::from(COUNT))
         .expect("below COUNT");
     std::array::from_fn(|_| {

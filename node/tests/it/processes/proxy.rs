@@ -27,7 +27,8 @@ struct Link {
 }
 
 impl Proxy {
-    /// A proxy for `target` that cuts the first `cuts` connections that bring more than `cut_after` bytes.
+    /// A proxy for `target` that cuts the first `cuts` connections that bring more than `cut_after`
+    /// bytes.
     pub async fn cutting(target: String, cut_after: usize, cuts: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");

@@ -17,8 +17,8 @@ fn replicated(answer: &Answer, members: usize) -> bool {
     settled(answer, members) && answer.members.iter().all(|member| member.holds == whole)
 }
 
-/// A cluster that node 0 founded alone, and whose keys are on two more nodes by now. Node 0 was killed and has
-/// lost its disk; it is yet to start again, with the address of another node.
+/// A cluster that node 0 founded alone, and whose keys are on two more nodes by now. Node 0 was
+/// killed and has lost its disk; it is yet to start again, with the address of another node.
 async fn founder_that_lost_its_disk() -> Cluster {
     let mut cluster = Cluster::start(1, PARTITIONS, &[]).await;
     write_keys(&mut cluster.redis(0).await, "k", 500).await;
@@ -33,7 +33,8 @@ async fn founder_that_lost_its_disk() -> Cluster {
     cluster
 }
 
-/// Waits until node 0 is a new member with everything, and finds every key with it and without another one.
+/// Waits until node 0 is a new member with everything, and finds every key with it and without
+/// another one.
 async fn assert_node_0_came_back(cluster: &mut Cluster) {
     let ids = |answer: &Answer| -> BTreeSet<u64> {
         answer.members.iter().map(|member| member.node_id).collect()

@@ -34,7 +34,8 @@ async fn nodes_that_join_get_their_share_while_clients_write() {
     // Leaderships follow the plan a moment later.
     let all_lead = |answer: &Answer| answer.members.iter().all(|member| member.leaders > 0);
     let answer = cluster.ask(0, |answer| settled(answer, 5) && all_lead(answer)).await;
-    // Each node has 9 of the 45 replicas of partitions, give or take one. The meta group has 3 more.
+    // Each node has 9 of the 45 replicas of partitions, give or take one. The meta group has 3
+    // more.
     assert_eq!(answer.members.iter().map(|member| member.holds).sum::<u32>(), 48);
     for member in &answer.members {
         assert!((8..=10).contains(&member.replicas), "{member:?}");
@@ -59,7 +60,8 @@ async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() 
     write_keys(&mut cluster.redis(0).await, "k", 1_000).await;
     cluster.kill(2);
     fs::remove_dir_all(cluster.data(2)).expect("the data directory");
-    // A write whose leader was just killed has no known outcome; writing the same again does no harm.
+    // A write whose leader was just killed has no known outcome; writing the same again does no
+    // harm.
     let redis = cluster.redis(0).await;
     for i in 0..100 {
         retried(|| {
@@ -69,7 +71,8 @@ async fn a_wiped_disk_comes_back_as_a_new_node_and_every_replica_is_made_anew() 
         .await;
     }
     cluster.launch(2);
-    // Its old self is replaced, emptied and removed; what is left are three members with new replicas on one.
+    // Its old self is replaced, emptied and removed; what is left are three members with new
+    // replicas on one.
     let member = |answer: &Answer| answer.members.iter().find(|m| m.node_id == 4).cloned();
     let answer = cluster.ask(0, |answer| settled(answer, 3) && member(answer).is_some()).await;
     let member = member(&answer).expect("it was there");
@@ -149,8 +152,8 @@ async fn a_node_that_crashes_while_it_joins_becomes_one_member_and_not_two() {
     let state: serde_json::Value = serde_json::from_slice(&state).expect("JSON");
     let nonce = state["members"][member.node_id.to_string()]["nonce"].as_str().expect("a nonce");
 
-    // As if the crash had come after the cluster agreed and before the node knew: there is the nonce, and
-    // nothing else.
+    // As if the crash had come after the cluster agreed and before the node knew: there is the
+    // nonce, and nothing else.
     cluster.kill(node);
     fs::remove_dir_all(cluster.data(node)).expect("the data directory");
     fs::create_dir(cluster.data(node)).expect("an empty directory");

@@ -1,5 +1,5 @@
-//! Replicas on their way to other nodes: at the rate that is asked for, over connections that break, and at
-//! nobody's expense.
+//! Replicas on their way to other nodes: at the rate that is asked for, over connections that
+//! break, and at nobody's expense.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};

@@ -1,4 +1,5 @@
-//! Steady load for minutes or hours, while the leader and a follower take turns to be away for half a minute.
+//! Steady load for minutes or hours, while the leader and a follower take turns to be away for half
+//! a minute.
 
 use std::time::Duration;
 
@@ -56,7 +57,8 @@ fn start_load(plan: Plan) -> (JoinHandle<Outcome>, watch::Receiver<Option<Progre
     (spawn_blocking(move || flin_load::run(&plan, publish).expect("the load starts")), progress)
 }
 
-/// The highest rate that the cluster sustains. A longer soak measures it for longer, after a longer warm-up.
+/// The highest rate that the cluster sustains. A longer soak measures it for longer, after a longer
+/// warm-up.
 async fn maximum_rate(plan: Plan, soak_time: Duration) -> f64 {
     let time = (soak_time / 40).max(MAXIMUM_TIME_MIN);
     let plan = Plan { warm_up: soak_time / 120, end: End::After(time), ..plan };
@@ -83,8 +85,8 @@ async fn longest_wait(probe: &mut MultiplexedConnection) -> Duration {
 
 /// Prints a line for each interval until the load ends, and returns the probe's longest wait.
 ///
-/// A stall of the cluster shows in the wait. A machine that has become too slow for the rate shows only in the backlog:
-/// the time by which the load is behind its schedule.
+/// A stall of the cluster shows in the wait. A machine that has become too slow for the rate shows
+/// only in the backlog: the time by which the load is behind its schedule.
 async fn report(
     mut probe: MultiplexedConnection,
     progress: watch::Receiver<Option<Progress>>,

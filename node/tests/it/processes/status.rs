@@ -33,8 +33,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until `nodes` have at most 12 segments of a log with a budget of 4. A leader keeps more until it knows that a follower
-    /// is down, and then twice its budget.
+    /// Waits until `nodes` have at most 12 segments of a log with a budget of 4. A leader keeps
+    /// more until it knows that a follower is down, and then twice its budget.
     pub async fn wait_until_old_entries_are_dropped(&self, nodes: &[usize]) {
         let deadline = Instant::now() + TIMEOUT;
         for node in nodes.iter().copied() {

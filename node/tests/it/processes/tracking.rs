@@ -14,7 +14,8 @@ async fn next(wire: &mut Wire) -> String {
     shown(&wire.reply().await.expect("a message"))
 }
 
-/// Plays a scenario, in which `K` stands for `key`. Returns the first difference, which a change of leaders can cause too.
+/// Plays a scenario, in which `K` stands for `key`. Returns the first difference, which a change of
+/// leaders can cause too.
 async fn play(cluster: &Cluster, scenario: &str, key: &str) -> Result<(), String> {
     let (mut cache, mut writer) = (connect(cluster, 1).await, connect(cluster, 0).await);
     cache.ask("HELLO 3").await;

@@ -81,7 +81,8 @@ async fn after_push(cluster: &Cluster, node: usize, push: &str, next: &str) -> S
     next_reply(&mut pusher).await
 }
 
-/// Runs `scenario` with new keys until it holds: waiters go first only while no node stalls and no leader changes (ADR-0038).
+/// Runs `scenario` with new keys until it holds: waiters go first only while no node stalls and no
+/// leader changes (ADR-0038).
 async fn assert_holds(scenario: impl AsyncFn(&Cluster, String) -> bool) {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
@@ -180,7 +181,8 @@ struct Ledger {
     acknowledged: HashSet<String>,
 }
 
-/// Everything pushed is taken, and nothing again after it was acknowledged, though a node is killed meanwhile.
+/// Everything pushed is taken, and nothing again after it was acknowledged, though a node is killed
+/// meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn workers_lose_nothing_when_a_node_is_killed() {

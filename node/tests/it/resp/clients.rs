@@ -10,7 +10,8 @@ use redis::aio::MultiplexedConnection;
 use super::ports::{cluster_ports, open_with, password, proxy};
 use crate::test_cluster::{Layout, TestCluster};
 
-/// How long an answer may take on a machine that is busy with other tests; the library's own limit is short.
+/// How long an answer may take on a machine that is busy with other tests; the library's own limit
+/// is short.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn connect(url: String) -> redis::RedisResult<MultiplexedConnection> {

@@ -55,7 +55,8 @@ fn parts(text: &str) -> impl Iterator<Item = &str> {
     runs.map(|run| std::str::from_utf8(run).expect("characters stay whole"))
 }
 
-/// Types what a page shows, and expects what it says. Ids are others here than on the page, which says so.
+/// Types what a page shows, and expects what it says. Ids are others here than on the page, which
+/// says so.
 async fn follow(page: &str) {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;

@@ -246,8 +246,8 @@ async fn shutdown_answers_what_was_begun() {
     assert_eq!(port.stats.connections(), 0);
 }
 
-/// A client that looks whether the connection has ended before it sends the next request, as most libraries do, never sends one
-/// that a stopping node does not answer.
+/// A client that looks whether the connection has ended before it sends the next request, as most
+/// libraries do, never sends one that a stopping node does not answer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_leaves_no_request_of_a_busy_client_without_an_answer() {
     let (_cluster, mut port) = proxy().await;

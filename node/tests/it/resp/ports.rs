@@ -94,7 +94,8 @@ pub async fn follower(layout: Layout) -> (Arc<TestCluster>, Port) {
     (cluster, port)
 }
 
-/// Port 6384 of three nodes, advertised where they really listen. Node `p % 3 + 1` leads partition `p`.
+/// Port 6384 of three nodes, advertised where they really listen. Node `p % 3 + 1` leads partition
+/// `p`.
 pub async fn cluster_ports() -> (Arc<TestCluster>, Vec<Port>) {
     let layout = Layout { leaders: [1, 2, 3, 1, 2, 3, 1, 2], ..Layout::MANY_GROUPS };
     let cluster = TestCluster::start(layout).await;

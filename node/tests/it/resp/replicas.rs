@@ -18,7 +18,8 @@ use crate::test_cluster::{Layout, TestCluster, partition, wait_until};
 /// How long an answer may take on a machine that is busy with other tests.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Ports of node 1, which leads the key `a`, and of node 2, whose replica knows that `a` is 1; and a connection to node 2.
+/// Ports of node 1, which leads the key `a`, and of node 2, whose replica knows that `a` is 1; and
+/// a connection to node 2.
 async fn follower_of_a(mode: Mode) -> (Arc<TestCluster>, [Port; 2], Wire) {
     let cluster = TestCluster::start(Layout::ONE_GROUP).await;
     let ports = [open(&cluster, 1, Mode::Proxy).await, open(&cluster, 2, mode).await];
@@ -120,7 +121,8 @@ async fn a_cluster_client_finds_the_replicas_and_still_counts_every_key() {
     for i in 0..100 {
         let _: () = connection.set(format!("key:{i}"), i).await.unwrap();
     }
-    // Only this key has been read so far, so a GET that another node than its leader has answered was one from a replica.
+    // Only this key has been read so far, so a GET that another node than its leader has answered
+    // was one from a replica.
     let leader = usize::from(partition("key:0").0 % 3);
     let has_answered =
         |port: &Port| port.stats.commands().any(|it| it.name == "get" && it.calls > it.errors);

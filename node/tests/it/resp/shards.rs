@@ -1,4 +1,5 @@
-//! Topics and queues with shards in transactions, scripts and pipelines, wherever their Raft groups are.
+//! Topics and queues with shards in transactions, scripts and pipelines, wherever their Raft groups
+//! are.
 
 use flin_commands::Mode;
 

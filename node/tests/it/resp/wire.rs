@@ -1,7 +1,8 @@
 //! The one raw RESP client of these tests; the other client is the `redis` crate.
 //!
-//! It is for what that crate cannot do: send inline, partial or malformed requests, leave replies unread, and see replies
-//! as they were sent. The crate merges the kinds of null, takes errors apart, and sets pushes aside.
+//! It is for what that crate cannot do: send inline, partial or malformed requests, leave replies
+//! unread, and see replies as they were sent. The crate merges the kinds of null, takes errors
+//! apart, and sets pushes aside.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 use flin_groups::clock::{Clock, Sleep};
 use flin_storage::ids::Timestamp;
 
-/// Three clocks that do not depend on each other. Only the monotonic one, of ticks and timeouts, runs by itself.
+/// Three clocks that do not depend on each other. Only the monotonic one, of ticks and timeouts,
+/// runs by itself.
 pub struct TestClock {
     now_ms: AtomicU64,
-    /// Leases and the freshness of followers count on it. It stands still, so that neither ends on a busy machine.
+    /// Leases and the freshness of followers count on it. It stands still, so that neither ends on
+    /// a busy machine.
     boot_us: AtomicU64,
     started: Instant,
 }

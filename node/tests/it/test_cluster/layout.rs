@@ -1,4 +1,5 @@
-//! The nodes, groups and leaders that a test cluster begins with. Its state is made by the state machine of the meta group.
+//! The nodes, groups and leaders that a test cluster begins with. Its state is made by the state
+//! machine of the meta group.
 
 use flin_data::command::{Committed, Content};
 use flin_data::keys::GroupState;
@@ -40,7 +41,8 @@ impl Layout {
     pub const TWO_GROUPS: Layout =
         Layout { nodes: 2, leaders: [1, 1, 1, 1, 2, 2, 2, 2], ..Layout::ONE_NODE };
 
-    /// Three nodes with a group for each partition, so that these can fail or move one by one. Node 1 leads all.
+    /// Three nodes with a group for each partition, so that these can fail or move one by one. Node
+    /// 1 leads all.
     pub const MANY_GROUPS: Layout = Layout { has_group_per_partition: true, ..Layout::ONE_GROUP };
 
     pub(super) fn first_state(self) -> ClusterState {

@@ -1,9 +1,12 @@
-//! A cluster in this process: the Raft store and the router that ship, with log, engine and network in memory.
+//! A cluster in this process: the Raft store and the router that ship, with log, engine and network
+//! in memory.
 //!
-//! Leaders change only when a test asks for it. The preferred leader of a new group campaigns at once, and the election timeout is
-//! longer than any test. The test also stands in for the meta group: it applies changes to the state, and tells all nodes.
+//! Leaders change only when a test asks for it. The preferred leader of a new group campaigns at
+//! once, and the election timeout is longer than any test. The test also stands in for the meta
+//! group: it applies changes to the state, and tells all nodes.
 //!
-//! The nodes work on threads of their own, so tests must not pause tokio's time: it would jump to the next timeout while they wait.
+//! The nodes work on threads of their own, so tests must not pause tokio's time: it would jump to
+//! the next timeout while they wait.
 
 mod clock;
 mod layout;
@@ -53,7 +56,8 @@ impl TestCluster {
     pub async fn start(layout: Layout) -> Arc<TestCluster> {
         let state = Arc::new(layout.first_state());
         let mailboxes = Vec::from_iter(state.members.keys().map(|id| (*id, Mailbox::new(1))));
-        // Every node creates its replicas before it gets a message for them, so no campaign has to wait for the next tick.
+        // Every node creates its replicas before it gets a message for them, so no campaign has to
+        // wait for the next tick.
         for (_, mailbox) in &mailboxes {
             assert!(mailbox.groups.tell(Input::Cluster(state.clone())));
         }
@@ -95,13 +99,15 @@ impl TestCluster {
         }
     }
 
-    /// Transfers the leaderships. That takes up to a second, because a leader looks for its preferred successor at every tenth tick.
+    /// Transfers the leaderships. That takes up to a second, because a leader looks for its
+    /// preferred successor at every tenth tick.
     pub async fn lead(&self, leaders: Leaders) {
         self.change(prefer_leaders(&self.state(), leaders));
         self.wait_for_leaders().await;
     }
 
-    /// From now on `node` knows no leader of `partition`: it has heard of a later term, but not of its leader.
+    /// From now on `node` knows no leader of `partition`: it has heard of a later term, but not of
+    /// its leader.
     pub fn forget_leader(&self, node: u64, partition: PartitionId) {
         let (group, view) = (self.state().group_of(partition), &self.node(node).cluster_view);
         view.update_leader(group, Term(view.leadership(group).term.0 + 1), None);

@@ -1,4 +1,5 @@
-//! The network of a test cluster, which can hold Raft messages back, and hold back or fail forwarded requests.
+//! The network of a test cluster, which can hold Raft messages back, and hold back or fail
+//! forwarded requests.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -65,7 +66,8 @@ impl Network {
         self.servers.lock().unwrap().clear();
     }
 
-    /// Until [`Network::heal`], forwarded requests of `partitions` get `answer`, and do not reach their leader.
+    /// Until [`Network::heal`], forwarded requests of `partitions` get `answer`, and do not reach
+    /// their leader.
     pub fn fail_requests(&self, partitions: impl IntoIterator<Item = PartitionId>, answer: Answer) {
         self.add_fault(partitions, Fault::Fail(answer));
     }
@@ -112,7 +114,8 @@ impl Network {
 
     fn fault_of(&self, request: &Forwarded) -> Option<Fault> {
         let faults = self.faults.borrow();
-        // A follower that learns its leader's position answers a read itself, which would evade the fault.
+        // A follower that learns its leader's position answers a read itself, which would evade the
+        // fault.
         if matches!(request.run, Run::Positions(_)) && !faults.is_empty() {
             return Some(Fault::Fail(Answer::TryLater("the network has a fault".into())));
         }

@@ -30,7 +30,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::network::{Network, NetworkOutbox};
 
-/// Ticks as in production, because several timeouts count them. An election timeout takes more than a day.
+/// Ticks as in production, because several timeouts count them. An election timeout takes more than
+/// a day.
 const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 1_000_000, heartbeat_ticks: 1 };
 
@@ -105,7 +106,8 @@ impl TestNode {
     }
 }
 
-/// A thread that has failed, or a follower that has computed another result than its leader, fails the test.
+/// A thread that has failed, or a follower that has computed another result than its leader, fails
+/// the test.
 impl Drop for TestNode {
     fn drop(&mut self) {
         self.groups.tell_blocking(Input::Stop);
@@ -151,7 +153,8 @@ fn dependencies(
     }
 }
 
-/// The worker has a runtime of its own for its ticks, so that it also stops while the test's thread waits for that.
+/// The worker has a runtime of its own for its ticks, so that it also stops while the test's thread
+/// waits for that.
 fn run_raft(mut raft: RaftLoop) -> Result<(), Fatal> {
     let runtime = Builder::new_current_thread().enable_time().build().unwrap();
     while raft.turn()? {

@@ -1,4 +1,5 @@
-//! Reconciles a FlinBackupSchedule: creates FlinBackups when they are due, and runs the log archive.
+//! Reconciles a FlinBackupSchedule: creates FlinBackups when they are due, and runs the log
+//! archive.
 //!
 //! A schedule is ready only if a restore with its present settings would work. So each backup and
 //! each pod of the archive has a fingerprint of the settings, and counts only while that

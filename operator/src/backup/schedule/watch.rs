@@ -1,5 +1,5 @@
-//! The Deployment that watches whether the last backup is still in the store, which something else may empty. A log archive notices
-//! that by itself.
+//! The Deployment that watches whether the last backup is still in the store, which something else
+//! may empty. A log archive notices that by itself.
 
 use flin_crds::FlinBackupSchedule;
 use k8s_openapi::api::apps::v1::Deployment;

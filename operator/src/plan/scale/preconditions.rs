@@ -17,7 +17,8 @@ pub(super) enum UnmetPrecondition {
 }
 
 impl Planner<'_> {
-    /// Checks what every change needs. More nodes need nothing else: they may have to make up for a lost one.
+    /// Checks what every change needs. More nodes need nothing else: they may have to make up for a
+    /// lost one.
     pub(super) fn check_can_begin(&self) -> Result<(), UnmetPrecondition> {
         if let Some(rollout) = self.input.rollout.filter(|_| !is_under_way(self.input.prior)) {
             return Err(self.waiting_for(&format!("the rollout: {rollout}")));

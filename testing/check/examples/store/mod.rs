@@ -1,7 +1,8 @@
-//! Generates histories: many simulated clients use one store, and some histories are corrupted afterwards.
+//! Generates histories: many simulated clients use one store, and some histories are corrupted
+//! afterwards.
 //!
-//! The store is a map. Every operation takes effect at one time between its invocation and its completion; some
-//! never get a response, and of those some take effect much later and some never.
+//! The store is a map. Every operation takes effect at one time between its invocation and its
+//! completion; some never get a response, and of those some take effect much later and some never.
 
 use std::collections::BTreeMap;
 
@@ -38,8 +39,8 @@ pub struct Workload {
     pub operations: usize,
     pub clients: u32,
     pub objects: u32,
-    /// The number of keys of the first object; the next ones have one less each, down to one, and then start
-    /// again.
+    /// The number of keys of the first object; the next ones have one less each, down to one, and
+    /// then start again.
     pub keys_max: u8,
     /// The share of operations without a response.
     pub unknown_percent: u64,
@@ -53,8 +54,8 @@ pub struct Workload {
     pub pipelined_percent: u64,
     /// Whether all values are different; otherwise they are small numbers that repeat.
     pub unique_values: bool,
-    /// The longest latency of an operation (to its effect, and from there to its completion), and the longest
-    /// pause of a client.
+    /// The longest latency of an operation (to its effect, and from there to its completion), and
+    /// the longest pause of a client.
     pub latency_us: u64,
     pub pause_us: u64,
 }

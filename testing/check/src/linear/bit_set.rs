@@ -27,8 +27,9 @@ impl BitSet {
         self.0.iter().zip(&other.0).all(|(a, b)| a & !b == 0)
     }
 
-    /// A compact key for the set, given that it contains every number below `first`: the words from there to
-    /// the last one that is not zero. In a long history these are few, however many operations came before.
+    /// A compact key for the set, given that it contains every number below `first`: the words from
+    /// there to the last one that is not zero. In a long history these are few, however many
+    /// operations came before.
     pub fn window(&self, first: usize) -> Vec<u64> {
         let begin = (first / 64).min(self.0.len());
         let end = self.0.iter().rposition(|word| *word != 0).map_or(begin, |last| last + 1);

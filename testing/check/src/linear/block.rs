@@ -1,28 +1,31 @@
-//! Finds the pending operations that must take effect just before a completed one for it to be possible.
+//! Finds the pending operations that must take effect just before a completed one for it to be
+//! possible.
 //!
-//! Trying every subset of the pending operations in every order before each completed one would be exact and
-//! far too slow. Instead, of all linearizations of the rest of a history, consider the one with the fewest
-//! pending operations, each as late as possible, and then with the lowest numbers first. There the pending
-//! operations form blocks, each right before a completed operation, its *target*, and
+//! Trying every subset of the pending operations in every order before each completed one would be
+//! exact and far too slow. Instead, of all linearizations of the rest of a history, consider the
+//! one with the fewest pending operations, each as late as possible, and then with the lowest
+//! numbers first. There the pending operations form blocks, each right before a completed
+//! operation, its *target*, and
 //! - every pending operation changes something, or it could be left out;
-//! - what a pending operation writes to a key is read by the next operation of block and target on that key. If
-//!   all of its keys were overwritten, it could be left out; if none were touched, it could come after the
-//!   target. A batch may also be overwritten in part and have the rest read much later
-//!   ([`Requirement::step_back`]);
-//! - of two neighbours on different keys, or two additions to one key, the one with the lower number comes
-//!   first; of two equal operations the first is used before the second;
+//! - what a pending operation writes to a key is read by the next operation of block and target on
+//!   that key. If all of its keys were overwritten, it could be left out; if none were touched, it
+//!   could come after the target. A batch may also be overwritten in part and have the rest read
+//!   much later ([`Requirement::step_back`]);
+//! - of two neighbours on different keys, or two additions to one key, the one with the lower
+//!   number comes first; of two equal operations the first is used before the second;
 //! - a target that leaves the same state without the block has no block ([`BlockRule::Crossing`]).
 //!
-//! So it is enough to build blocks backwards from their targets: what the target has read determines which
-//! operation can have been the last, and so on. The model then applies the block from its beginning.
+//! So it is enough to build blocks backwards from their targets: what the target has read
+//! determines which operation can have been the last, and so on. The model then applies the block
+//! from its beginning.
 //!
-//! This also holds for values with a TTL. A pending addition whose sum expires before it is read could be left
-//! out as well, so two additions still commute unless a sum could overflow. Of two equal operations the first
-//! can replace the second, since it was invoked earlier and reads everything that the other reads. The second
-//! can then replace the first at the later position: when it was invoked, no operation that is still to come
-//! had completed, so any value written from then on was not known to be written before; and what had been
-//! written already was visible at the earlier position, too. Writes with a TTL depend on their time and are
-//! never equal.
+//! This also holds for values with a TTL. A pending addition whose sum expires before it is read
+//! could be left out as well, so two additions still commute unless a sum could overflow. Of two
+//! equal operations the first can replace the second, since it was invoked earlier and reads
+//! everything that the other reads. The second can then replace the first at the later position:
+//! when it was invoked, no operation that is still to come had completed, so any value written from
+//! then on was not known to be written before; and what had been written already was visible at the
+//! earlier position, too. Writes with a TTL depend on their time and are never equal.
 
 use std::collections::VecDeque;
 
@@ -42,11 +45,12 @@ pub(super) struct Transition {
 /// What a block needs to be useful before a target.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BlockRule {
-    /// Nothing: the target is impossible in the current state, or leaves another state after a block.
+    /// Nothing: the target is impossible in the current state, or leaves another state after a
+    /// block.
     Any,
-    /// An operation that also touches keys outside of the target. The target is possible in the current state,
-    /// and without such an operation it leaves the same state: it overwrites all of its keys, or has read the
-    /// values that they hold.
+    /// An operation that also touches keys outside of the target. The target is possible in the
+    /// current state, and without such an operation it leaves the same state: it overwrites all of
+    /// its keys, or has read the values that they hold.
     Crossing,
 }
 
@@ -84,9 +88,9 @@ impl Blocks<'_> {
         )
     }
 
-    /// The next transitions that begin with a block of pending operations; none if there are no more. Short
-    /// blocks come first, and longer ones are not built before those have been tried: there can be very many,
-    /// and a linearization that exists needs few.
+    /// The next transitions that begin with a block of pending operations; none if there are no
+    /// more. Short blocks come first, and longer ones are not built before those have been tried:
+    /// there can be very many, and a linearization that exists needs few.
     pub fn find(
         &self,
         partial_blocks: &mut PartialBlocks,

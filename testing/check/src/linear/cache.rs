@@ -10,9 +10,9 @@ pub(super) type Configuration = (Vec<u64>, State);
 
 /// Configurations that failed, each with the pending operations that had been used.
 ///
-/// Having used more pending operations never helps: the possible next operations are the same, minus the used
-/// ones. So a configuration also fails if it failed with a subset of the operations that are used now, and only
-/// the smallest sets are kept.
+/// Having used more pending operations never helps: the possible next operations are the same,
+/// minus the used ones. So a configuration also fails if it failed with a subset of the operations
+/// that are used now, and only the smallest sets are kept.
 #[derive(Default)]
 pub(super) struct FailedConfigurations(BTreeMap<Configuration, Vec<BitSet>>);
 

@@ -20,13 +20,13 @@ pub struct Failure {
     pub object: u32,
     /// Why it did not pass.
     pub kind: FailureKind,
-    /// The linearizable prefix, in order. It contains only those operations of unknown outcome that were
-    /// needed.
+    /// The linearizable prefix, in order. It contains only those operations of unknown outcome that
+    /// were needed.
     pub prefix: Vec<Operation>,
     /// What each key holds after the prefix, unless it has expired.
     pub state: Vec<(Key, Option<Value>)>,
-    /// The operations of which one had to come next. If the object is not linearizable, each of them
-    /// contradicts the state or leads to a contradiction soon after.
+    /// The operations of which one had to come next. If the object is not linearizable, each of
+    /// them contradicts the state or leads to a contradiction soon after.
     pub candidates: Vec<Operation>,
 }
 

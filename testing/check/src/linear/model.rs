@@ -2,33 +2,35 @@
 //!
 //! # Expiry and clocks
 //!
-//! Every operation takes effect at one true time `t` between its invocation and its completion, and these times
-//! increase with the order. The cluster applies it at a time `n` of its own: a leader stamps a command, or a
-//! reader looks at its clock, after the invocation and not after the operation took effect, with a clock that
-//! is wrong by at most `e`. So `invoked - e <= n <= t + e`. A value put for `ttl` has the deadline `n + ttl`;
-//! an operation that reads it has an `n` up to the deadline, one that finds it expired has an `n` from the
-//! deadline on, and an expired value does not come back. (At the exact deadline both are accepted.) Otherwise
-//! the times of different operations are independent here: that accepts more than a real cluster needs and
-//! keeps the model small.
+//! Every operation takes effect at one true time `t` between its invocation and its completion, and
+//! these times increase with the order. The cluster applies it at a time `n` of its own: a leader
+//! stamps a command, or a reader looks at its clock, after the invocation and not after the
+//! operation took effect, with a clock that is wrong by at most `e`. So
+//! `invoked - e <= n <= t + e`. A value put for `ttl` has the deadline `n + ttl`; an operation that
+//! reads it has an `n` up to the deadline, one that finds it expired has an `n` from the deadline
+//! on, and an expired value does not come back. (At the exact deadline both are accepted.)
+//! Otherwise the times of different operations are independent here: that accepts more than a real
+//! cluster needs and keeps the model small.
 //!
 //! Eliminating `n` leaves two inequalities between true times. Let P put the value:
 //! - R reads it: `invoked(R) <= t(P) + ttl + 2e`,
 //! - R finds it expired: `t(R) >= invoked(P) + ttl - 2e`.
 //!
 //! `t(P)` is at most the completion of P and of everything ordered after it, R included;
-//! [`Expiry::latest_put_us`] is that minimum. `t(R)` is at most the completion of R and of everything ordered
-//! after R; none of these may be before [`State::min_completed_us`]. Given the order, both conditions together
-//! are exact: they only ask for times that are late enough, and every time may be as late as the completions
-//! allow.
+//! [`Expiry::latest_put_us`] is that minimum. `t(R)` is at most the completion of R and of
+//! everything ordered after R; none of these may be before [`State::min_completed_us`]. Given the
+//! order, both conditions together are exact: they only ask for times that are late enough, and
+//! every time may be as late as the completions allow.
 //!
-//! The error counts twice, once for the clock that set the deadline and once for the clock that is compared
-//! with it. The resolution of a clock that is coarser than microseconds has to be added to the error.
+//! The error counts twice, once for the clock that set the deadline and once for the clock that is
+//! compared with it. The resolution of a clock that is coarser than microseconds has to be added to
+//! the error.
 
 use super::op::{Effect, ModelOp};
 use super::operation::Value;
 
-/// The state of an object. Of two states with equal values, the one with a later `latest_put_us` and a lower
-/// `min_completed_us` allows more.
+/// The state of an object. Of two states with equal values, the one with a later `latest_put_us`
+/// and a lower `min_completed_us` allows more.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct State {
     pub entries: Vec<Entry>,
@@ -102,7 +104,8 @@ impl Model {
         Self { slack_us: clock_error_us.saturating_mul(2) }
     }
 
-    /// The states that `op` can leave if it takes effect in `state`; none if it is impossible there.
+    /// The states that `op` can leave if it takes effect in `state`; none if it is impossible
+    /// there.
     pub fn step(&self, state: &State, op: &ModelOp) -> Vec<State> {
         if op.completed_us() < state.min_completed_us {
             return Vec::new();
@@ -140,7 +143,8 @@ impl Model {
         vec![next]
     }
 
-    /// Whether `op` can read `value` from a key; a key that was found expired is absent from now on.
+    /// Whether `op` can read `value` from a key; a key that was found expired is absent from now
+    /// on.
     fn read_value(
         &self,
         state: &mut State,
@@ -161,7 +165,8 @@ impl Model {
         }
     }
 
-    /// The only operation with two successor states: neither the old value nor its expiry may be known.
+    /// The only operation with two successor states: neither the old value nor its expiry may be
+    /// known.
     fn add(
         &self,
         state: &State,
@@ -193,8 +198,9 @@ impl Model {
         found
     }
 
-    /// Whether exactly `count` of `keys` can have been present. All of them are absent afterwards, so of all
-    /// ways to choose the expired ones only that with the lowest `min_completed_us` matters.
+    /// Whether exactly `count` of `keys` can have been present. All of them are absent afterwards,
+    /// so of all ways to choose the expired ones only that with the lowest `min_completed_us`
+    /// matters.
     fn remove(&self, state: &mut State, op: &ModelOp, keys: &[usize], count: u64) -> bool {
         let mut there = 0;
         let mut min_completed_us = state.min_completed_us;

@@ -15,7 +15,8 @@ pub(super) struct Object<'a> {
     pub completed: Vec<ModelOp<'a>>,
     /// Of unknown outcome: any of them may be left out.
     pub pending: Vec<ModelOp<'a>>,
-    /// For each key, when the operations were invoked that can tell whether a value has expired, ascending.
+    /// For each key, when the operations were invoked that can tell whether a value has expired,
+    /// ascending.
     pub reads_us: Vec<Vec<u64>>,
     /// Whether no sum can overflow, so that additions commute.
     pub sums_fit: bool,
@@ -36,7 +37,8 @@ pub(super) struct View {
 }
 
 impl<'a> Object<'a> {
-    /// `operations` are those on the object, with their positions in the history, all of them valid.
+    /// `operations` are those on the object, with their positions in the history, all of them
+    /// valid.
     pub fn new(id: u32, operations: &[(usize, &'a Operation)]) -> Self {
         let used: BTreeSet<Key> =
             operations.iter().flat_map(|(_, operation)| keys_of(&operation.action)).collect();
@@ -56,11 +58,11 @@ impl<'a> Object<'a> {
         Self { id, keys, completed, pending, reads_us, sums_fit }
     }
 
-    /// What may come next after the completed operations `linearized` and the pending operations `used`. All
-    /// operations below `first` are linearized.
+    /// What may come next after the completed operations `linearized` and the pending operations
+    /// `used`. All operations below `first` are linearized.
     ///
-    /// An operation may come next if it was invoked before any operation that is not linearized completed, and
-    /// if no completed operation that its client invoked earlier is still to come.
+    /// An operation may come next if it was invoked before any operation that is not linearized
+    /// completed, and if no completed operation that its client invoked earlier is still to come.
     pub fn view(&self, linearized: &BitSet, used: &BitSet, first: usize) -> View {
         let is_left = |number: &usize| !linearized.contains(*number);
         let first = (first..self.completed.len()).find(is_left).unwrap_or(self.completed.len());
@@ -107,8 +109,8 @@ impl ModelOp<'_> {
 }
 
 impl View {
-    /// When the first of the operations that are not linearized completed, apart from a candidate that
-    /// completed at `to_us`.
+    /// When the first of the operations that are not linearized completed, apart from a candidate
+    /// that completed at `to_us`.
     pub fn next_completed_without(&self, to_us: u64) -> u64 {
         if to_us == self.next_completed_us {
             self.others_completed_us

@@ -1,4 +1,5 @@
-//! Operations as the model sees them: action and response combined into what was read and what was written.
+//! Operations as the model sees them: action and response combined into what was read and what was
+//! written.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use super::operation::{Action, Key, Operation, Response, Value};
 #[derive(Clone, Debug)]
 pub(super) struct ModelOp<'a> {
     pub source: &'a Operation,
-    /// Its position in the history, which orders the operations that a client invoked at the same time.
+    /// Its position in the history, which orders the operations that a client invoked at the same
+    /// time.
     pub position: usize,
     pub effect: Effect,
     pub keys: KeySet,
@@ -35,7 +37,8 @@ pub(super) enum Effect {
 }
 
 impl<'a> ModelOp<'a> {
-    /// Translates a valid operation. `None` if it neither read anything nor can have changed anything.
+    /// Translates a valid operation. `None` if it neither read anything nor can have changed
+    /// anything.
     pub fn new(
         source: &'a Operation,
         position: usize,

@@ -15,12 +15,13 @@ pub type Key = u8;
 pub struct Operation {
     /// The client that invoked it; each connection is a client.
     pub client: u32,
-    /// The object that it accessed: a group of keys that operations can access together (a hash tag).
+    /// The object that it accessed: a group of keys that operations can access together (a hash
+    /// tag).
     pub object: u32,
     /// When it was invoked.
     pub from_us: u64,
-    /// When it completed. `None`: no response, or the response that the outcome is unknown; it may take effect
-    /// at any later time, or never.
+    /// When it completed. `None`: no response, or the response that the outcome is unknown; it may
+    /// take effect at any later time, or never.
     pub to_us: Option<u64>,
     /// The requested action.
     pub action: Action,
@@ -55,8 +56,9 @@ pub enum Action {
         /// The increment.
         by: i64,
     },
-    /// Writes `value` without a TTL if the key holds `expected`; `None` stands for an absent key on both sides.
-    /// Response: [`Response::Done`], or [`Response::Found`] if the key held something else.
+    /// Writes `value` without a TTL if the key holds `expected`; `None` stands for an absent key on
+    /// both sides. Response: [`Response::Done`], or [`Response::Found`] if the key held something
+    /// else.
     CompareAndSet {
         /// The key.
         key: Key,
@@ -70,7 +72,8 @@ pub enum Action {
         /// The keys.
         keys: Vec<Key>,
     },
-    /// SET with GET, or GETDEL; writes without a TTL. Response: [`Response::Values`] with the old value.
+    /// SET with GET, or GETDEL; writes without a TTL. Response: [`Response::Values`] with the old
+    /// value.
     Swap {
         /// The key.
         key: Key,

@@ -1,14 +1,16 @@
 //! Removes pending writes that no operation can have read.
 //!
-//! A pending write can be left out of every linearization if no operation reads any value that it writes: until
-//! the next blind write of the key (or the end) no operation touches the key, since it would have read the
-//! value. Without the write the key holds something else for that time, which is not read either. The argument
-//! can be repeated after each removal. It does not hold for a part of a batch: an operation that reads the rest
-//! of it must not read what the missing part would have replaced.
+//! A pending write can be left out of every linearization if no operation reads any value that it
+//! writes: until the next blind write of the key (or the end) no operation touches the key, since
+//! it would have read the value. Without the write the key holds something else for that time,
+//! which is not read either. The argument can be repeated after each removal. It does not hold for
+//! a part of a batch: an operation that reads the rest of it must not read what the missing part
+//! would have replaced.
 //!
-//! Here "reads" means that the result depends on the value: a read, the old value of a swap or compare-and-set,
-//! the sum of an addition minus the increment. An addition of unknown sum and a delete that counts keys depend
-//! on any value. A value with a TTL can be read as itself and as absent.
+//! Here "reads" means that the result depends on the value: a read, the old value of a swap or
+//! compare-and-set, the sum of an addition minus the increment. An addition of unknown sum and a
+//! delete that counts keys depend on any value. A value with a TTL can be read as itself and as
+//! absent.
 
 use std::collections::BTreeSet;
 

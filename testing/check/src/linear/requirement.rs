@@ -1,4 +1,5 @@
-//! What a key must hold at some point of a linearization for the following operations to be possible.
+//! What a key must hold at some point of a linearization for the following operations to be
+//! possible.
 
 use super::model::Entry;
 use super::op::{Effect, ModelOp};
@@ -46,8 +47,8 @@ impl Requirement {
         requirements
     }
 
-    /// Turns the requirements after the pending `effect` into those before it. Returns false if the effect
-    /// makes them impossible, or could just as well come later or be left out.
+    /// Turns the requirements after the pending `effect` into those before it. Returns false if the
+    /// effect makes them impossible, or could just as well come later or be left out.
     pub fn step_back(requirements: &mut [Self], effect: &Effect) -> bool {
         match effect {
             Effect::Writes(pairs) => {
@@ -101,8 +102,8 @@ impl Requirement {
         self.admits(entry.value()) || (entry.may_expire() && self.admits(None))
     }
 
-    /// Whether `key`, now in the state `entry`, can meet the requirement after some of the effects `left`,
-    /// judging by single values and the range of sums: true may be wrong, false is certain.
+    /// Whether `key`, now in the state `entry`, can meet the requirement after some of the effects
+    /// `left`, judging by single values and the range of sums: true may be wrong, false is certain.
     pub fn can_be_met<'d>(
         self,
         key: usize,

@@ -2,15 +2,16 @@
 //!
 //! It is a depth-first search over the completed operations (Wing and Gong) with a cache of failed
 //! configurations (Lowe, "Testing for linearizability", 2017). What keeps it short:
-//! - An operation that only reads is taken as soon as it is possible, without an alternative: in any
-//!   linearization that continues from here it can be moved to this position without changing anything on its
-//!   way. Only finding a value expired changes the state, and is an alternative like any other.
+//! - An operation that only reads is taken as soon as it is possible, without an alternative: in
+//!   any linearization that continues from here it can be moved to this position without changing
+//!   anything on its way. Only finding a value expired changes the state, and is an alternative
+//!   like any other.
 //! - Pending operations are tried last, and only in [blocks](super::block) that are needed.
-//! - A long search looks ahead: if some candidate has read a value that neither is there nor can be written
-//!   before it, the configuration fails.
-//! - States are normalized, so that configurations that allow the same are equal: values that no operation can
-//!   read any more expire, and `min_completed_us` is reset once every remaining operation is known to complete
-//!   later.
+//! - A long search looks ahead: if some candidate has read a value that neither is there nor can be
+//!   written before it, the configuration fails.
+//! - States are normalized, so that configurations that allow the same are equal: values that no
+//!   operation can read any more expire, and `min_completed_us` is reset once every remaining
+//!   operation is known to complete later.
 
 use super::bit_set::BitSet;
 use super::block::{Blocks, PartialBlocks, Transition};
@@ -135,7 +136,8 @@ impl Search<'_> {
         Ok(false)
     }
 
-    /// Linearizes `block` and `completed`. Returns true if every completed operation is linearized now.
+    /// Linearizes `block` and `completed`. Returns true if every completed operation is linearized
+    /// now.
     fn advance(
         &mut self,
         mut state: State,
@@ -196,8 +198,8 @@ impl Search<'_> {
         Ok((transitions, false))
     }
 
-    /// Whether some candidate can never come next, judging by single values: no remaining operation can write
-    /// the value that it has read.
+    /// Whether some candidate can never come next, judging by single values: no remaining operation
+    /// can write the value that it has read.
     fn is_unsatisfiable(&self, state: &State, view: &View) -> bool {
         view.candidates.iter().any(|target| {
             let op = &self.object.completed[*target];
@@ -219,8 +221,8 @@ impl Search<'_> {
         })
     }
 
-    /// Removes from a state what can make no difference any more, and differences in time that no operation can
-    /// observe.
+    /// Removes from a state what can make no difference any more, and differences in time that no
+    /// operation can observe.
     fn normalize(&self, state: &mut State, view: &View) {
         // All remaining operations complete later than this, as the caller has checked.
         state.min_completed_us = 0;

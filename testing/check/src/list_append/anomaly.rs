@@ -26,7 +26,8 @@ pub enum AnomalyKind {
     GarbageRead,
     /// A read has a value of a transaction that failed (G1a).
     AbortedRead,
-    /// A read has only some of a transaction's appends to a key (G1b), or has them apart or out of order.
+    /// A read has only some of a transaction's appends to a key (G1b), or has them apart or out of
+    /// order.
     IntermediateRead,
     /// A read has a value twice.
     DuplicatedAppend,
@@ -34,7 +35,8 @@ pub enum AnomalyKind {
     LostAppend,
     /// A transaction saw one append of another one and missed a second.
     FracturedRead,
-    /// Each transaction precedes the next one for this reason, and the last one the first (G0, G1c, G2).
+    /// Each transaction precedes the next one for this reason, and the last one the first (G0, G1c,
+    /// G2).
     Cycle(Vec<Dependency>),
 }
 

@@ -1,8 +1,10 @@
-//! Checks that transactions are strictly serializable, in the manner of Elle (Kingsbury and Alvaro, VLDB 2020).
+//! Checks that transactions are strictly serializable, in the manner of Elle (Kingsbury and Alvaro,
+//! VLDB 2020).
 //!
-//! Every key holds a list, and transactions append unique values and read whole lists. The longest read of a key thus shows the
-//! order of its versions, and that shows which transactions depend on which. A history is strictly serializable if every read
-//! is a committed version, and these dependencies and the order in real time have no cycle.
+//! Every key holds a list, and transactions append unique values and read whole lists. The longest
+//! read of a key thus shows the order of its versions, and that shows which transactions depend on
+//! which. A history is strictly serializable if every read is a committed version, and these
+//! dependencies and the order in real time have no cycle.
 //!
 //! A transaction of unknown outcome counts as committed once a read returns one of its values.
 

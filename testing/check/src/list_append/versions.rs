@@ -49,7 +49,8 @@ impl<'a> Versions<'a> {
         Ok(())
     }
 
-    /// The writer of each value of the longest read, if all reads are committed versions of one list.
+    /// The writer of each value of the longest read, if all reads are committed versions of one
+    /// list.
     pub fn order(&self) -> Result<Vec<usize>, Anomaly> {
         let Some(&(last, longest)) = self.reads.iter().max_by_key(|(_, values)| values.len())
         else {

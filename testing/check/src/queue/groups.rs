@@ -1,5 +1,5 @@
-//! The order of FIFO groups. A message is delivered only when the queue is done with all those of its group that have
-//! smaller ids. Nothing may be redriven.
+//! The order of FIFO groups. A message is delivered only when the queue is done with all those of
+//! its group that have smaller ids. Nothing may be redriven.
 
 use std::collections::BTreeMap;
 

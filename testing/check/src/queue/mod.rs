@@ -1,17 +1,18 @@
-//! Checks histories of message queues: every pushed message is acknowledged once or ends as a dead letter, and
-//! is leased to one worker at a time.
+//! Checks histories of message queues: every pushed message is acknowledged once or ends as a dead
+//! letter, and is leased to one worker at a time.
 //!
-//! Producers and workers record what they requested and what the queue responded ([`Record`]). The history ends
-//! when no message is ready, leased or delayed any more, and includes the dead letters. Requests without a
-//! response are recorded as such; later records tell what became of them:
-//! - a push is retried with the same deduplication id until there is a response, so the message must exist
-//!   once;
+//! Producers and workers record what they requested and what the queue responded ([`Record`]). The
+//! history ends when no message is ready, leased or delayed any more, and includes the dead
+//! letters. Requests without a response are recorded as such; later records tell what became of
+//! them:
+//! - a push is retried with the same deduplication id until there is a response, so the message
+//!   must exist once;
 //! - an acknowledgement took effect unless the message was delivered again;
-//! - a take may have leased messages that nobody received: for each queue, at most as many deliveries may be
-//!   missing from the history as such takes asked for.
+//! - a take may have leased messages that nobody received: for each queue, at most as many
+//!   deliveries may be missing from the history as such takes asked for.
 //!
-//! The queue numbers the deliveries of a message, so most checks need no clock; only the one for the duration
-//! of leases does.
+//! The queue numbers the deliveries of a message, so most checks need no clock; only the one for
+//! the duration of leases does.
 
 mod groups;
 mod record;

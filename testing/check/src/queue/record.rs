@@ -11,7 +11,8 @@ pub struct History {
     pub unanswered_takes: Vec<(String, u64)>,
     /// The dead letters at the end.
     pub dead: Vec<DeadLetter>,
-    /// The number of deliveries after which an unacknowledged message becomes a dead letter; 0 means never.
+    /// The number of deliveries after which an unacknowledged message becomes a dead letter; 0
+    /// means never.
     pub deliveries_max: u32,
     /// The FIFO group of each message that has one.
     pub groups: BTreeMap<String, String>,

@@ -111,8 +111,8 @@ impl<'a> Timeline<'a> {
     fn lease_cut_short(&self) -> Option<Evidence> {
         for (take, delivery, lease) in self.takes() {
             let end = take.from.saturating_add(lease);
-            // What may have ended the lease before its time: the invocation of an accepted acknowledgement or
-            // return.
+            // What may have ended the lease before its time: the invocation of an accepted
+            // acknowledgement or return.
             let ends = |record: &&&Record| {
                 let about = record.action.delivery() == Some(delivery);
                 about
@@ -150,7 +150,8 @@ impl<'a> Timeline<'a> {
         None
     }
 
-    /// It was delivered too often, or became a dead letter after another number of deliveries than configured.
+    /// It was delivered too often, or became a dead letter after another number of deliveries than
+    /// configured.
     fn wrong_delivery_count(&self, most: u32) -> Option<Evidence> {
         let last = self.takes().map(|(_, delivery, _)| delivery.number).max().unwrap_or(0);
         let reason = match &self.dead_letters[..] {

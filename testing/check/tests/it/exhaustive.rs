@@ -1,9 +1,11 @@
-//! Compares the register rules with a brute-force search over all orders of the writes, on small histories.
+//! Compares the register rules with a brute-force search over all orders of the writes, on small
+//! histories.
 
 use flin_check::{History, Outcome, Read, Write, check};
 use proptest::prelude::*;
 
-/// Whether some order of the writes explains `read`: the definition itself, exponential but easy to trust.
+/// Whether some order of the writes explains `read`: the definition itself, exponential but easy to
+/// trust.
 fn has_linearization(writes: &[Write], read: &Read) -> bool {
     let can: Vec<&Write> = writes.iter().filter(|w| w.outcome != Outcome::Failed).collect();
     extends(&can, &mut Vec::new(), read)
@@ -14,13 +16,15 @@ fn extends<'a>(all: &[&'a Write], done: &mut Vec<&'a Write>, read: &Read) -> boo
     let seen = done.last().and_then(|w| w.value.as_ref());
     let missing = all.iter().filter(|w| !done.iter().any(|d| std::ptr::eq(*d, **w)));
     let missing: Vec<_> = missing.copied().collect();
-    // The read may come now unless a write that was acknowledged before its invocation is still missing.
+    // The read may come now unless a write that was acknowledged before its invocation is still
+    // missing.
     let due = |w: &&Write| w.outcome == Outcome::Acknowledged && w.to < read.from;
     if !missing.iter().any(due) && seen == read.value.as_ref() {
         return true;
     }
     missing.iter().any(|next| {
-        // No missing write may have completed before this one was invoked, and neither may the read.
+        // No missing write may have completed before this one was invoked, and neither may the
+        // read.
         let ended = |w: &&Write| w.outcome == Outcome::Acknowledged && w.to < next.from;
         if missing.iter().any(ended) || read.to < next.from {
             return false;

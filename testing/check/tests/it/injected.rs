@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use flin_check::{AnomalyKind, History, Outcome, Read, Record, Write, check};
 use proptest::prelude::*;
 
-/// An operation of a simulated client; its invocation and completion are drawn around the time of its effect.
+/// An operation of a simulated client; its invocation and completion are drawn around the time of
+/// its effect.
 #[derive(Debug, Clone)]
 enum Step {
     Put { key: u8, outcome: Outcome, applied: bool, before: u64, after: u64 },
@@ -71,7 +72,8 @@ fn simulate(steps: &[Step]) -> History {
     history
 }
 
-/// Sequential acknowledged writes to each key, then a read of every key: only one result is correct for each.
+/// Sequential acknowledged writes to each key, then a read of every key: only one result is correct
+/// for each.
 fn sequential(keys: usize, writes_per_key: usize) -> History {
     let mut history = History::default();
     for key in 0..keys {

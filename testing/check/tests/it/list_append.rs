@@ -1,4 +1,5 @@
-//! The checker of strict serializability against planted anomalies, serial histories and a brute-force search.
+//! The checker of strict serializability against planted anomalies, serial histories and a
+//! brute-force search.
 
 use flin_check::Outcome::{self, Acknowledged, Failed, Unknown};
 use flin_check::list_append::Dependency::{ReadWrite, RealTime, WriteRead, WriteWrite};
@@ -106,7 +107,8 @@ fn execute(lists: &mut Lists, operations: &[Operation]) -> Vec<Operation> {
     operations
 }
 
-/// Shuffled histories in which each transaction reads a snapshot that lacks up to `lag_max` of those before it.
+/// Shuffled histories in which each transaction reads a snapshot that lacks up to `lag_max` of
+/// those before it.
 fn histories(length: usize, lag_max: usize) -> impl Strategy<Value = Vec<Transaction>> {
     let transaction = (vec((X..=Y, any::<bool>()), 1..4), 0..8_u8, 0..=lag_max, 0..3_u64, 0..3_u64);
     let histories = vec(transaction, 1..length).prop_map(|planned| {

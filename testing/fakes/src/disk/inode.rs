@@ -35,7 +35,8 @@ impl Inode {
         }
     }
 
-    /// The kernel marks the unsynced pages clean: they stay in the page cache, and are never written.
+    /// The kernel marks the unsynced pages clean: they stay in the page cache, and are never
+    /// written.
     pub fn fail_sync(&mut self) {
         self.pending.clear();
     }

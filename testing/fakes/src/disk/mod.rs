@@ -78,7 +78,8 @@ impl MemoryDisk {
         Self::default()
     }
 
-    /// Crashes the machine and starts it again. Open files stop working, and the disk has what survived.
+    /// Crashes the machine and starts it again. Open files stop working, and the disk has what
+    /// survived.
     pub fn crash(&self, how: Crash) {
         self.state().crash(how);
     }
@@ -117,7 +118,8 @@ impl MemoryDisk {
         self.state().operations
     }
 
-    /// Fails the next sync of a file or directory. What it should have written never reaches the disk.
+    /// Fails the next sync of a file or directory. What it should have written never reaches the
+    /// disk.
     pub fn fail_next_sync(&self) {
         self.state().sync_fails = true;
     }

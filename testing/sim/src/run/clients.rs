@@ -1,4 +1,5 @@
-//! Creates the clients of a run, each with random numbers of its own and the shared history of its workload.
+//! Creates the clients of a run, each with random numbers of its own and the shared history of its
+//! workload.
 
 use super::Run;
 use crate::workload::blocking_pops::PopClient;

@@ -1,4 +1,5 @@
-//! One run of a plan: forms a cluster, runs the workloads under faults, heals the cluster, and checks everything.
+//! One run of a plan: forms a cluster, runs the workloads under faults, heals the cluster, and
+//! checks everything.
 
 mod checks;
 mod clients;
@@ -44,7 +45,8 @@ const CONVERGE_US: u64 = 180_000_000;
 const CONVERGENCE_CHECK_US: u64 = 200_000;
 /// How long one step of the final checks may take.
 const FINAL_CHECK_US: u64 = 30_000_000;
-/// The longest pause of a client between two reads from replicas. The more of them overlap, the longer the checker takes.
+/// The longest pause of a client between two reads from replicas. The more of them overlap, the
+/// longer the checker takes.
 const REPLICA_PAUSE_US: u64 = 1_000_000;
 
 /// The outcome of a run.
@@ -211,7 +213,8 @@ impl<'a> Run<'a> {
         true
     }
 
-    /// Whether the run has queues, a stream and a topic. Leases cannot be checked if clocks may have any error.
+    /// Whether the run has queues, a stream and a topic. Leases cannot be checked if clocks may
+    /// have any error.
     fn has_queues(&self) -> bool {
         self.plan.workers > 0 && self.keyspace.clock_error_us.is_some()
     }
@@ -282,7 +285,8 @@ impl<'a> Run<'a> {
         self.simulator.run_until(end_us + WORKLOAD_US, |_| activity.is_idle());
     }
 
-    /// Waits until the cluster has converged and all transactions have ended, and compares its replicas.
+    /// Waits until the cluster has converged and all transactions have ended, and compares its
+    /// replicas.
     fn await_convergence(&mut self) {
         let start_us = self.simulator.time.now_us();
         let (running, stalls) = (self.coordinators.running.clone(), self.plan.stalls_coordinators);

@@ -1,5 +1,6 @@
-//! The workload of blocking pops: producers push unique values to two lists and a sorted set, and consumers wait for them with
-//! `BLPOP` and `BZPOPMIN`. No value may be invented or delivered twice, and only a pop with an unknown outcome may lose one.
+//! The workload of blocking pops: producers push unique values to two lists and a sorted set, and
+//! consumers wait for them with `BLPOP` and `BZPOPMIN`. No value may be invented or delivered
+//! twice, and only a pop with an unknown outcome may lose one.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -20,11 +21,13 @@ const SORTED_PERCENT: u64 = 25;
 /// The longest pauses. Producers are slower than consumers, so that most pops block.
 const PRODUCER_PAUSE_US: u64 = 300_000;
 const CONSUMER_PAUSE_US: u64 = 100_000;
-/// The timeouts of pops, in seconds. The last one is longer than a leader is asked to wait at a time.
+/// The timeouts of pops, in seconds. The last one is longer than a leader is asked to wait at a
+/// time.
 const TIMEOUTS: [&str; 4] = ["0.05", "0.3", "0.8", "2.5"];
 /// After this time a pop in a healthy cluster has found nothing, and waits.
 const BLOCKED_US: u64 = 100_000;
-/// How soon after a push a blocked pop has to return. One that is not woken looks again after two seconds.
+/// How soon after a push a blocked pop has to return. One that is not woken looks again after two
+/// seconds.
 const WAKEUP_US: u64 = 1_000_000;
 /// A wakeup may be late if the leadership moves just then, so it is tried several times.
 const WAKEUP_ATTEMPTS: u32 = 3;
@@ -232,7 +235,8 @@ impl PopClient {
 
     /// Sends a command through a random node at once, and returns its future result.
     ///
-    /// The client has no timeout of its own, because each pop that it abandoned would excuse a lost value.
+    /// The client has no timeout of its own, because each pop that it abandoned would excuse a lost
+    /// value.
     fn send(&mut self, words: &[&str]) -> impl Future<Output = CommandResult> + use<> {
         let arguments = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes()));
         let request = RedisRequest::Command(arguments.collect());
@@ -260,7 +264,8 @@ fn number_of(value: &Value) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// The anomalies after these pops, if the pushes of 0 and 1 were acknowledged, that of 2 refused, and that of 3 unanswered.
+    /// The anomalies after these pops, if the pushes of 0 and 1 were acknowledged, that of 2
+    /// refused, and that of 3 unanswered.
     fn anomalies(popped: &[usize], unknown_pops: usize) -> String {
         use PushOutcome::{Acknowledged, Refused, Unknown};
         let push = |outcome| Push { sent_us: 0, outcome, found: 0 };

@@ -180,7 +180,8 @@ impl FaultInjector {
     }
 }
 
-/// The step of the protocol, and the percentage of its messages that get a fault. `Forget` travels with the other writes.
+/// The step of the protocol, and the percentage of its messages that get a fault. `Forget` travels
+/// with the other writes.
 fn step_of(operations: &Operations) -> (&'static str, u64) {
     match operations {
         Operations::Reads(reads) if matches!(reads[..], [Read::Mark { .. }, ..]) => {

@@ -1,6 +1,7 @@
 //! How clients reach the cluster.
 //!
-//! As for a Redis client, a task on the node that it is connected to handles the request, and ends with that node.
+//! As for a Redis client, a task on the node that it is connected to handles the request, and ends
+//! with that node.
 
 use flin_data::operation::{Read, Reply, Write};
 use flin_dispatch::keyspace::{Keyspace, OperationError};

@@ -1,5 +1,6 @@
-//! The workload of hashes with expiring fields: clients add fields, give them a time to live and take it away again, as a
-//! session store does. No field may end early, outlive its time, or come back.
+//! The workload of hashes with expiring fields: clients add fields, give them a time to live and
+//! take it away again, as a session store does. No field may end early, outlive its time, or come
+//! back.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -229,7 +230,8 @@ fn is_found(outcome: &Outcome) -> Option<bool> {
 mod tests {
     use super::*;
 
-    /// The anomaly of a field that ends between 100 and 200, after reads that began at these times did or did not find it.
+    /// The anomaly of a field that ends between 100 and 200, after reads that began at these times
+    /// did or did not find it.
     fn anomaly(reads: &[(u64, bool)]) -> Option<&'static str> {
         let mut field =
             Field { added_us: 10, earliest_end_us: 100, latest_end_us: 200, ..Field::SENT };

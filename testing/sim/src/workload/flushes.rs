@@ -1,4 +1,5 @@
-//! The flush workload: `FLUSHDB` races with transactions that create keys. Each transaction has to keep all its keys or none.
+//! The flush workload: `FLUSHDB` races with transactions that create keys. Each transaction has to
+//! keep all its keys or none.
 //!
 //! Each race has a database of its own, so that no later flush removes the evidence.
 

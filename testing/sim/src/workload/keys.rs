@@ -1,7 +1,8 @@
-//! The key workload: clients read, write and compare a few keys. Their history has to be linearizable.
+//! The key workload: clients read, write and compare a few keys. Their history has to be
+//! linearizable.
 //!
-//! A client has one request at a time. Operations that failed are not recorded. An operation without a response is recorded
-//! as pending, since it may take effect at any later time, or never.
+//! A client has one request at a time. Operations that failed are not recorded. An operation
+//! without a response is recorded as pending, since it may take effect at any later time, or never.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -24,8 +25,8 @@ use crate::runtime::{Owner, Spawner, Time};
 
 /// The number of keys in an object.
 const KEYS_PER_OBJECT: u8 = 3;
-/// The resolution of the cluster's clocks, for the one that sets a deadline and the one that is compared with it: stamps are
-/// whole milliseconds.
+/// The resolution of the cluster's clocks, for the one that sets a deadline and the one that is
+/// compared with it: stamps are whole milliseconds.
 const CLOCK_RESOLUTION_US: u64 = 2_000;
 
 /// The number of the first client that reads from replicas which need not lead.
@@ -137,8 +138,9 @@ impl KeyClient {
 
     /// Reads from replicas that need not lead until it is stopped.
     ///
-    /// Such a read may return values that were current up to [`STALENESS_MAX`] before its invocation, and older ones than
-    /// the read before it. So each is recorded with an earlier invocation, and as the only operation of its client.
+    /// Such a read may return values that were current up to [`STALENESS_MAX`] before its
+    /// invocation, and older ones than the read before it. So each is recorded with an earlier
+    /// invocation, and as the only operation of its client.
     pub async fn run_replica_reads(mut self) {
         let _active = self.activity.start();
         while !self.activity.is_stopped() {

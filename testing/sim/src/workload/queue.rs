@@ -1,5 +1,5 @@
-//! The queue workload: workers push, take, acknowledge and return messages. At the end the queues are drained, and their
-//! history must have no anomalies.
+//! The queue workload: workers push, take, acknowledge and return messages. At the end the queues
+//! are drained, and their history must have no anomalies.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,4 +1,5 @@
-//! Redis commands, `MULTI` and Lua scripts, which take the way that those of a connection take on a node.
+//! Redis commands, `MULTI` and Lua scripts, which take the way that those of a connection take on a
+//! node.
 
 use std::sync::Arc;
 
@@ -27,7 +28,8 @@ pub(super) enum RedisRequest {
 #[derive(Clone)]
 struct DefaultUser(User);
 
-/// Runs `requests` as the pipelines of one connection. An error reply is returned as what it says of the outcome.
+/// Runs `requests` as the pipelines of one connection. An error reply is returned as what it says
+/// of the outcome.
 pub(super) async fn run(
     endpoint: &Endpoint,
     requests: Vec<RedisRequest>,

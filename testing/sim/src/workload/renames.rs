@@ -1,5 +1,5 @@
-//! The rename workload: a stream is renamed in pages while a writer appends to it. No entry may be lost, doubled, or under the
-//! wrong name.
+//! The rename workload: a stream is renamed in pages while a writer appends to it. No entry may be
+//! lost, doubled, or under the wrong name.
 //!
 //! Each race has keys of its own, so that no later one removes the evidence.
 

@@ -1,5 +1,6 @@
-//! The sorted set workload: clients add members with unique scores, pop the lowest ones and read the whole set, as a job
-//! scheduler does. No member may be lost, popped twice or out of order, or read after it was popped.
+//! The sorted set workload: clients add members with unique scores, pop the lowest ones and read
+//! the whole set, as a job scheduler does. No member may be lost, popped twice or out of order, or
+//! read after it was popped.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -84,7 +85,8 @@ impl State {
         scores
     }
 
-    /// Once all requests have ended, only pops without a reply explain a member that is gone and was not popped.
+    /// Once all requests have ended, only pops without a reply explain a member that is gone and
+    /// was not popped.
     fn check_losses(&mut self) {
         let lost: Vec<u32> = self.gone.difference(&self.popped).copied().collect();
         if lost.len() > self.maybe_popped {

@@ -1,5 +1,5 @@
-//! The stream workload: readers add entries to a stream and consume them as one consumer group. No entry may be lost, and
-//! each is delivered to one reader.
+//! The stream workload: readers add entries to a stream and consume them as one consumer group. No
+//! entry may be lost, and each is delivered to one reader.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -138,7 +138,8 @@ impl StreamReader {
         }
     }
 
-    /// Reads the remaining entries, claims the pending ones, and compares the stream with the history.
+    /// Reads the remaining entries, claims the pending ones, and compares the stream with the
+    /// history.
     pub async fn drain(mut self) {
         let consumer = self.consumer();
         loop {

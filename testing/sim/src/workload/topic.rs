@@ -1,5 +1,5 @@
-//! The topic workload: members of a consumer group share the shards of a topic, while they join, leave and crash. Each entry
-//! is processed once, by the member that its shard is assigned to.
+//! The topic workload: members of a consumer group share the shards of a topic, while they join,
+//! leave and crash. Each entry is processed once, by the member that its shard is assigned to.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,8 @@ const BATCH_ENTRIES_MAX: u64 = 4;
 const PAUSE_US: u64 = 200_000;
 /// The session timeout of a member.
 const SESSION_MS: u64 = 1_500;
-/// The longest stall of a member before it commits. Its session may expire, and its shards be assigned to others.
+/// The longest stall of a member before it commits. Its session may expire, and its shards be
+/// assigned to others.
 const STALL_US: u64 = 3_000_000;
 
 /// What all members have observed. Clones share it.
@@ -169,7 +170,8 @@ impl TopicMember {
         }
     }
 
-    /// Joins the group, or renews the session; returns the assigned shards, or `None` without a response.
+    /// Joins the group, or renews the session; returns the assigned shards, or `None` without a
+    /// response.
     async fn join(&mut self, name: &Bytes) -> Option<Vec<Assignment>> {
         let start = Some(Start::After(EntryId::default()));
         let join = TopicGroupWrite::Join { member: name.clone(), session_ms: SESSION_MS, start };
@@ -185,7 +187,8 @@ impl TopicMember {
         }
     }
 
-    /// Processes some entries of a shard and commits the position. Releases the shard if another member should have it.
+    /// Processes some entries of a shard and commits the position. Releases the shard if another
+    /// member should have it.
     async fn process(&mut self, assignment: Assignment) {
         let Assignment { shard, generation, position, release } = assignment;
         let count = u32::try_from(self.client.prng.range(1, 4)).unwrap_or(1);
@@ -208,8 +211,8 @@ impl TopicMember {
                     processed.for_each(|entry| *state.commits.entry(entry).or_default() += 1);
                     return;
                 }
-                // The shard is assigned to another member, which processes the entries again unless an earlier attempt
-                // was committed.
+                // The shard is assigned to another member, which processes the entries again unless
+                // an earlier attempt was committed.
                 Outcome::Ok(Reply::Array(accepted)) if accepted == [Reply::Int(0)] => break,
                 Outcome::Ok(other) => {
                     return self.history.report(format!("a commit returned {other:?}"));
@@ -238,7 +241,8 @@ impl TopicMember {
         }
     }
 
-    /// Waits until every shard is assigned to it, processes the remaining entries, and compares the topic with the history.
+    /// Waits until every shard is assigned to it, processes the remaining entries, and compares the
+    /// topic with the history.
     pub async fn drain(mut self) {
         // The activity of the other members has been stopped.
         self.client.activity = Activity::default();

@@ -1,8 +1,9 @@
-//! The transaction workload: Lua scripts, `MULTI`, `MSET`, `MGET`, transactions whose coordinators fail, and plain reads and appends of the
-//! same keys. Their history has to be strictly serializable.
+//! The transaction workload: Lua scripts, `MULTI`, `MSET`, `MGET`, transactions whose coordinators
+//! fail, and plain reads and appends of the same keys. Their history has to be strictly
+//! serializable.
 //!
-//! Requests come in bursts on a few keys, so that few of them make many conflicts. Lists are kept in strings, because a
-//! coordinator that fetches elements of a collection blocks its thread.
+//! Requests come in bursts on a few keys, so that few of them make many conflicts. Lists are kept
+//! in strings, because a coordinator that fetches elements of a collection blocks its thread.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -27,7 +28,8 @@ const BURST_KEYS: u32 = 3;
 /// The longest pauses between two bursts, and between two requests of one.
 const BURST_PAUSE_US: u64 = 3_600_000;
 const REQUEST_PAUSE_US: u64 = 15_000;
-/// How many reads race with a write, and the longest pause between two. Together they last about as long as a commit.
+/// How many reads race with a write, and the longest pause between two. Together they last about as
+/// long as a commit.
 const RACING_READS: usize = 8;
 const RACING_PAUSE_US: u64 = 2_000;
 /// Above the keys of all bursts.
@@ -35,7 +37,8 @@ const FIRST_RACING_KEY: u32 = 1 << 20;
 /// Keys above those, which no client writes.
 const UNWRITTEN_KEYS: Range<u32> = (1 << 30)..(1 << 30) + 16;
 
-/// Its arguments: a message to publish or nothing, then keys, each with a value to append or with nothing to read it.
+/// Its arguments: a message to publish or nothing, then keys, each with a value to append or with
+/// nothing to read it.
 const SCRIPT: &str = "
 local replies = {}
 for i = 2, #ARGV, 2 do
@@ -107,8 +110,9 @@ impl TransactionClient {
         }
     }
 
-    /// Appends to some new keys with one `MULTI` or `MSET`, while `MGET` reads them again and again. No other request writes these keys: of two
-    /// single writes in different partitions `MGET` may see only the later one.
+    /// Appends to some new keys with one `MULTI` or `MSET`, while `MGET` reads them again and
+    /// again. No other request writes these keys: of two single writes in different partitions
+    /// `MGET` may see only the later one.
     async fn race_reads_with_a_write(&mut self, first_key: u32) {
         let keys = first_key..first_key + BURST_KEYS;
         // Within one group `MGET` reads one snapshot. Only over several groups does it read
@@ -223,8 +227,8 @@ impl TransactionClient {
         }
     }
 
-    /// Sends a pipeline of scripts and `MULTI`, most of which stay in one partition. Half of them go to a node that takes itself
-    /// for its leader, rightly or not.
+    /// Sends a pipeline of scripts and `MULTI`, most of which stay in one partition. Half of them
+    /// go to a node that takes itself for its leader, rightly or not.
     fn send_pipeline(&mut self, first_key: u32) {
         let partitioner = self.client.partitioner.clone();
         let partition_of = |operation: &Operation| partitioner.partition_of(&key_of(operation));

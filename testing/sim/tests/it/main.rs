@@ -147,7 +147,8 @@ fn renames_in_pages_lose_and_leave_nothing_with_every_fault_of_a_page() {
     assert!(is_covered, "{acknowledged} renames, {:?}", coverage.keys());
 }
 
-/// Small plans with workers on all data types, which need clocks with a bounded error and nodes of one version.
+/// Small plans with workers on all data types, which need clocks with a bounded error and nodes of
+/// one version.
 fn plans_with_workers() -> impl Iterator<Item = Plan> {
     let plans = (1..).map(|seed| Plan::from_seed(seed, SMALL));
     plans.filter(|plan| plan.workers > 0 && !plan.mixes_versions)
@@ -238,7 +239,8 @@ fn every_kind_of_fault_is_planned_for_every_role() {
     assert_eq!(kinds.len(), (Fault::KINDS + 2) * Role::ALL.len());
 }
 
-/// Runs 100 nodes with 1,024 partitions, which must hold no election. Returns the raft messages of a node in a second.
+/// Runs 100 nodes with 1,024 partitions, which must hold no election. Returns the raft messages of
+/// a node in a second.
 fn run_largest_cluster(seed: u64, has_old_groups: bool, faults: Vec<PlannedFault>) -> u64 {
     let plan = Plan {
         initial_members: 100,
@@ -262,7 +264,8 @@ fn run_largest_cluster(seed: u64, has_old_groups: bool, faults: Vec<PlannedFault
 #[test]
 #[ignore = "long: the largest cluster that the operator allows"]
 fn new_cluster_of_100_nodes_serves_without_elections() {
-    // Heartbeats and their answers are 5/s * 2 * 2 followers * 101 groups / 100 nodes. Clients and the start add to that.
+    // Heartbeats and their answers are 5/s * 2 * 2 followers * 101 groups / 100 nodes. Clients and
+    // the start add to that.
     assert!(run_largest_cluster(3, false, vec![AFTER_20_SECONDS]) < 3 * 20);
 }
 

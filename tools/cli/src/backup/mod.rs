@@ -1,4 +1,5 @@
-//! `flin backup`: runs a command on a thread of its own, shows its progress, and stops it at a signal.
+//! `flin backup`: runs a command on a thread of its own, shows its progress, and stops it at a
+//! signal.
 
 mod job;
 mod options;

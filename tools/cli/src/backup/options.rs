@@ -24,10 +24,12 @@ const HEADING: &str = "Options of all backup commands";
 /// A command with its store.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// A folder, or s3://BUCKET/PREFIX with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL
+    /// A folder, or s3://BUCKET/PREFIX with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION
+    /// and AWS_ENDPOINT_URL
     #[arg(long, global = true, help_heading = HEADING, env = "FLIN_BACKUP_STORE")]
     store: Option<String>,
-    /// Get credentials for S3 from the platform if none are set: a web identity, or the instance's metadata service
+    /// Get credentials for S3 from the platform if none are set: a web identity, or the instance's
+    /// metadata service
     #[arg(long, global = true, help_heading = HEADING, env = "FLIN_BACKUP_AMBIENT_CREDENTIALS")]
     ambient_credentials: bool,
     /// A file with the passphrase of encrypted backups; else the one in FLIN_BACKUP_KEY
@@ -50,13 +52,15 @@ pub(crate) struct Options {
 pub(crate) enum Task {
     /// Make a full backup while the cluster serves clients
     Create {
-        /// Its name; nothing is written or deleted if the cluster has a backup of that name. Else it is named after its time
+        /// Its name; nothing is written or deleted if the cluster has a backup of that name. Else
+        /// it is named after its time
         #[arg(long, value_parser = parse_name)]
         name: Option<String>,
         #[command(flatten)]
         keep: Keep,
     },
-    /// Copy the log to the newest backup until you interrupt it, so that any later time can be restored
+    /// Copy the log to the newest backup until you interrupt it, so that any later time can be
+    /// restored
     Archive {
         /// The time from the start of one round to that of the next
         #[arg(long = "every", default_value = "10s", value_name = "TIME", value_parser = parse_ms)]
@@ -77,28 +81,33 @@ pub(crate) enum Task {
         /// The backup; else the newest
         name: Option<String>,
     },
-    /// Restore keys and users into an empty cluster of any size; an interrupted restore can be repeated
+    /// Restore keys and users into an empty cluster of any size; an interrupted restore can be
+    /// repeated
     Restore {
         /// The backup; else the newest that covers the time
         name: Option<String>,
         /// The time to restore, as in 2026-03-01T12:00:00Z, or `latest`; else that of the backup
         #[arg(long, value_parser = parse_time)]
         time: Option<Until>,
-        /// Keep the cluster as a standby of the archive until you interrupt it. It needs as many partitions as the source
+        /// Keep the cluster as a standby of the archive until you interrupt it. It needs as many
+        /// partitions as the source
         #[arg(long, conflicts_with_all = ["name", "time"])]
         follow: bool,
         #[command(flatten)]
         scratch: Scratch,
     },
-    /// Open a standby for clients, once it has all writes of its source, which `flin cluster demote` ends
+    /// Open a standby for clients, once it has all writes of its source, which
+    /// `flin cluster demote` ends
     Promote {
-        /// Do not wait for the source. Writes that are not in the archive are lost, or that the standby lacks if the store is away
+        /// Do not wait for the source. Writes that are not in the archive are lost, or that the
+        /// standby lacks if the store is away
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         scratch: Scratch,
     },
-    /// Delete old backups with their logs; the newest stays, and so does the last that can be restored
+    /// Delete old backups with their logs; the newest stays, and so does the last that can be
+    /// restored
     Prune(Keep),
     /// Delete a backup with its log
     Delete {
@@ -109,7 +118,8 @@ pub(crate) enum Task {
 
 #[derive(Debug, Args)]
 pub(crate) struct Scratch {
-    /// A folder with room for the log and the keys that it changes; else the one for temporary files
+    /// A folder with room for the log and the keys that it changes; else the one for temporary
+    /// files
     #[arg(long, env = "FLIN_BACKUP_SCRATCH", value_name = "FOLDER")]
     scratch: Option<PathBuf>,
 }
@@ -125,7 +135,8 @@ pub(crate) struct Keep {
     /// Delete all but so many of the newest backups
     #[arg(long, value_name = "COUNT")]
     keep: Option<usize>,
-    /// Delete the backups that are not needed to go back so far, as in 7d. With --keep, those stay that either keeps
+    /// Delete the backups that are not needed to go back so far, as in 7d. With --keep, those stay
+    /// that either keeps
     #[arg(long = "keep-for", value_name = "TIME", value_parser = parse_ms)]
     keep_for_ms: Option<u64>,
 }

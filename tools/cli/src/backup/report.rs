@@ -49,7 +49,8 @@ pub(super) enum Report {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Standby {
     pub promoted: bool,
-    /// The cluster id of the source, and the moment of it that a promotion gives; `None` while none would work.
+    /// The cluster id of the source, and the moment of it that a promotion gives; `None` while none
+    /// would work.
     pub source: Option<String>,
     pub data_time: Option<String>,
     /// Why it does not go on.

@@ -69,7 +69,8 @@ impl Job {
         Follower::new(&self.repository, source, (cluster, user), scratch)
     }
 
-    /// Takes rounds and prints each change, until the standby `is_done` or somebody else has promoted it.
+    /// Takes rounds and prints each change, until the standby `is_done` or somebody else has
+    /// promoted it.
     fn follow_until(
         &self,
         follower: &mut Follower<'_>,

@@ -18,8 +18,8 @@ use report::Report;
 /// The options of a load.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// The RESP ports to load, also as `rediss://` URLs; connections are distributed over them. By default the port below the
-    /// gRPC port of --address
+    /// The RESP ports to load, also as `rediss://` URLs; connections are distributed over them. By
+    /// default the port below the gRPC port of --address
     #[arg(value_name = "HOST:PORT")]
     servers: Vec<String>,
     /// Send each request to the leader of its key, as clients of Redis Cluster do
@@ -61,7 +61,8 @@ pub(crate) struct Options {
     /// Do not write every key once before a load with reads
     #[arg(long)]
     no_fill: bool,
-    /// Check that every value read is complete, belongs to its key, and is not older than the last acknowledged write
+    /// Check that every value read is complete, belongs to its key, and is not older than the last
+    /// acknowledged write
     #[arg(long)]
     verify: bool,
     /// Also measure the load generator itself, against a server that does nothing
@@ -89,9 +90,9 @@ enum KeyOrder {
 /// Runs the load, and prints the report.
 ///
 /// # Errors
-/// [`Failure::Load`](crate::failure::Failure::Load) when nothing can be measured; once the figures are shown
-/// [`Failure::Unanswered`](crate::failure::Failure::Unanswered), and [`Failure::Wrong`](crate::failure::Failure::Wrong) for
-/// what `--verify` found.
+/// [`Failure::Load`](crate::failure::Failure::Load) when nothing can be measured; once the figures
+/// are shown [`Failure::Unanswered`](crate::failure::Failure::Unanswered), and
+/// [`Failure::Wrong`](crate::failure::Failure::Wrong) for what `--verify` found.
 pub(crate) fn run(target: &Target, format: Format, options: &Options) -> Result<()> {
     let plan = options.plan(target.clone())?;
     let mut line = ProgressLine::new();

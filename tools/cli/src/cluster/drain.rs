@@ -62,8 +62,9 @@ enum Stage {
 /// Drains a node, or undoes that.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for an unknown node, [`Failure::Refused`] when the others could not hold everything,
-/// [`Failure::DrainCancelled`], [`Failure::DrainUnobserved`], and those of the connection.
+/// [`Failure::Invalid`] for an unknown node, [`Failure::Refused`] when the others could not hold
+/// everything, [`Failure::DrainCancelled`], [`Failure::DrainUnobserved`], and those of the
+/// connection.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let cluster = connection.cluster().await?;
     let member = find_member(&cluster, &options.node)?;
@@ -165,8 +166,8 @@ fn stage(cluster: &Cluster, node_id: u64) -> Stage {
     }
 }
 
-/// The nodes to drain once `member` is added or removed; `None` if that changes nothing. Lost and replaced nodes are drained
-/// already.
+/// The nodes to drain once `member` is added or removed; `None` if that changes nothing. Lost and
+/// replaced nodes are drained already.
 fn draining_after(cluster: &Cluster, member: &Member, drain: bool) -> Option<Vec<u64>> {
     let changes = match member.state() {
         State::Serving => drain,

@@ -22,7 +22,8 @@ struct Finalized {
 /// Raises the feature level of the cluster to the newest one that all nodes know.
 ///
 /// # Errors
-/// [`Failure::NotFinalized`] while a node is older than others or does not respond, and those of the connection.
+/// [`Failure::NotFinalized`] while a node is older than others or does not respond, and those of
+/// the connection.
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let cluster = connection.cluster().await?;
     let before = cluster.feature_level;

@@ -43,58 +43,65 @@ pub(crate) enum Task {
     Partitions,
     /// List the Raft groups with their partitions, or set their number
     ///
-    /// By default the number follows the nodes. Groups are split and merged while clients are served. Transactions and scripts
-    /// within one group are faster; more groups spread data and writes over more nodes.
+    /// By default the number follows the nodes. Groups are split and merged while clients are
+    /// served. Transactions and scripts within one group are faster; more groups spread data and
+    /// writes over more nodes.
     ///
-    /// Where the operator runs, change `spec.raftGroups` of the FlinCluster instead: it puts back what is changed here.
+    /// Where the operator runs, change `spec.raftGroups` of the FlinCluster instead: it puts back
+    /// what is changed here.
     RaftGroups(raft_groups::Options),
     /// Show how replicas are moved, or change the settings for it
     ///
-    /// Where the operator runs, change `spec.rebalance` of the FlinCluster instead: it puts back what is changed
-    /// here.
+    /// Where the operator runs, change `spec.rebalance` of the FlinCluster instead: it puts back
+    /// what is changed here.
     Rebalance(rebalance::Options),
     /// Let a new cluster serve its clients, and wait until it is healthy
     ///
-    /// It waits for all nodes of the bootstrap file. Repeating it does no harm. Afterwards change `phase` to `Formed` in every
-    /// copy of that file.
+    /// It waits for all nodes of the bootstrap file. Repeating it does no harm. Afterwards change
+    /// `phase` to `Formed` in every copy of that file.
     ///
     /// Where the operator runs, it does this by itself.
     Form(form::Options),
     /// Move every replica away from a node, and wait until it is empty
     ///
-    /// Its replicas are copied to other nodes before they are removed; nothing is lost and clients are served.
-    /// Ending the program does not end the draining. It is refused when fewer nodes would remain than each
-    /// partition has replicas.
+    /// Its replicas are copied to other nodes before they are removed; nothing is lost and clients
+    /// are served. Ending the program does not end the draining. It is refused when fewer nodes
+    /// would remain than each partition has replicas.
     ///
-    /// Where the operator runs, change `spec.replicas` of the FlinCluster to have fewer nodes; a node within that
-    /// number that is drained here stays drained until --undo.
+    /// Where the operator runs, change `spec.replicas` of the FlinCluster to have fewer nodes; a
+    /// node within that number that is drained here stays drained until --undo.
     Drain(drain::Options),
     /// Remove a drained or lost node from the cluster
     ///
-    /// It is refused while the node serves or has a replica. Stop the node first: a removed node that starts again joins as a
-    /// new one.
+    /// It is refused while the node serves or has a replica. Stop the node first: a removed node
+    /// that starts again joins as a new one.
     ///
     /// Where the operator runs, change `spec.replicas` of the FlinCluster instead.
     Remove(remove::Options),
     /// Recover partitions after nodes were lost for good
     ///
-    /// Partitions that keep a majority of their replicas lose nothing and need no help. Of every other, the most recent replica
-    /// becomes the only one, and writes that only the lost nodes had acknowledged are lost; one without any replica left starts
-    /// empty. Without --accept-data-loss nothing is changed, and the numbers are printed. The lost nodes are never used again,
-    /// even if their disks come back.
+    /// Partitions that keep a majority of their replicas lose nothing and need no help. Of every
+    /// other, the most recent replica becomes the only one, and writes that only the lost nodes had
+    /// acknowledged are lost; one without any replica left starts empty. Without --accept-data-loss
+    /// nothing is changed, and the numbers are printed. The lost nodes are never used again, even
+    /// if their disks come back.
     Recover(recover::Options),
-    /// Finalize an upgrade: the cluster uses what the new version adds, and older versions do not start any more
+    /// Finalize an upgrade: the cluster uses what the new version adds, and older versions do not
+    /// start any more
     ///
-    /// Until then the previous version can be used again. It is refused while a node runs an older version than others, or does
-    /// not respond.
+    /// Until then the previous version can be used again. It is refused while a node runs an older
+    /// version than others, or does not respond.
     ///
-    /// Where the operator runs, it does this by itself a day after an upgrade, or when `spec.upgrade` of the FlinCluster says.
+    /// Where the operator runs, it does this by itself a day after an upgrade, or when
+    /// `spec.upgrade` of the FlinCluster says.
     Finalize,
-    /// Set the time of partitions back after clocks were ahead, so that keys and leases expire again
+    /// Set the time of partitions back after clocks were ahead, so that keys and leases expire
+    /// again
     ///
-    /// The time of a partition never goes back by itself. If most clocks were ahead for a moment, nothing expires until the real
-    /// time has caught up. Correct the clocks first. Times to live and leases that began while the time was ahead keep their far
-    /// ends. Repeating it does no harm.
+    /// The time of a partition never goes back by itself. If most clocks were ahead for a moment,
+    /// nothing expires until the real time has caught up. Correct the clocks first. Times to live
+    /// and leases that began while the time was ahead keep their far ends. Repeating it does no
+    /// harm.
     ResetTime,
     /// Refuse all clients, so that a standby can take over without losing a write
     ///
@@ -141,8 +148,8 @@ async fn wait_for_change(
     }
 }
 
-/// Why the cluster is not healthy, with the defects of its members. No command may wait until this is empty, because a defect
-/// can last until its node is replaced.
+/// Why the cluster is not healthy, with the defects of its members. No command may wait until this
+/// is empty, because a defect can last until its node is replaced.
 pub(crate) fn problems(cluster: &Cluster) -> Vec<String> {
     let defects = cluster.members.iter().flat_map(|member| &member.defects);
     let problems = cluster.problems().into_iter().map(|problem| problem.what);

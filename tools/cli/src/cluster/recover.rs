@@ -53,8 +53,9 @@ struct RecoveryReport {
 /// Prints what is left without the lost nodes, and recovers the cluster if data loss is accepted.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for an unknown node, [`Failure::Refused`] when a node named as lost answers or another one does not,
-/// [`Failure::Unconfirmed`], [`Failure::NotRecovered`], and those of the connection.
+/// [`Failure::Invalid`] for an unknown node, [`Failure::Refused`] when a node named as lost answers
+/// or another one does not, [`Failure::Unconfirmed`], [`Failure::NotRecovered`], and those of the
+/// connection.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let cluster = connection.cluster().await?;
     let find = |given: &String| find_member(&cluster, given).map(|member| member.node_id);
@@ -76,7 +77,8 @@ pub(crate) async fn run(connection: &Connection, format: Format, options: &Optio
     Err(Failure::Unconfirmed(words.to_owned()))
 }
 
-/// Does one step after the other. Nodes that restart do not answer for a while, which looks like a loss.
+/// Does one step after the other. Nodes that restart do not answer for a while, which looks like a
+/// loss.
 async fn recover_stepwise(connection: &Connection, request: RecoverRequest) -> Result<()> {
     let began = Instant::now();
     let mut line = ProgressLine::new();

@@ -28,8 +28,8 @@ struct Removed {
 ///
 /// # Errors
 /// [`Failure::Invalid`](crate::failure::Failure::Invalid) for an unknown node,
-/// [`Failure::Refused`](crate::failure::Failure::Refused) while the node serves or has a replica, and those of the
-/// connection.
+/// [`Failure::Refused`](crate::failure::Failure::Refused) while the node serves or has a replica,
+/// and those of the connection.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
     let cluster = connection.cluster().await?;
     let removed = Removed::of(&cluster, &options.node)?;

@@ -11,7 +11,8 @@ use crate::units::{counted, seconds};
 /// Sets the time of each partition that is ahead back to the clock of its leader.
 ///
 /// # Errors
-/// [`Failure::Refused`] by an older node or before the upgrade is finalized, and those of the connection.
+/// [`Failure::Refused`] by an older node or before the upgrade is finalized, and those of the
+/// connection.
 pub(crate) async fn run(connection: &Connection, format: Format) -> Result<()> {
     let request = ResetTimeRequest { cluster_id: connection.cluster().await?.cluster_id };
     match connection.answer(connection.admin().reset_time(request).await) {

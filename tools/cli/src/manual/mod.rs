@@ -4,8 +4,9 @@ use clap::{Arg, Command};
 
 const PAGE: &str = include_str!("page.md");
 
-/// The page. A line `{{commands NAME}}` stands for the commands below `flin NAME`, `{{options NAME}}` for their options, and
-/// `{{shared NAME}}` for those that they all have. `{{global options}}` are those of every command.
+/// The page. A line `{{commands NAME}}` stands for the commands below `flin NAME`,
+/// `{{options NAME}}` for their options, and `{{shared NAME}}` for those that they all have.
+/// `{{global options}}` are those of every command.
 pub(crate) fn markdown(mut flin: Command) -> String {
     flin.build();
     let text = |line: &str| match line.strip_prefix("{{").and_then(|rest| rest.strip_suffix("}}")) {

@@ -1,4 +1,5 @@
-//! `flin shell`: commands without the leading `flin` and Redis commands, from a terminal or a script.
+//! `flin shell`: commands without the leading `flin` and Redis commands, from a terminal or a
+//! script.
 
 mod prompt;
 mod redis;
@@ -42,7 +43,8 @@ impl ShellLine {
     /// Parses a command without the leading `flin`.
     ///
     /// # Errors
-    /// [`Failure::Usage`], and [`Failure::Invalid`] for a command that would read the standard input, as the shell does.
+    /// [`Failure::Usage`], and [`Failure::Invalid`] for a command that would read the standard
+    /// input, as the shell does.
     pub(crate) fn parse(words: &[String]) -> Result<ShellLine> {
         let line = ShellLine::try_parse_from(words)?;
         if line.command.reads_stdin() {

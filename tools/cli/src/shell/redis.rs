@@ -21,8 +21,8 @@ use crate::output::{Format, Printable, print, write};
 /// How long a connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The words of `line` if it is a Redis command. `cluster` begins commands of this program and of Redis; there the second
-/// word tells which.
+/// The words of `line` if it is a Redis command. `cluster` begins commands of this program and of
+/// Redis; there the second word tells which.
 ///
 /// # Errors
 /// [`Failure::Invalid`] for a quote that is not closed, and for commands whose replies never end.
@@ -65,8 +65,8 @@ impl Redis {
     /// Sends a command, and prints the reply.
     ///
     /// # Errors
-    /// [`Failure::ConnectResp`], [`Failure::Unclear`] when the connection breaks, [`Failure::Password`], and
-    /// [`Failure::Reply`] when the reply is an error.
+    /// [`Failure::ConnectResp`], [`Failure::Unclear`] when the connection breaks,
+    /// [`Failure::Password`], and [`Failure::Reply`] when the reply is an error.
     pub(super) async fn run(&mut self, words: Vec<Bytes>, format: Format) -> Result<()> {
         // A command that is interrupted takes its connection along, for its reply is still to come.
         let mut connection = match self.connection.take() {
@@ -148,7 +148,8 @@ fn items(value: &Value) -> Vec<Value> {
     }
 }
 
-/// Appends a reply as `redis-cli` shows it on a terminal. Lines after the first begin with `indent`.
+/// Appends a reply as `redis-cli` shows it on a terminal. Lines after the first begin with
+/// `indent`.
 fn describe(value: &Value, indent: &str, out: &mut String) {
     // Writing to a string does not fail.
     let _ = match value {
@@ -177,7 +178,8 @@ fn describe(value: &Value, indent: &str, out: &mut String) {
     };
 }
 
-/// Bytes in double quotes, with the escapes of `redis-cli`, which differ from those of Rust in three bytes.
+/// Bytes in double quotes, with the escapes of `redis-cli`, which differ from those of Rust in
+/// three bytes.
 fn quoted(bytes: &[u8]) -> String {
     let mut text = String::from('"');
     for byte in bytes {
@@ -192,7 +194,8 @@ fn quoted(bytes: &[u8]) -> String {
     text
 }
 
-/// A reply as `redis-cli` writes it to a file or another program: bytes as they are, elements on lines.
+/// A reply as `redis-cli` writes it to a file or another program: bytes as they are, elements on
+/// lines.
 fn raw(value: &Value) -> Vec<u8> {
     match value {
         Value::Simple(text) | Value::Error(text) => text.as_bytes().to_vec(),

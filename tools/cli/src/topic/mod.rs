@@ -1,4 +1,5 @@
-//! `flin topic`: topics, their settings and their entries. A stream can be used wherever a topic can.
+//! `flin topic`: topics, their settings and their entries. A stream can be used wherever a topic
+//! can.
 
 mod place;
 mod publish;
@@ -86,8 +87,8 @@ impl From<Keep> for StreamSettings {
 ///
 /// # Errors
 /// [`Failure::Invalid`](crate::failure::Failure::Invalid) for a topic that is not there,
-/// [`Failure::Unconfirmed`](crate::failure::Failure::Unconfirmed), [`Failure::Input`](crate::failure::Failure::Input), and
-/// those of the connection.
+/// [`Failure::Unconfirmed`](crate::failure::Failure::Unconfirmed),
+/// [`Failure::Input`](crate::failure::Failure::Input), and those of the connection.
 pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> Result<()> {
     let mut streams = connection.streams();
     let topic = match task {

@@ -96,7 +96,8 @@ impl Publish {
         Ok(())
     }
 
-    /// Finds a bad line before anything is published, unless the input is a pipe and can be read only once.
+    /// Finds a bad line before anything is published, unless the input is a pipe and can be read
+    /// only once.
     fn check_lines(&self, source: &Source, mut file: &File) -> Result<()> {
         let failure = |error| source.failure(error);
         if !file.metadata().map_err(failure)?.is_file() {
@@ -167,7 +168,8 @@ fn read_object(line: &[u8]) -> Result<Vec<Field>, String> {
     json.end().map(|()| fields).map_err(words)
 }
 
-/// Reads the fields of a JSON object, in their order. The value of a string or of [`Data`] is its bytes, any other is the JSON text.
+/// Reads the fields of a JSON object, in their order. The value of a string or of [`Data`] is its
+/// bytes, any other is the JSON text.
 struct Fields;
 
 impl<'de> Visitor<'de> for Fields {

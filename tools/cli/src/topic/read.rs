@@ -32,7 +32,8 @@ pub(crate) struct Read {
 }
 
 impl Read {
-    /// Prints existing entries, the oldest of all shards first, and then new ones if `follow` is set.
+    /// Prints existing entries, the oldest of all shards first, and then new ones if `follow` is
+    /// set.
     ///
     /// # Errors
     /// Those of the connection.
@@ -133,7 +134,8 @@ struct EntryRow {
     fields: Vec<Field>,
 }
 
-/// A list of these is what `from_entries` of `jq` makes an object of. An entry may have two fields with the same name.
+/// A list of these is what `from_entries` of `jq` makes an object of. An entry may have two fields
+/// with the same name.
 #[derive(Debug, Serialize)]
 struct Field {
     name: Data,

@@ -1,4 +1,5 @@
-//! The program `flin` against a node that keeps everything in memory: what it is told, what it answers, and how it ends.
+//! The program `flin` against a node that keeps everything in memory: what it is told, what it
+//! answers, and how it ends.
 
 // A test that unwraps fails with the line it stands on, which is all that a test needs.
 #![allow(clippy::unwrap_used)]

@@ -1,4 +1,5 @@
-//! The versions of nodes, and the end of an upgrade. Each test has a node of its own, because the end is for ever.
+//! The versions of nodes, and the end of an upgrade. Each test has a node of its own, because the
+//! end is for ever.
 
 use std::sync::Mutex;
 use std::thread;
@@ -89,7 +90,8 @@ impl Admin for FakeAdmin {
         Ok(Response::new(FinalizeUpgradeResponse { feature_level: 2 }))
     }
 
-    /// All partitions are a day ahead while a member has a defect. Below feature level 3 the node is too old to know the call.
+    /// All partitions are a day ahead while a member has a defect. Below feature level 3 the node
+    /// is too old to know the call.
     async fn reset_time(&self, request: Request<ResetTimeRequest>) -> RpcResult<ResetTimeResponse> {
         let mut cluster = self.0.lock().unwrap();
         assert_eq!(request.into_inner().cluster_id, cluster.cluster_id);

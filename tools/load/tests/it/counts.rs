@@ -43,7 +43,8 @@ fn every_request_of_a_fixed_rate_is_sent() {
 
 #[test]
 fn requests_that_were_due_but_never_sent_are_in_the_latencies() {
-    // The server responds only to the probe, so each connection sends one pipeline, and the rest is never sent.
+    // The server responds only to the probe, so each connection sends one pipeline, and the rest is
+    // never sent.
     let server = Server::with(|_, request| match &request[0][..] {
         b"PING" => Behavior::Normal,
         _ => Behavior::Disconnect,

@@ -13,7 +13,8 @@ fn verified(server: Server) -> Outcome {
     outcome
 }
 
-/// Sometimes returns what `fault` makes of the old values of a key, if it was written more than once.
+/// Sometimes returns what `fault` makes of the old values of a key, if it was written more than
+/// once.
 fn faulty_server(fault: fn(&[bytes::Bytes]) -> Value) -> Server {
     Server::with(move |store: &Store, request| match &request[0][..] {
         b"GET" if store.sets % 50 == 7 => match store.values.get(&request[1]) {

@@ -73,7 +73,8 @@ impl<'a> Checker<'a> {
         })
     }
 
-    /// Checks the fingerprints that `source` passes on, except those of keys that were named as omitted.
+    /// Checks the fingerprints that `source` passes on, except those of keys that were named as
+    /// omitted.
     pub(super) fn check(&self, source: impl FnOnce(Expect<'_>) -> Result) -> Result<Findings> {
         thread::scope(|scope| {
             let start_worker = |_| {

@@ -1,4 +1,5 @@
-//! Reduces a key to a few numbers that do not depend on its encoding or on the order of a hash or set.
+//! Reduces a key to a few numbers that do not depend on its encoding or on the order of a hash or
+//! set.
 
 use flin_rdb::{Element, Event, Group, Key};
 use xxhash_rust::xxh3::xxh3_64_with_seed;

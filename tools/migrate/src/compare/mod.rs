@@ -1,7 +1,7 @@
 //! Compares source and target at the end of a migration.
 //!
-//! Both are read with the commands that applications use, so that a mistake of the RDB decoder or of
-//! the replay shows as a difference. What the target has to equal depends on the source:
+//! Both are read with the commands that applications use, so that a mistake of the RDB decoder or
+//! of the replay shows as a difference. What the target has to equal depends on the source:
 //!
 //! | source | the target has to equal |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! Follows a source until the cut-over: its snapshot, its writes, and once more the keys whose writes
-//! could not be replayed (ADR 43).
+//! Follows a source until the cut-over: its snapshot, its writes, and once more the keys whose
+//! writes could not be replayed (ADR 43).
 
 mod expiry;
 mod recopy;

@@ -43,7 +43,8 @@ pub(super) struct Replayed {
 }
 
 struct Write {
-    /// The keys that it may change. No others become stale, because the target may have keys of its own with their names.
+    /// The keys that it may change. No others become stale, because the target may have keys of its
+    /// own with their names.
     written: Vec<Bytes>,
     /// The keys that it only reads.
     read: Vec<Bytes>,
@@ -121,7 +122,8 @@ impl Replayer<'_> {
                     chosen.map(|(at, _)| request[at].clone()).collect()
                 };
                 let (mut written, mut read) = (keys(true), keys(false));
-                // A step that only reads checks the keys of the next one, which are stale if it fails.
+                // A step that only reads checks the keys of the next one, which are stale if it
+                // fails.
                 if written.is_empty() {
                     written = mem::take(&mut read);
                 }
@@ -196,7 +198,8 @@ impl Replayer<'_> {
         })
     }
 
-    /// Updates the stale keys after a write, which has no `reply` if it was not sent or its outcome is unknown.
+    /// Updates the stale keys after a write, which has no `reply` if it was not sent or its outcome
+    /// is unknown.
     fn track(&mut self, database: u64, write: &Write, reply: Option<&Value>) -> Result {
         let is = |step: &Step, name: &[u8]| step.request[0].eq_ignore_ascii_case(name);
         let are_stale = match write.step.as_ref().zip(reply) {

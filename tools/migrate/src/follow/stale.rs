@@ -72,7 +72,8 @@ impl StaleKeys {
         if self.has_overflowed { Err(Error::Diverged(reason.to_owned())) } else { Ok(()) }
     }
 
-    /// Up to `count` keys of each database whose pause is over. The caller copies them, or inserts them again.
+    /// Up to `count` keys of each database whose pause is over. The caller copies them, or inserts
+    /// them again.
     pub(super) fn take_due(&mut self, count: usize) -> Vec<(u64, Vec<Bytes>)> {
         self.take(self.round, count)
     }
@@ -99,7 +100,8 @@ impl StaleKeys {
         taken
     }
 
-    /// Ends a round. The replay must have reached the position that the source had after the copies.
+    /// Ends a round. The replay must have reached the position that the source had after the
+    /// copies.
     pub(super) fn settle(&mut self) {
         for (database, name) in std::mem::take(&mut self.taken) {
             let attempts = self.databases.get(&database).and_then(|names| names.get(&name));

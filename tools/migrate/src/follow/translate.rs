@@ -1,7 +1,8 @@
 //! Turns a write that the source has replicated into requests that Flin has.
 //!
 //! The source replicates only writes whose conditions held, so conditions are dropped. Where the
-//! requests have the same effect only in the usual case, their replies show whether it was that case.
+//! requests have the same effect only in the usual case, their replies show whether it was that
+//! case.
 
 use bytes::Bytes;
 use flin_rdb::commands::Request;

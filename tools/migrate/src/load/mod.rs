@@ -50,7 +50,8 @@ impl Target {
         Ok(())
     }
 
-    /// Checks that no library among what `source` emits would replace another one of the target, unless that is allowed.
+    /// Checks that no library among what `source` emits would replace another one of the target,
+    /// unless that is allowed.
     pub(crate) fn check_libraries(&self, source: impl FnOnce(Emit<'_>) -> Result) -> Result {
         let mut own = HashMap::new();
         if !self.replace {

@@ -1,4 +1,5 @@
-//! Reads a Flin cluster with `EXPORT`, which lists keys in the order of its disks and includes the values of strings.
+//! Reads a Flin cluster with `EXPORT`, which lists keys in the order of its disks and includes the
+//! values of strings.
 
 use std::sync::mpsc::sync_channel;
 use std::thread;

@@ -11,7 +11,8 @@ use crate::error::Result;
 pub(crate) struct Health {
     /// It changes with a restart. Each node of Flin has its own, so there it tells nothing.
     run_id: Option<String>,
-    /// Counters of which one changes with every write, if the server has them. A save changes them too.
+    /// Counters of which one changes with every write, if the server has them. A save changes them
+    /// too.
     write_counters: Option<Vec<String>>,
 }
 

@@ -1,7 +1,7 @@
 //! Checks the rights of the source's user before anything is copied.
 //!
-//! Each command is tried with harmless arguments, because `ACL DRYRUN` is a right of administrators.
-//! `PSYNC` has no harmless form, but a copy begins with it.
+//! Each command is tried with harmless arguments, because `ACL DRYRUN` is a right of
+//! administrators. `PSYNC` has no harmless form, but a copy begins with it.
 
 use bytes::Bytes;
 use flin_rdb::commands::{Request, reply};
@@ -13,7 +13,8 @@ use crate::endpoint::Endpoint;
 use crate::error::{ACL_RULES, Result};
 use crate::monitor::{Monitor, Notice};
 
-/// Whether a follower needs these depends on writes that are yet to come. `TYPE` stands for all reads.
+/// Whether a follower needs these depends on writes that are yet to come. `TYPE` stands for all
+/// reads.
 const FOLLOWER_MAY_NEED: [&str; 4] = ["TYPE", "SELECT", "COMMAND GETKEYS", "FUNCTION LIST"];
 
 /// Fails if the user may not run a command without which this source cannot be copied.
@@ -64,7 +65,8 @@ fn needed(info: &str, method: Method) -> Vec<&'static str> {
 /// Names those of the commands that the user may not run, and how to allow them.
 fn complaint(client: &mut Client, commands: &[&'static str]) -> Option<String> {
     let probes: Vec<Request> = commands.iter().copied().map(probe).collect();
-    // A proxy may close the connection at a command that it does not know, which tells nothing of rights.
+    // A proxy may close the connection at a command that it does not know, which tells nothing of
+    // rights.
     let replies = client.attempt(0, &probes).ok()?;
     let denied = commands.iter().zip(&replies).filter(|(_, reply)| denies_command(reply));
     let missing: Vec<&str> = denied.map(|(command, _)| *command).collect();

@@ -50,7 +50,8 @@ pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Resul
     Ok(())
 }
 
-/// Flin lists only the keys that the user's patterns match. A pattern that matches the empty name matches all others too.
+/// Flin lists only the keys that the user's patterns match. A pattern that matches the empty name
+/// matches all others too.
 fn may_hide_keys(client: &mut Client) -> Result<bool> {
     Ok(client.is_flin()? && client.call(0, request!["TYPE", ""])?.is_error())
 }

@@ -116,7 +116,8 @@ const fn tests(
     Stage { name, tier, phase, action: Action::Tests(run), grows: false }
 }
 
-/// All stages. Those of one phase run in this order. `docs/internals/development.md` has the times from which the tiers were chosen.
+/// All stages. Those of one phase run in this order. `docs/internals/development.md` has the times
+/// from which the tiers were chosen.
 pub(super) const STAGES: &[Stage] = {
     use Phase::{Background, Busy, Cluster, Exclusive, Sources, Waiting};
     use Tier::{Default, Fast, Long};

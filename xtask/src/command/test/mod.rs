@@ -136,7 +136,8 @@ fn test_package(
     progress.step("packages", |step| packages::ensure(step, Purpose::Build))?;
     progress.step("conda packages", |step| conda::ensure(workspace, step))?;
     progress.step("RocksDB library", |step| rocksdb::ensure(workspace, step))?;
-    // Releases are not built here: that takes longer than a change of one package should. A test that needs one says so.
+    // Releases are not built here: that takes longer than a change of one package should. A test
+    // that needs one says so.
     let tests = cargo_tests::of_package(workspace, package, arguments)?;
     // Cargo and the tests have printed what is wrong.
     Ok(if tests.shown().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -249,7 +250,8 @@ impl TestRun<'_> {
         })
     }
 
-    /// Compiles Flin and its tests, and at the same time Kubernetes if it is needed. Returns whether tests can run.
+    /// Compiles Flin and its tests, and at the same time Kubernetes if it is needed. Returns
+    /// whether tests can run.
     fn compile(&self) -> bool {
         // The fuzz targets have their own build.
         if self.chosen.iter().all(|stage| stage.name == "fuzz") {

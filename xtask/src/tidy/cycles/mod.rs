@@ -1,7 +1,9 @@
-//! Import cycles: files of one crate that need each other can only be read, tested and changed together.
+//! Import cycles: files of one crate that need each other can only be read, tested and changed
+//! together.
 //!
-//! A file imports another one when it uses something that is defined there, whichever module hands the name on. A module and
-//! those inside of it may know each other, and code for tests may know everything.
+//! A file imports another one when it uses something that is defined there, whichever module hands
+//! the name on. A module and those inside of it may know each other, and code for tests may know
+//! everything.
 
 mod modules;
 mod names;
@@ -20,7 +22,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<String> {
     find(files).into_iter().flat_map(|(_, cycles)| cycles).collect()
 }
 
-/// The cycles between the files of each crate, by the folder of the crate. Each import is in one cycle at most.
+/// The cycles between the files of each crate, by the folder of the crate. Each import is in one
+/// cycle at most.
 pub(super) fn find(files: &[SourceFile]) -> Vec<(&str, Vec<String>)> {
     let mut crates: BTreeMap<&str, (Modules, BTreeMap<Module, &str>)> = BTreeMap::new();
     for file in files {

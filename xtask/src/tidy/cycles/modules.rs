@@ -45,7 +45,8 @@ impl Modules {
         self.0.insert(module, names);
     }
 
-    /// Every use of one module's definitions by another that is neither inside of it nor around it, with the names used.
+    /// Every use of one module's definitions by another that is neither inside of it nor around it,
+    /// with the names used.
     pub(super) fn uses(&self) -> BTreeMap<Use, BTreeSet<String>> {
         let mut uses: BTreeMap<Use, BTreeSet<String>> = BTreeMap::new();
         for (from, names) in &self.0 {
@@ -114,7 +115,8 @@ impl Modules {
             return Some(Target::Item(module, name.clone()));
         }
         if let Some(import) = names.imports.iter().find(|import| import.name == *name) {
-            // An import that begins with its own name is one of another crate: `use serde::ser as serde`.
+            // An import that begins with its own name is one of another crate:
+            // `use serde::ser as serde`.
             if import.path.first() == Some(name) {
                 return None;
             }

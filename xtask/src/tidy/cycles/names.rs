@@ -1,4 +1,5 @@
-//! The names that a file of Rust imports, uses by their path and defines. It knows just enough of the syntax.
+//! The names that a file of Rust imports, uses by their path and defines. It knows just enough of
+//! the syntax.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! What is sent to S3, and what its refusals mean: against a stand-in on loopback, for rules that rclone does not have.
+//! What is sent to S3, and what its refusals mean: against a stand-in on loopback, for rules that
+//! rclone does not have.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;

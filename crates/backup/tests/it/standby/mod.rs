@@ -1,4 +1,5 @@
-//! A standby has what a restore to the same moment has, whatever happens to its follower and its store.
+//! A standby has what a restore to the same moment has, whatever happens to its follower and its
+//! store.
 
 mod archives;
 mod promotions;
@@ -12,7 +13,8 @@ use flin_data::operation::Write;
 use crate::cluster::Cluster;
 use crate::store::MemoryStore;
 
-/// A source of two partitions, its store, and a cluster for its standby. `b` is in the first partition, and `a` in the second.
+/// A source of two partitions, its store, and a cluster for its standby. `b` is in the first
+/// partition, and `a` in the second.
 struct Regions {
     source: Cluster,
     store: MemoryStore,

@@ -65,7 +65,8 @@ fn rename_in_pages_leaves_no_staged_element() {
     }
 }
 
-/// Adds a value that takes several pieces of the staged log, a transaction that is committed in one partition only, and a user.
+/// Adds a value that takes several pieces of the staged log, a transaction that is committed in one
+/// partition only, and a user.
 fn write_and_archive(regions: &Regions) {
     regions.source.at(10).write(Write::set("{a}long", vec![7; 600_000]));
     regions.source.write(Write::Increment { key: "c".into(), by: 1 });

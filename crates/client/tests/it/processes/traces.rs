@@ -35,7 +35,8 @@ async fn every_request_is_a_span_that_says_how_it_ended() {
         .with_span_events(FmtSpan::CLOSE)
         .with_writer(move || writer.clone())
         .finish();
-    // While there is only one subscriber, `tracing` disables a span for all threads if a thread of another test reaches it first.
+    // While there is only one subscriber, `tracing` disables a span for all threads if a thread of
+    // another test reaches it first.
     let _second = Dispatch::new(NoSubscriber::new());
     let guard = tracing::subscriber::set_default(subscriber);
     client.set("traces/text", "a").await.unwrap();

@@ -1,7 +1,7 @@
 //! SCAN, KEYS and RANDOMKEY: walks over the keys of all partitions in the order of their hashes.
 //!
-//! A cursor needs no memory on any node and survives concurrent writes and changes of leadership. Keys that the user does not
-//! see are left out.
+//! A cursor needs no memory on any node and survives concurrent writes and changes of leadership.
+//! Keys that the user does not see are left out.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,8 @@ use super::partitions::Partitions;
 use crate::procedure::Filter;
 use crate::reply::{check_size, scan_page};
 
-/// A cursor is a partition and so many upper bits of a hash. It fits into a double, in which some clients keep it.
+/// A cursor is a partition and so many upper bits of a hash. It fits into a double, in which some
+/// clients keep it.
 const POSITION_BITS: u32 = f64::MANTISSA_DIGITS - PARTITIONS_MAX.ilog2();
 const DROPPED_BITS: u32 = HASH_BITS - POSITION_BITS;
 
@@ -29,7 +30,8 @@ const WIDTH_MAX: usize = 8;
 const VISITS_MAX: usize = 64;
 /// Among how many neighbours a random key is chosen.
 const CANDIDATES: u32 = 32;
-/// The keys in a range of hashes on average: so few that it hardly ever has more than the candidates.
+/// The keys in a range of hashes on average: so few that it hardly ever has more than the
+/// candidates.
 const RANGE_KEYS: u64 = 12;
 const DRAWS_MAX: u32 = 32;
 
@@ -132,8 +134,8 @@ impl<P: Partitions> Listing<'_, P> {
         Ok(keys)
     }
 
-    /// A random key, each with the same chance. A partition is chosen by its number of keys; in it a range of hashes and a slot, again
-    /// and again until the range has a key in that slot.
+    /// A random key, each with the same chance. A partition is chosen by its number of keys; in it
+    /// a range of hashes and a slot, again and again until the range has a key in that slot.
     pub(super) async fn random_key(&self) -> Result<Value, P::Error> {
         let included = self.partitions.included();
         let count = |it: &PartitionId| self.partitions.count(*it, self.filter.database);
@@ -158,7 +160,8 @@ impl<P: Partitions> Listing<'_, P> {
         self.any_key().await
     }
 
-    /// A key behind a random position of a random partition that has some. It serves users who see few keys.
+    /// A key behind a random position of a random partition that has some. It serves users who see
+    /// few keys.
     async fn any_key(&self) -> Result<Value, P::Error> {
         let mut included = self.partitions.included();
         included.shuffle(&mut rand::rng());

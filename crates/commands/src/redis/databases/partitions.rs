@@ -68,7 +68,8 @@ pub trait Partitions {
     async fn remove(&self, keys: Vec<Bytes>) -> Result<(), Self::Error>;
 }
 
-/// What is committed, with the transaction's own changes. Keys that others add or remove meanwhile are no conflict.
+/// What is committed, with the transaction's own changes. Keys that others add or remove meanwhile
+/// are no conflict.
 pub(crate) struct InTransaction<'r, 'a, 't> {
     tx: RefCell<&'r mut Tx<'a, 't>>,
     environment: &'a dyn Environment,

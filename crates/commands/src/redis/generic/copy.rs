@@ -1,4 +1,5 @@
-//! RENAME, COPY and MOVE. Between partitions all of them copy the value, a large one [in pages](flin_data::transaction::PagedCopy).
+//! RENAME, COPY and MOVE. Between partitions all of them copy the value, a large one [in
+//! pages](flin_data::transaction::PagedCopy).
 
 use bytes::Bytes;
 use flin_data::database::Database;

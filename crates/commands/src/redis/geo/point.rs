@@ -1,4 +1,5 @@
-//! Points on the earth and their geohashes, with the constants of Redis, so that scores are interchangeable.
+//! Points on the earth and their geohashes, with the constants of Redis, so that scores are
+//! interchangeable.
 
 use flin_data::operation::Score;
 
@@ -34,7 +35,8 @@ impl Point {
         score_of(self.geohash(LATITUDE_MAX))
     }
 
-    /// The standard geohash, whose latitudes reach the poles. As in Redis the eleventh character is always 0.
+    /// The standard geohash, whose latitudes reach the poles. As in Redis the eleventh character is
+    /// always 0.
     pub(super) fn geohash_text(self) -> Vec<u8> {
         const DIGITS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
         let hash = self.geohash(90.0);

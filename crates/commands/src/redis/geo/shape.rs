@@ -33,7 +33,8 @@ impl Shape {
         let [west, east] = [-across, across].map(|by| cell(center.longitude + by, LONGITUDE_MAX));
         let [south, north] =
             [-up, up].map(|by| cell(center.latitude + by, LATITUDE_MAX).clamp(0, CELLS - 1));
-        // An aligned square of cells is one range of geohashes. These are more than half as wide as the area.
+        // An aligned square of cells is one range of geohashes. These are more than half as wide as
+        // the area.
         let shift = (east - west).max(north - south).max(1).ilog2();
         let squares = move |from: i64, to: i64| {
             (from >> shift..=to >> shift).map(move |square| square << shift)

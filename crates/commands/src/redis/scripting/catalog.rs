@@ -1,7 +1,7 @@
 //! The function libraries of the cluster, and a node's cache of them.
 //!
-//! A call must see every change that was acknowledged before it arrived. So the cache is used only if its version was read after
-//! that. One such read serves all calls of a batch.
+//! A call must see every change that was acknowledged before it arrived. So the cache is used only
+//! if its version was read after that. One such read serves all calls of a batch.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
@@ -82,7 +82,8 @@ impl Catalog {
     }
 }
 
-/// The catalog that was read last and, if it is committed, when that read began, by the monotonic clock in microseconds.
+/// The catalog that was read last and, if it is committed, when that read began, by the monotonic
+/// clock in microseconds.
 #[derive(Default)]
 pub(super) struct Cache(Mutex<(Arc<Catalog>, Option<u64>)>);
 

@@ -21,11 +21,12 @@ use crate::{
 const TIME_MAX: Duration = Duration::from_secs(5);
 /// That of a bulk script. The writes behind it wait for 10 seconds.
 const BULK_TIME_MAX: Duration = Duration::from_secs(8);
-/// The time slice of Lua in an executor: half a million instructions, a few milliseconds. The time limits instructions that copy
-/// much.
+/// The time slice of Lua in an executor: half a million instructions, a few milliseconds. The time
+/// limits instructions that copy much.
 const EXECUTOR_CHECKS_MAX: usize = 2_500;
 const EXECUTOR_TIME_MAX: Duration = Duration::from_millis(10);
-/// What the instructions between two checks count in the slice of the whole transaction, and so in its entry.
+/// What the instructions between two checks count in the slice of the whole transaction, and so in
+/// its entry.
 const STEPS_PER_CHECK: usize = 2;
 /// A script that writes and has fetched more keys is a [bulk script](Scheduling::Bulk). A workspace
 /// takes a quarter of a second for so many, and the locks of its second attempt last for two.
@@ -163,8 +164,9 @@ impl Host for TransactionHost<'_, '_, '_> {
             Scheduling::Executor => (EXECUTOR_CHECKS_MAX, EXECUTOR_TIME_MAX),
             _ => (usize::MAX, SLOW_TIME),
         };
-        // Waiting for rows or for a processor does not count: scripts that leave their batch conflict with it, which would make a
-        // busy node busier. Reading the processor time is a system call, so it counts only from the middle of the slice.
+        // Waiting for rows or for a processor does not count: scripts that leave their batch
+        // conflict with it, which would make a busy node busier. Reading the processor time is a
+        // system call, so it counts only from the middle of the slice.
         let (checks, used) = (self.checks.clone(), OnceCell::new());
         Box::new(move || {
             checks.replace(checks.get() + 1) >= checks_max

@@ -1,7 +1,7 @@
 //! The scripts of the cluster, and a node's cache of them.
 //!
-//! A digest always means the same script, so a cache can only be wrong about whether it still exists. That is harmless for a
-//! moment, and saves a read for each call.
+//! A digest always means the same script, so a cache can only be wrong about whether it still
+//! exists. That is harmless for a moment, and saves a read for each call.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

@@ -22,7 +22,8 @@ const KEPT: i64 = 2;
 
 /// How many entries a trim examines at a time.
 const PAGE: u64 = 100;
-/// A rough trim ends once it has passed so many entries that stay: XADD would go through them each time.
+/// A rough trim ends once it has passed so many entries that stay: XADD would go through them each
+/// time.
 const SKIPPED_ROUGHLY_MAX: usize = 100;
 /// What an examined entry counts in the time slice of an executor.
 const STEPS_PER_ENTRY: usize = 4;
@@ -98,7 +99,8 @@ fn policy_and_ids(args: &mut Args) -> Result<(Policy, Vec<EntryId>), Value> {
     Ok((policy.unwrap_or_default(), ids(listed.ok_or(SYNTAX)?)?))
 }
 
-/// Whether the operation alone does not do it: that knows no groups, and rounds a small limit down to nothing.
+/// Whether the operation alone does not do it: that knows no groups, and rounds a small limit down
+/// to nothing.
 pub(super) fn needs_transaction(trim: &Trim, policy: Policy) -> bool {
     let is_rounded = trim.roughly && matches!(trim.keep, TrimStrategy::Length(_));
     policy != Policy::KeepPending || (is_rounded && (1..Trim::ROUGH_STEP).contains(&trim.most))
@@ -156,7 +158,8 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         Ok(stream)
     }
 
-    /// The first `count` entries up to `end` that may be removed, and how many of them precede all entries that stay.
+    /// The first `count` entries up to `end` that may be removed, and how many of them precede all
+    /// entries that stay.
     fn removable(
         &mut self,
         count: u64,

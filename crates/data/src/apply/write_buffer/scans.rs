@@ -40,7 +40,8 @@ impl PartitionBuffer<'_> {
         remaining
     }
 
-    /// The first database with keys that may have this [position](DataSize::position) or a later one.
+    /// The first database with keys that may have this [position](DataSize::position) or a later
+    /// one.
     pub fn database_from(&self, position: u64) -> Option<Database> {
         self.key_counts().map(|(database, _)| database).find(|it| DataSize::end_of(*it) > position)
     }
@@ -177,7 +178,8 @@ impl PartitionBuffer<'_> {
         })
     }
 
-    /// The first `limit` keys with a timer that is due in the partition with this `state`, each with its first timer.
+    /// The first `limit` keys with a timer that is due in the partition with this `state`, each
+    /// with its first timer.
     pub fn due_timers(
         &self,
         state: &PartitionState,

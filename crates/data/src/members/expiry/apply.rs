@@ -57,7 +57,8 @@ impl<'o> ExpiringHash<'o> {
         due.into_iter().try_for_each(|(expires, field)| self.remove_expired(field, expires))
     }
 
-    /// Prepares a write of the field with this element: removes it if it has expired, else its expiry unless that is kept.
+    /// Prepares a write of the field with this element: removes it if it has expired, else its
+    /// expiry unless that is kept.
     pub fn prepare(&mut self, field: Bytes, keeps_expiry: bool) -> Result<()> {
         match self.expiry(&field)? {
             Some(expires) if expires <= self.now => self.remove_expired(field, expires)?,
@@ -159,7 +160,8 @@ impl<'o> ExpiringHash<'o> {
         self.collection.remove(field).map(drop)
     }
 
-    /// Searches only between the old bounds: outside of them are the tombstones of earlier expiries.
+    /// Searches only between the old bounds: outside of them are the tombstones of earlier
+    /// expiries.
     fn tighten_bounds(&mut self) -> Result<()> {
         let Some(mut all) = self.collection.field_expiries else { return Ok(()) };
         let first = expiring(&self.collection, all.earliest..=all.latest, 1)?.pop();

@@ -82,7 +82,8 @@ impl Queue<'_> {
         self.enqueue(id, Some(old), Status { expires, until: 0, ..new })
     }
 
-    /// When a redriven message expires. Mending what killed it often takes longer than its time to live.
+    /// When a redriven message expires. Mending what killed it often takes longer than its time to
+    /// live.
     fn renewed_expiry(&self, old: Status) -> u64 {
         match self.state.settings.get(QueueSetting::RetentionMs) {
             _ if old.expires == 0 => 0,

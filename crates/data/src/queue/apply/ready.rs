@@ -50,7 +50,8 @@ impl Queue<'_> {
         }
     }
 
-    /// Moves the first ids into the head of the highest priority that has ready messages, if that head is empty.
+    /// Moves the first ids into the head of the highest priority that has ready messages, if that
+    /// head is empty.
     pub(super) fn refill_head(&mut self) -> Result<()> {
         let Some(rank) = self.state.ready.iter().position(|ready| ready.count > 0) else {
             return Ok(());
@@ -70,7 +71,8 @@ impl Queue<'_> {
         Ok(())
     }
 
-    /// Removes the oldest ready message of the lowest priority, if the queue is configured to. Returns whether there is room now.
+    /// Removes the oldest ready message of the lowest priority, if the queue is configured to.
+    /// Returns whether there is room now.
     pub(super) fn drop_oldest(&mut self) -> Result<bool> {
         if self.state.settings.get(QueueSetting::DropOldest) == 0 {
             return Ok(false);
@@ -89,7 +91,8 @@ impl Queue<'_> {
         self.activate_successors().map(|()| true)
     }
 
-    /// Drops messages while there are more than the limit, which may have been lowered. What the budget leaves is due at once.
+    /// Drops messages while there are more than the limit, which may have been lowered. What the
+    /// budget leaves is due at once.
     pub(super) fn shrink(&mut self) -> Result<()> {
         let limit = self.state.settings.dropping_limit().unwrap_or(u64::MAX);
         while self.state.live_count() > limit && self.state.ready_count() > 0 {

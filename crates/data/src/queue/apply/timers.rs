@@ -1,7 +1,8 @@
 //! The timers of a queue: delays and leases end, messages expire, deduplication ids are forgotten.
 //!
-//! A write may come at an earlier time than the one before: an optimistic transaction runs by the clock of its coordinator, and a
-//! backup may be restored where the clocks are behind. So the time alone never proves that a timer has not fired.
+//! A write may come at an earlier time than the one before: an optimistic transaction runs by the
+//! clock of its coordinator, and a backup may be restored where the clocks are behind. So the time
+//! alone never proves that a timer has not fired.
 
 use std::ops::ControlFlow;
 

@@ -124,7 +124,8 @@ impl<'a> Page<'a> {
         Ok(())
     }
 
-    /// Adds the messages that have a timer. Those that are ready follow all ranks, because times are greater than ranks.
+    /// Adds the messages that have a timer. Those that are ready follow all ranks, because times
+    /// are greater than ranks.
     fn add_waiting(&mut self, wanted: MessageState, from: MessagePosition) -> Result<()> {
         let (state, is_ready) = (self.state, wanted == MessageState::Ready);
         let (count, start) = match wanted {

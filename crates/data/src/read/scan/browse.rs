@@ -19,8 +19,8 @@ use flin_storage::engine::{Result, Visit};
 
 const EXAMINED_MAX: u32 = 500;
 
-/// See [`DatabaseRead::Browse`](crate::operation::DatabaseRead::Browse). Records come with their values, so large ones end a
-/// page early.
+/// See [`DatabaseRead::Browse`](crate::operation::DatabaseRead::Browse). Records come with their
+/// values, so large ones end a page early.
 pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
     let (mut left, mut bytes) = (request.count.clamp(1, EXAMINED_MAX), 0);
     let (mut found, mut is_unreadable) = (Vec::new(), false);

@@ -1,4 +1,5 @@
-//! The queues, streams and topics among all keys. The hash index has their types, so no other value is loaded.
+//! The queues, streams and topics among all keys. The hash index has their types, so no other value
+//! is loaded.
 
 use std::ops::ControlFlow;
 
@@ -16,7 +17,8 @@ use crate::{queue, stream};
 const EXAMINED_MAX: u64 = 1_000;
 const FOUND_MAX: usize = 50;
 
-/// See [`DatabaseRead::Catalog`](crate::operation::DatabaseRead::Catalog). A position is an engine key without its partition.
+/// See [`DatabaseRead::Catalog`](crate::operation::DatabaseRead::Catalog). A position is an engine
+/// key without its partition.
 pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult {
     // The indexes of database 0 and of all others are adjacent.
     let (start, _) = space_range(view.partition, Space::Hash);

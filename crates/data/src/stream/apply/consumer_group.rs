@@ -14,7 +14,8 @@ use crate::stream::layout::{
 use crate::stream::operation::EntryId;
 use flin_storage::engine::Result;
 
-/// After so many acknowledgements a group looks up its first pending entry again. A search passes no more tombstones before that.
+/// After so many acknowledgements a group looks up its first pending entry again. A search passes
+/// no more tombstones before that.
 const TOMBSTONES_MAX: u64 = 64;
 
 /// A group with those of its consumers that a write changes. [`ConsumerGroup::save`] writes both.

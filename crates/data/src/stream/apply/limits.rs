@@ -14,15 +14,16 @@ use flin_storage::engine::Result;
 /// The smallest id that an entry can have.
 const FIRST_ID: EntryId = EntryId { ms: 0, sequence: 1 };
 
-/// How much to remove: entries are removed until one of both is reached. The `count` is at most that of the stream.
+/// How much to remove: entries are removed until one of both is reached. The `count` is at most
+/// that of the stream.
 struct Excess {
     count: u64,
     bytes: u64,
 }
 
 impl Stream<'_> {
-    /// Removes the oldest entries beyond the stream's limits, after a write. A trim reads the oldest entry, so entries may get 1 %
-    /// older than allowed before a write looks for them.
+    /// Removes the oldest entries beyond the stream's limits, after a write. A trim reads the
+    /// oldest entry, so entries may get 1 % older than allowed before a write looks for them.
     pub(super) fn enforce_limits(&mut self) -> Result<()> {
         let [_, ms, ..] = self.state.unwrap_or_default().limits;
         self.remove_beyond_limits(ms / 100).map(drop)
@@ -58,7 +59,8 @@ impl Stream<'_> {
         }
 
         if let Some(state) = self.state.as_mut().filter(|_| self.is_format_4) {
-            // What is beyond a limit may have to stay, like a part of a batch. So only progress asks for another step.
+            // What is beyond a limit may have to stay, like a part of a batch. So only progress
+            // asks for another step.
             let is_beyond = too_many(state.entries) > 0 || (bytes > 0 && state.bytes > bytes);
             let next_step = (is_beyond && removed > 0).then(|| at_once(self.now_ms));
             state.timer_ms = next_step.or(state.end_of_retention());
@@ -83,7 +85,8 @@ impl Stream<'_> {
         self.remove_oldest(Excess { count, bytes: u64::MAX }, end, !roughly)
     }
 
-    /// Removes the oldest entries up to `end` and returns how many. Part of a batch is removed only if `splits` is set.
+    /// Removes the oldest entries up to `end` and returns how many. Part of a batch is removed only
+    /// if `splits` is set.
     fn remove_oldest(&mut self, excess: Excess, end: EntryId, splits: bool) -> Result<u64> {
         if let Some(state) = self.state.filter(|state| self.keeps_few(state, &excess, end)) {
             return self.keep_newest(state, state.entries - excess.count);
@@ -121,8 +124,9 @@ impl Stream<'_> {
         Ok(removed)
     }
 
-    /// Whether [`Stream::keep_newest`] can remove the `excess`, and reads fewer entries for that. It does not see what it removes, so the
-    /// excess must be a plain count, and each entry one element: not in a batch, and without the key of a compacted stream.
+    /// Whether [`Stream::keep_newest`] can remove the `excess`, and reads fewer entries for that.
+    /// It does not see what it removes, so the excess must be a plain count, and each entry one
+    /// element: not in a batch, and without the key of a compacted stream.
     fn keeps_few(&self, state: &StreamState, excess: &Excess, end: EntryId) -> bool {
         let is_counted = excess.bytes == u64::MAX && end >= state.last;
         let are_single = state.keys == 0 && state.last_batched < state.first.max(FIRST_ID);
@@ -133,8 +137,9 @@ impl Stream<'_> {
             && self.elements.removes_as_range(excess.count)
     }
 
-    /// Removes all but the `kept` newest entries, and returns how many. It reads only those that stay: emptying a stream of a million
-    /// entries so holds up its Raft group for 2 ms, and reading the removed ones takes 100 ms for each 100,000.
+    /// Removes all but the `kept` newest entries, and returns how many. It reads only those that
+    /// stay: emptying a stream of a million entries so holds up its Raft group for 2 ms, and
+    /// reading the removed ones takes 100 ms for each 100,000.
     fn keep_newest(&mut self, state: StreamState, kept: u64) -> Result<u64> {
         let (mut last_removed, mut entries, mut bytes) = (state.last, 0, 0);
         let end = successor(&entry(state.last));

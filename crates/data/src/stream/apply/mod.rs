@@ -25,7 +25,8 @@ use crate::stream::operation::{ENTRIES_MAX, EntryId, NewEntryId, Producer, Strea
 use crate::timers::record::indexed_time;
 use flin_storage::engine::Result;
 
-/// The most batches from which one operation deletes single entries. The entries of each, up to a megabyte, are written anew.
+/// The most batches from which one operation deletes single entries. The entries of each, up to a
+/// megabyte, are written anew.
 const BATCHES_SPLIT_MAX: usize = COMMAND_BYTES_MAX / BATCH_BYTES_MAX;
 
 /// How long a producer is remembered after its last append.
@@ -247,7 +248,8 @@ impl Stream<'_> {
         Ok(Reply::Array(vec![Reply::of(first), Reply::of(last)]))
     }
 
-    /// Records the producer's sequence number, and returns whether the write was done before. One that is out of order is refused.
+    /// Records the producer's sequence number, and returns whether the write was done before. One
+    /// that is out of order is refused.
     fn is_repeated(&mut self, producer: Option<Producer>) -> WriteResult<bool> {
         let Some(producer) = producer else { return Ok(false) };
         match self.record_sequence(producer)? {
@@ -256,7 +258,8 @@ impl Stream<'_> {
         }
     }
 
-    /// In a compacted stream, makes the last added entry the one of `key`, and deletes the one before it.
+    /// In a compacted stream, makes the last added entry the one of `key`, and deletes the one
+    /// before it.
     fn compact(&mut self, key: Bytes) -> Result<()> {
         let Some(state) = self.state.filter(|state| state.is_compacted() && !key.is_empty()) else {
             return Ok(());

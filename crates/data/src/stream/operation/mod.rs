@@ -1,7 +1,8 @@
 //! The reads and writes of streams, in the terms of Redis.
 //!
-//! A stream keeps entries in the order in which they were added. Readers pass the id after which they read, and remove nothing. A
-//! consumer group shares the entries of a stream: each is delivered to one consumer, and pending until that one acknowledges it.
+//! A stream keeps entries in the order in which they were added. Readers pass the id after which
+//! they read, and remove nothing. A consumer group shares the entries of a stream: each is
+//! delivered to one consumer, and pending until that one acknowledges it.
 
 mod read;
 mod write;
@@ -14,7 +15,8 @@ use std::str::FromStr;
 use crate::codec::{ZeroIsNone, wire};
 use crate::refusal::Refusal;
 
-/// The most entries that one operation delivers, claims or trims, whatever count it has. A trim that keeps fewer may remove more.
+/// The most entries that one operation delivers, claims or trims, whatever count it has. A trim
+/// that keeps fewer may remove more.
 pub const ENTRIES_MAX: u32 = 100_000;
 
 /// The id of an entry. Entries are ordered by it.

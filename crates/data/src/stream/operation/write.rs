@@ -7,8 +7,9 @@ use super::{Claim, EntryId, NewEntryId, StartPosition, Trim};
 use crate::codec::wire;
 use crate::refusal::{Refusal, check_key, check_name, check_value};
 
-/// The names of a stream's limits: the number of entries, their age in milliseconds, their size in bytes, and 1 if only the last entry
-/// of each key is kept. 0 is no limit. The oldest entries beyond a limit are removed, those beyond the number in steps of up to a tenth.
+/// The names of a stream's limits: the number of entries, their age in milliseconds, their size in
+/// bytes, and 1 if only the last entry of each key is kept. 0 is no limit. The oldest entries
+/// beyond a limit are removed, those beyond the number in steps of up to a tenth.
 pub const STREAM_LIMITS: [&str; 4] = ["max-length", "retention-ms", "max-bytes", "compact"];
 
 /// An idempotent producer: an append that it repeats is done once.
@@ -17,18 +18,21 @@ pub const STREAM_LIMITS: [&str; 4] = ["max-length", "retention-ms", "max-bytes",
 pub struct Producer {
     /// Its name.
     pub name: Bytes,
-    /// The sequence number of the append: greater than all before, or the same if the append is repeated.
+    /// The sequence number of the append: greater than all before, or the same if the append is
+    /// repeated.
     pub sequence: u64,
 }
 
-/// A write of a stream, which is created with its first entry and stays when its last one is removed.
+/// A write of a stream, which is created with its first entry and stays when its last one is
+/// removed.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamWrite {
     /// Adds an entry with fields and values in turn, and then trims the stream. Returns `Bytes`,
     /// its id; `Nil` if there is no stream and `if_present` forbids to create one.
     Add { id: NewEntryId, fields: Vec<Bytes>, trim: Option<Trim>, if_present: bool } = 1,
-    /// Adds entries. Returns an `Array` of `Bytes`, their ids; `Nil` if the producer repeats its last append, which adds nothing.
+    /// Adds entries. Returns an `Array` of `Bytes`, their ids; `Nil` if the producer repeats its
+    /// last append, which adds nothing.
     Append {
         /// The key of each, which may be empty, and its fields and values in turn.
         entries: Vec<(Bytes, Vec<Bytes>)>,
@@ -106,8 +110,8 @@ fn check_producer(producer: Option<&Producer>) -> Result<(), Refusal> {
 
 /// A write of a consumer group. Consumers are created when they first ask for entries.
 ///
-/// Each entry in a reply is an `Array` of its id (`Bytes`) and an `Array` of its fields and values in turn, or `Nil` if the
-/// entry was deleted.
+/// Each entry in a reply is an `Array` of its id (`Bytes`) and an `Array` of its fields and values
+/// in turn, or `Nil` if the entry was deleted.
 #[wire]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConsumerGroupWrite {

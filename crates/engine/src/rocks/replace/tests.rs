@@ -111,7 +111,8 @@ fn snapshot_for_an_empty_node_goes_to_the_last_level() {
 fn snapshot_between_other_partitions_goes_to_the_last_level() {
     let (engine, _dir) = open();
     write(&engine, ALL.filter(|partition| !REPLACED.contains(partition)), 1, 1_000);
-    // The first file of a database moves to the last level without being cut, like all files of earlier versions.
+    // The first file of a database moves to the last level without being cut, like all files of
+    // earlier versions.
     engine.db.compact_range(None::<&[u8]>, None::<&[u8]>);
     install(&engine, 2);
     assert_installed_in_last_level(&engine, 2);

@@ -112,7 +112,8 @@ fn recorded_process_uses_the_engine() {
     }
 }
 
-/// Opens an engine, and returns the last step according to `contents`. Checks that it can be written to.
+/// Opens an engine, and returns the last step according to `contents`. Checks that it can be
+/// written to.
 fn open(dir: &Path, contents: &HashMap<u64, usize>) -> Result<usize, String> {
     let describe = |error: EngineError| format!("{error}: {}", error.source);
     let engine = RocksEngine::open(dir, options()).map_err(describe)?;

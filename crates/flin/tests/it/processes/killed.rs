@@ -9,13 +9,15 @@ use std::time::Duration;
 
 use flin::{Batch, Durability, Flin, Options};
 
-/// Environment variables with the directory of the writing process, and whether its durability is relaxed.
+/// Environment variables with the directory of the writing process, and whether its durability is
+/// relaxed.
 const CHILD_DIR: &str = "FLIN_TEST_CHILD_DIR";
 const CHILD_RELAXED: &str = "FLIN_TEST_CHILD_RELAXED";
 
 const THREADS: usize = 4;
 
-/// Precedes the key of each finished write in the child's output, which also has lines of the test harness.
+/// Precedes the key of each finished write in the child's output, which also has lines of the test
+/// harness.
 const DONE: &str = "done ";
 
 /// Kills the child when it is dropped.

@@ -55,7 +55,8 @@ pub fn write(db: &Flin) -> flin::Result<()> {
     events.trim(90).map(drop)
 }
 
-/// Checks that a copy of the database has all of this, and `others` keys besides. Takes the messages of the queue.
+/// Checks that a copy of the database has all of this, and `others` keys besides. Takes the
+/// messages of the queue.
 pub fn check(db: &Flin, others: u64) {
     for number in 0..500 {
         let found = db.get(format!("string/{number:03}")).unwrap();

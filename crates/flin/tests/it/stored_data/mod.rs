@@ -1,12 +1,12 @@
 //! Databases that released versions have stored, opened by this version.
 //!
-//! `crates/flin/tests/stored-data` has an archive for each format: a database that was closed, one whose process was killed
-//! after it had written more, and from format 2 on one that was restored from a backup.
-//! From format 3 on one more was restored from the backup of a cluster, which alone brings rows of that format.
-//! From format 4 on there is such a database for each feature level, and a closed and a killed one
-//! with [`value_files`].
-//! `cargo xtask record-release` adds an archive: it compiles this module against the crates of the release, so the
-//! module uses no other one of these tests.
+//! `crates/flin/tests/stored-data` has an archive for each format: a database that was closed, one
+//! whose process was killed after it had written more, and from format 2 on one that was restored
+//! from a backup. From format 3 on one more was restored from the backup of a cluster, which alone
+//! brings rows of that format. From format 4 on there is such a database for each feature level,
+//! and a closed and a killed one with [`value_files`]. `cargo xtask record-release` adds an
+//! archive: it compiles this module against the crates of the release, so the module uses no other
+//! one of these tests.
 
 mod content;
 mod value_files;
@@ -17,7 +17,8 @@ use std::time::Duration;
 
 use flin::{Backups, EntryId, Flin};
 
-/// Keys that were written just before the process ended without closing the database: `late/0` is `0`, and so on.
+/// Keys that were written just before the process ended without closing the database: `late/0` is
+/// `0`, and so on.
 const LATE_KEYS: u64 = 300;
 /// An environment variable with the directory for a process that ends like this.
 const CHILD_DIR: &str = "FLIN_TEST_STORED_DATA_DIR";

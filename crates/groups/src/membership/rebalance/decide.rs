@@ -1,5 +1,5 @@
-//! What the balancer changes next, as a pure function of the meta state, the leaders' reports, and the planned
-//! moves.
+//! What the balancer changes next, as a pure function of the meta state, the leaders' reports, and
+//! the planned moves.
 
 use std::collections::BTreeMap;
 
@@ -43,8 +43,9 @@ pub(super) struct ObservedGroup {
 }
 
 impl ObservedGroup {
-    /// The settled voters, unless `state` has a later placement of the group. A report that was sent before the
-    /// end of a move and comes after it would undo the move in the placement, but not in the group.
+    /// The settled voters, unless `state` has a later placement of the group. A report that was
+    /// sent before the end of a move and comes after it would undo the move in the placement, but
+    /// not in the group.
     fn settled_voters(&self, state: &ClusterState, group: GroupId) -> Option<&[Placement]> {
         self.voters.as_deref().filter(|_| !state.is_overtaken(group, self.as_of))
     }
@@ -56,8 +57,9 @@ impl Observation {
         self.groups.get(&group).map_or(0, |known| known.bytes)
     }
 
-    /// How long a node has certainly not reported. Time before this node became the balancer does not count,
-    /// since it may have been this node that was cut off. Nor does the time before the other node joined.
+    /// How long a node has certainly not reported. Time before this node became the balancer does
+    /// not count, since it may have been this node that was cut off. Nor does the time before the
+    /// other node joined.
     pub(super) fn unresponsive_ms(&self, node: NodeId) -> u64 {
         let watched_ms = self.watched_ms.get(&node).copied().unwrap_or(0);
         self.unresponsive_ms.get(&node).map_or(watched_ms, |elapsed_ms| watched_ms.min(*elapsed_ms))
@@ -74,8 +76,9 @@ impl Observation {
     }
 }
 
-/// The changes to propose, in order: first those that record what has happened (finished moves, nodes that were
-/// lost or are back), then the new moves of `plan`, which is only valid for this `state`.
+/// The changes to propose, in order: first those that record what has happened (finished moves,
+/// nodes that were lost or are back), then the new moves of `plan`, which is only valid for this
+/// `state`.
 pub(super) fn decide(state: &ClusterState, observation: &Observation, plan: Plan) -> Vec<Change> {
     let mut changes = finished_moves(state, observation);
     changes.extend(finished_handovers(state, observation));
@@ -135,11 +138,12 @@ fn unexpected_voters(state: &ClusterState, observation: &Observation) -> Vec<Cha
     observation.groups.iter().filter_map(adopt).collect()
 }
 
-/// Undoes jobs of groups whose voters are neither those of the placement nor those that the job leads to.
+/// Undoes jobs of groups whose voters are neither those of the placement nor those that the job
+/// leads to.
 ///
-/// That happens when a leader goes on with a job because it has not heard of its end. The next job is then
-/// planned for voters that the group does not have, and may never finish: the node that is to get a replica may
-/// have one. After the undo [`unexpected_voters`] corrects the placement.
+/// That happens when a leader goes on with a job because it has not heard of its end. The next job
+/// is then planned for voters that the group does not have, and may never finish: the node that is
+/// to get a replica may have one. After the undo [`unexpected_voters`] corrects the placement.
 fn impossible_jobs(state: &ClusterState, observation: &Observation) -> Vec<Change> {
     let undo = |(group, job): (&GroupId, &Job)| {
         let voters = observation.groups.get(group)?.settled_voters(state, *group)?;
@@ -157,8 +161,8 @@ fn impossible_jobs(state: &ClusterState, observation: &Observation) -> Vec<Chang
 
 /// Marks nodes as lost that have not reported for too long, and as serving when they are back.
 ///
-/// No node is marked as lost while the others cannot hold all replicas. There would be no place for new copies,
-/// and the node would get more replicas moved to it when it is back.
+/// No node is marked as lost while the others cannot hold all replicas. There would be no place for
+/// new copies, and the node would get more replicas moved to it when it is back.
 fn liveness_changes(state: &ClusterState, observation: &Observation) -> Vec<Change> {
     let of = |wanted| {
         let members = state.members.iter();
@@ -300,7 +304,8 @@ pub(super) mod tests {
         for voters in [placed.clone(), replaced(added), [&placed[..], &[added]].concat()] {
             assert_eq!(decided(&state, &voters), [], "{voters:?}");
         }
-        // A replica that an earlier job had brought to the same node, and one that nobody asked to go.
+        // A replica that an earlier job had brought to the same node, and one that nobody asked to
+        // go.
         let earlier = Placement { replica: ReplicaId(3), node: added.node };
         let undo = [Change::UndoMove { group: GROUP, job: 5 }];
         for voters in [replaced(earlier), placed[..2].to_vec()] {

@@ -16,8 +16,8 @@ use crate::routing::cluster_view::ClusterView;
 
 /// The balancer's metrics; clones share them.
 ///
-/// Those about the whole cluster are set on the node that leads the meta group and zero on all others, so that
-/// a sum over all nodes is right.
+/// Those about the whole cluster are set on the node that leads the meta group and zero on all
+/// others, so that a sum over all nodes is right.
 #[derive(Clone)]
 pub struct RebalanceMetrics {
     moving: Gauge,

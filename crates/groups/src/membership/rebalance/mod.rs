@@ -1,9 +1,11 @@
-//! The balancer: decides where replicas and leaders should be. It runs on the node that leads the meta group.
+//! The balancer: decides where replicas and leaders should be. It runs on the node that leads the
+//! meta group.
 //!
-//! Once a second, and at once after each change of the meta state, it reads the reports of the groups' leaders,
-//! decides what to change ([`decide()`], a pure function), and proposes that to the meta group. It keeps
-//! nothing between two passes that would matter for a decision, so the next leader of the meta group decides
-//! alike. The groups themselves carry the moves out ([`moves`](crate::membership::moves)).
+//! Once a second, and at once after each change of the meta state, it reads the reports of the
+//! groups' leaders, decides what to change ([`decide()`], a pure function), and proposes that to
+//! the meta group. It keeps nothing between two passes that would matter for a decision, so the
+//! next leader of the meta group decides alike. The groups themselves carry the moves out
+//! ([`moves`](crate::membership::moves)).
 //!
 //! On all other nodes it only records the load, updates their metrics ([`RebalanceMetrics`]), and
 //! watches the [`Progress`] of the moves.
@@ -43,10 +45,11 @@ pub use usage::usage;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The same while hand-overs are open, which take less.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(50);
-/// After a hand-over was called off, the next one waits this long: each attempt may pause its partitions for a second.
+/// After a hand-over was called off, the next one waits this long: each attempt may pause its
+/// partitions for a second.
 const HANDOVER_BACKOFF_MS: u64 = 5_000;
-/// After a longer pause between two passes the balancer may have been suspended or cut off from the network.
-/// That it has not heard of the other nodes then says nothing about them.
+/// After a longer pause between two passes the balancer may have been suspended or cut off from the
+/// network. That it has not heard of the other nodes then says nothing about them.
 const PAUSE_MS_MAX: u64 = 5_000;
 
 /// Balances while this node leads the meta group, until `stop` is cancelled.
@@ -85,7 +88,8 @@ pub async fn rebalance(
     let _ = stop.run_until_cancelled(work).await;
 }
 
-/// What the planner has to know of the reports until `now_ms`: the sizes of all groups, and which members are down.
+/// What the planner has to know of the reports until `now_ms`: the sizes of all groups, and which
+/// members are down.
 pub fn balancer_input(
     cluster_view: &ClusterView,
     state: &ClusterState,
@@ -188,8 +192,9 @@ impl Balancer {
         }
     }
 
-    /// Proposes the decided changes in order. Planned moves are only valid for `state`, so they are left out once
-    /// another change was accepted; the next pass, which follows at once, plans them again.
+    /// Proposes the decided changes in order. Planned moves are only valid for `state`, so they are
+    /// left out once another change was accepted; the next pass, which follows at once, plans them
+    /// again.
     async fn propose(&mut self, state: &ClusterState, observation: &Observation, plan: Plan) {
         let mut is_changed = false;
         for change in decide(state, observation, plan) {

@@ -42,7 +42,8 @@ impl Moment<'_> {
         self.cluster_view.is_alive(node, self.now_ms)
     }
 
-    /// Whether the group's leader reports a transfer to a node that is up or that a move adds, or is too old to report any.
+    /// Whether the group's leader reports a transfer to a node that is up or that a move adds, or
+    /// is too old to report any.
     pub(super) fn may_be_copying(&self, group: GroupId) -> bool {
         let Some(leader) = self.leader(group) else { return false };
         let build = self.cluster_view.build(leader);

@@ -82,8 +82,8 @@ impl MoveRate {
         }
     }
 
-    /// The seconds until `plan` is done, of which the `running` moves have copied so much; `None` if nothing was moved in the
-    /// last minute.
+    /// The seconds until `plan` is done, of which the `running` moves have copied so much; `None`
+    /// if nothing was moved in the last minute.
     pub(super) fn seconds_left(&self, plan: &Plan, running: Copied) -> Option<u64> {
         let (first, last) = (self.samples.front()?, self.samples.back()?);
         let done = last.work.minus(first.work);
@@ -120,8 +120,8 @@ mod tests {
         ClusterState { jobs, moved, ..cluster(4) }
     }
 
-    /// Samples once a second from 0: how many bytes were moved, with one replica for each 100, and whether
-    /// replicas were being moved.
+    /// Samples once a second from 0: how many bytes were moved, with one replica for each 100, and
+    /// whether replicas were being moved.
     fn move_rate(seconds: &[(u64, bool)]) -> MoveRate {
         let mut move_rate = MoveRate::default();
         for (second, (bytes, is_moving)) in (0..).zip(seconds) {

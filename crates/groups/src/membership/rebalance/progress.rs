@@ -1,8 +1,9 @@
 //! How far the running moves and snapshots are, and which of them are stalled.
 //!
-//! The leader of a group reports each transfer, and for how long it has not advanced. No leader can report that there is no leader,
-//! that leaders change faster than a snapshot is sent, or that a split is called off again and again. So every node watches for
-//! these itself, and any node can answer an administrator.
+//! The leader of a group reports each transfer, and for how long it has not advanced. No leader can
+//! report that there is no leader, that leaders change faster than a snapshot is sent, or that a
+//! split is called off again and again. So every node watches for these itself, and any node can
+//! answer an administrator.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +19,11 @@ use super::stall::Stall;
 const STALL_MS: u64 = 30_000;
 /// If no hand-over follows a call-off within this time, the balancer has stopped trying.
 const RETRY_MS_MAX: u64 = 3 * super::HANDOVER_BACKOFF_MS;
-/// A new leader may not know at once that a follower needs a snapshot. So long the earlier attempts are remembered.
+/// A new leader may not know at once that a follower needs a snapshot. So long the earlier attempts
+/// are remembered.
 const FORGET_MS: u64 = 10_000;
-/// One new leader begins a transfer again, which is no stall. So many in a row are one, unless the transfer gets further.
+/// One new leader begins a transfer again, which is no stall. So many in a row are one, unless the
+/// transfer gets further.
 const RESTARTS_MIN: u32 = 2;
 
 /// The progress of all moves and snapshots at one moment.
@@ -162,7 +165,8 @@ impl StallWatch {
         progress
     }
 
-    /// `None` for a follower that is merely down: that is a missing node, and no transfer has begun.
+    /// `None` for a follower that is merely down: that is a missing node, and no transfer has
+    /// begun.
     fn transfer(
         &self,
         now: Moment<'_>,
@@ -218,7 +222,8 @@ impl WatchedTransfer {
         }
     }
 
-    /// For how long new leaders have kept it from getting further; `None` if they do not, or the present one has lasted.
+    /// For how long new leaders have kept it from getting further; `None` if they do not, or the
+    /// present one has lasted.
     fn restarting_ms(&self, now_ms: u64) -> Option<u64> {
         let is_restarting = self.restarts >= RESTARTS_MIN && now_ms - self.restarted_ms < STALL_MS;
         is_restarting.then(|| now_ms - self.advanced_ms)

@@ -1,4 +1,5 @@
-//! Says what is stalled, why, and what to do. The words have no durations, so that a status changes only with the cause.
+//! Says what is stalled, why, and what to do. The words have no durations, so that a status changes
+//! only with the cause.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +72,8 @@ impl Stall {
         }
     }
 
-    /// Work that needs `groups`, and the meta group to record its end. `otherwise` is the cause if all of them have a leader.
+    /// Work that needs `groups`, and the meta group to record its end. `otherwise` is the cause if
+    /// all of them have a leader.
     fn waiting(now: Moment<'_>, subject: String, groups: &[GroupId], otherwise: &str) -> Stall {
         let needed = groups.iter().chain([&GroupId::META]);
         let leaderless = needed.copied().find(|group| now.leader(*group).is_none());

@@ -1,11 +1,13 @@
-//! Linearizable reads from a follower, which spare the leader all but one question for each batch of reads.
+//! Linearizable reads from a follower, which spare the leader all but one question for each batch
+//! of reads.
 //!
-//! The follower asks for the [`Position`] of its readers' partitions, and the leader answers under its lease. If the follower's
-//! replica is at that very position while it is read, the reply is the one that the leader would have given when it answered.
-//! Otherwise the read is forwarded.
+//! The follower asks for the [`Position`] of its readers' partitions, and the leader answers under
+//! its lease. If the follower's replica is at that very position while it is read, the reply is the
+//! one that the leader would have given when it answered. Otherwise the read is forwarded.
 //!
-//! A replica that is *ahead* of the answer must not be read, unlike with a read index (Ongaro's thesis, 6.4): it may have applied
-//! an entry that the leader's own readers do not see yet (ADR-0019).
+//! A replica that is *ahead* of the answer must not be read, unlike with a read index (Ongaro's
+//! thesis, 6.4): it may have applied an entry that the leader's own readers do not see yet
+//! (ADR-0019).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -23,8 +25,8 @@ use crate::read::jobs::{ReadAccess, ReadsDone};
 use crate::read::position::Position;
 use crate::routing::forward::Run;
 
-/// For so long the reads of a partition are forwarded without a question after its replica was at another position. A partition
-/// that is written all the time thus costs few questions.
+/// For so long the reads of a partition are forwarded without a question after its replica was at
+/// another position. A partition that is written all the time thus costs few questions.
 const FORWARD_MS: u64 = 20;
 
 /// What the readers of one node share.
@@ -112,7 +114,8 @@ impl Router {
         };
 
         let mut last = last.lock().await;
-        // A question that was under way already may have been answered before a write that this read has to see.
+        // A question that was under way already may have been answered before a write that this
+        // read has to see.
         if last.number <= asked_before.saturating_sub(is_active(Bug::ShareEarlierQuestion).into()) {
             // The other reads of this pipeline, and of connections that are ready, join meanwhile.
             yield_now().await;

@@ -1,5 +1,5 @@
-//! Runs a [job](crate::Job) in this node's executor, or sends it to the leader on another node. Each call
-//! is one attempt, and may do only the first requests. The caller looks for the leader.
+//! Runs a [job](crate::Job) in this node's executor, or sends it to the leader on another node.
+//! Each call is one attempt, and may do only the first requests. The caller looks for the leader.
 
 use flin_storage::blocking::Blocking;
 use flin_storage::ids::{NodeId, PartitionId};

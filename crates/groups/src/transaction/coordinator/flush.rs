@@ -12,7 +12,8 @@ use crate::routing::requests::{Batch, BatchResult, Operations, RequestError, Req
 use crate::transaction::participants::has_committed;
 
 impl<R: Requests> Coordinator<R> {
-    /// Empties `database`, or all those of clients. Replies `Ok`, or [`Refusal::Restoring`]. It needs feature level 3.
+    /// Empties `database`, or all those of clients. Replies `Ok`, or [`Refusal::Restoring`]. It
+    /// needs feature level 3.
     ///
     /// # Errors
     /// As for [`Coordinator::run`].
@@ -50,7 +51,8 @@ impl<R: Requests> Coordinator<R> {
         };
         let statuses = participants.prepare(id, all.iter().zip(indexes).map(step)).await;
         if has_committed(&statuses) {
-            // If it cannot be finished now, its locks hide the keys until the partitions have resolved it.
+            // If it cannot be finished now, its locks hide the keys until the partitions have
+            // resolved it.
             self.release(Committed { id, partitions: all.to_vec(), has_locks: true }).await;
             return Ok(Reply::Ok);
         }

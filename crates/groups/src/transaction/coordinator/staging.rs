@@ -18,7 +18,8 @@ impl<R: Requests> Coordinator<R> {
         keys: &BTreeSet<Bytes>,
         commit: &mut Commit,
     ) -> Result<()> {
-        // Earlier locks may have run out, or be of other keys. If these are refused, those still have to be released.
+        // Earlier locks may have run out, or be of other keys. If these are refused, those still
+        // have to be released.
         let locked_first = attempt.locked.clone();
         let locked = self.lock(attempt, keys).await;
         attempt.locked.extend(&locked_first);
@@ -73,9 +74,9 @@ impl<R: Requests> Coordinator<R> {
 
     /// Lets the transaction pass the fences that were raised since it has read its keys.
     ///
-    /// Those fences are meant for others: nobody inquires about a transaction, or orders a flush after it, before it has sent
-    /// a `Prepare`. What they have changed is found by its marks. Those of messages are sure only in the partitions that were
-    /// `locked_first`.
+    /// Those fences are meant for others: nobody inquires about a transaction, or orders a flush
+    /// after it, before it has sent a `Prepare`. What they have changed is found by its marks.
+    /// Those of messages are sure only in the partitions that were `locked_first`.
     async fn pass_fences(
         &self,
         locked_first: &BTreeSet<PartitionId>,

@@ -1,4 +1,5 @@
-//! A node's log and engine, on real files, when the power fails: nothing that was acknowledged is lost.
+//! A node's log and engine, on real files, when the power fails: nothing that was acknowledged is
+//! lost.
 
 use std::fs;
 use std::path::Path;

@@ -85,7 +85,8 @@ impl TestCluster {
         self.settle();
     }
 
-    /// Runs four seconds in which the nodes exchange their reports, and returns the leader of [`GROUP`].
+    /// Runs four seconds in which the nodes exchange their reports, and returns the leader of
+    /// [`GROUP`].
     pub fn run_with_reports(&mut self) -> usize {
         for _ in 0..40 {
             self.run_tick();

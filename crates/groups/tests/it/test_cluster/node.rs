@@ -226,7 +226,8 @@ impl TestNode {
         })
     }
 
-    /// A node that is restored from `log` and `engine`, and whose compactions keep nothing of the log.
+    /// A node that is restored from `log` and `engine`, and whose compactions keep nothing of the
+    /// log.
     pub fn with(node: NodeId, members: u64, log: Arc<dyn Log>, engine: Arc<dyn Engine>) -> Self {
         Self::configured(node, members, |deps| {
             (deps.log, deps.engine, deps.log_budget_bytes) = (log, engine, 0)

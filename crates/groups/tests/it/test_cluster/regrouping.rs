@@ -69,7 +69,8 @@ impl Regrouping {
         id
     }
 
-    /// Waits until the source has resolved the hand-over, and finishes it. Returns whether the target has the partition.
+    /// Waits until the source has resolved the hand-over, and finishes it. Returns whether the
+    /// target has the partition.
     pub fn finish(&mut self, id: HandoverId) -> bool {
         let source = self.state.handovers[&id].source;
         let resolved = |this: &Self| {
@@ -115,7 +116,8 @@ impl Regrouping {
         }
     }
 
-    /// Begins a merge while the leaders still take an isolated follower for healthy, and waits for the freeze. Returns that node.
+    /// Begins a merge while the leaders still take an isolated follower for healthy, and waits for
+    /// the freeze. Returns that node.
     pub fn freeze_without_a_follower(&mut self) -> (HandoverId, usize) {
         self.learn_health();
         let (node, source) = (self.follower(), self.leader(OTHER_GROUP).expect("a leader"));
@@ -127,7 +129,8 @@ impl Regrouping {
         (id, node)
     }
 
-    /// Merges the groups while a follower hears of the freeze, and not of the take-over. Returns that node.
+    /// Merges the groups while a follower hears of the freeze, and not of the take-over. Returns
+    /// that node.
     pub fn merge_ahead_of_a_follower(&mut self) -> usize {
         let node = self.follower();
         self.cluster.starved = Some((node, GROUP));

@@ -1,17 +1,17 @@
 //! A simulation of moves with random faults, from a seed.
 //!
-//! There are five nodes and one group, with jobs that add, remove and exchange replicas, some of which are
-//! undone. Meanwhile messages are dropped, duplicated and reordered, replicas crash and lose what was not
-//! synced or flushed, the network is partitioned, leaderships are transferred, and a disk is lost for good. At
-//! every moment there must be one leader per term, no lost committed entry, no vote from an empty log, and no
-//! message about something that its sender could forget. After the faults the last job must finish, and all
-//! replicas must be equal.
+//! There are five nodes and one group, with jobs that add, remove and exchange replicas, some of
+//! which are undone. Meanwhile messages are dropped, duplicated and reordered, replicas crash and
+//! lose what was not synced or flushed, the network is partitioned, leaderships are transferred,
+//! and a disk is lost for good. At every moment there must be one leader per term, no lost
+//! committed entry, no vote from an empty log, and no message about something that its sender could
+//! forget. After the faults the last job must finish, and all replicas must be equal.
 //!
-//! The meta group is a list of states. A node may know an old one, but a new leader reads the latest before it
-//! acts, and only the leader of the latest term can finish a job.
+//! The meta group is a list of states. A node may know an old one, but a new leader reads the
+//! latest before it acts, and only the leader of the latest term can finish a job.
 //!
-//! A failure prints its seed; `FLIN_REPLICA_SEED=seed cargo test -p flin-replica moves` runs it alone,
-//! `FLIN_REPLICA_SEEDS=count` runs more of them.
+//! A failure prints its seed; `FLIN_REPLICA_SEED=seed cargo test -p flin-replica
+//! moves` runs it alone, `FLIN_REPLICA_SEEDS=count` runs more of them.
 
 mod plan;
 mod recovery;

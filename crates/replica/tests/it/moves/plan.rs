@@ -38,7 +38,8 @@ impl MetaState {
         self.named().filter(|placement| Some(*placement) != removed).collect()
     }
 
-    /// The state after a random move has begun; `None` if there is a job already, or nothing to move.
+    /// The state after a random move has begun; `None` if there is a job already, or nothing to
+    /// move.
     pub fn begin(&self, rng: &mut Rng, dead_node: Option<NodeId>) -> Option<MetaState> {
         if self.job.is_some() {
             return None;

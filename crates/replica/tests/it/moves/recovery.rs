@@ -58,7 +58,8 @@ impl Simulation {
         panic!("the group did not recover: {:#?} {:?} {all:#?}", self.meta(), self.dead_node);
     }
 
-    /// Does what the balancer does about a dead node: undoes moves to it, and replaces its replicas.
+    /// Does what the balancer does about a dead node: undoes moves to it, and replaces its
+    /// replicas.
     fn handle_dead_node(&mut self) {
         let job = self.meta().job;
         let added = job.and_then(|job| job.add).map(|placement| placement.node);

@@ -168,8 +168,8 @@ impl Simulation {
         }
     }
 
-    /// Delivers, drops or duplicates some messages, mostly the oldest. Several at a time let the group make
-    /// progress.
+    /// Delivers, drops or duplicates some messages, mostly the oldest. Several at a time let the
+    /// group make progress.
     fn deliver(&mut self) {
         for _ in 0..=self.rng.below(8) {
             if self.cluster.network.is_empty() {
@@ -285,8 +285,8 @@ impl Simulation {
         }
     }
 
-    /// A node learns a newer state of the meta group, the latest if `all`. It removes the replicas that this no
-    /// longer has, and creates new ones.
+    /// A node learns a newer state of the meta group, the latest if `all`. It removes the replicas
+    /// that this no longer has, and creates new ones.
     pub fn learn(&mut self, node: NodeId, all: bool) {
         if self.dead_node == Some(node) {
             return;

@@ -212,7 +212,8 @@ fn escape(code: u8) -> Option<char> {
     })
 }
 
-/// The character of the `\uXXXX` or the surrogate pair that `text` begins with, and the length of that.
+/// The character of the `\uXXXX` or the surrogate pair that `text` begins with, and the length of
+/// that.
 fn unicode_escape(text: &[u8]) -> Option<(char, usize)> {
     let units = text.chunks_exact(6).map_while(|escape| {
         let digits = escape.strip_prefix(b"\\u")?;

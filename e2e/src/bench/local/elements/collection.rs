@@ -18,7 +18,8 @@ pub(crate) struct Collection {
     pub(crate) remove: fn(&mut Pipeline, &Key, Range<u64>),
     /// What the commands need besides the elements. It is sent once, to the full key.
     pub(crate) setup: Option<&'static str>,
-    /// Each of these sequences leaves the key with the elements that it had. See [`Key::command`] for the words in lower case.
+    /// Each of these sequences leaves the key with the elements that it had. See [`Key::command`]
+    /// for the words in lower case.
     pub(crate) sequences: &'static [&'static [&'static str]],
 }
 
@@ -173,7 +174,8 @@ impl Key {
         self.elements.end - self.elements.start
     }
 
-    /// The command that `template` stands for, on the element at `index`. `reply` is the reply to the command before it.
+    /// The command that `template` stands for, on the element at `index`. `reply` is the reply to
+    /// the command before it.
     pub(crate) fn command(&self, template: &str, index: u64, reply: &str) -> Cmd {
         let mut command = Cmd::new();
         for word in template.split(' ') {

@@ -1,8 +1,9 @@
-//! Whether a command costs what it touches: every command that names one element runs on a small and a large key, in one node of
-//! Flin and in Redis. Then elements come and go, and the commands run again.
+//! Whether a command costs what it touches: every command that names one element runs on a small
+//! and a large key, in one node of Flin and in Redis. Then elements come and go, and the commands
+//! run again.
 //!
-//! One connection sends one request at a time. It takes turns between the stores and the sizes for each sample, so a machine
-//! that changes its speed slows all of them.
+//! One connection sends one request at a time. It takes turns between the stores and the sizes for
+//! each sample, so a machine that changes its speed slows all of them.
 
 pub(super) mod collection;
 mod table;
@@ -108,7 +109,8 @@ fn time_all(
     let mut commands: Vec<(&str, [Vec<f64>; 4])> = Vec::new();
     for sequence in collection.sequences {
         for _ in 0..samples {
-            // A store that has just answered is faster than one that has to wake up, so the order must not be fixed.
+            // A store that has just answered is faster than one that has to wake up, so the order
+            // must not be fixed.
             let mut columns = [0, 1, 2, 3];
             columns.shuffle(&mut rand::rng());
             for column in columns {

@@ -1,6 +1,6 @@
-//! What programs written for Redis send: single commands, pipelines, scripts and BullMQ jobs. One node and three are measured
-//! beside a Redis that syncs every write, and beside the [floor](super::floor).
-//! BullMQ is also measured on [PostgreSQL](super::postgres).
+//! What programs written for Redis send: single commands, pipelines, scripts and BullMQ jobs. One
+//! node and three are measured beside a Redis that syncs every write, and beside the
+//! [floor](super::floor). BullMQ is also measured on [PostgreSQL](super::postgres).
 
 mod table;
 mod workload;

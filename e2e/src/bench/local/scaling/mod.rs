@@ -1,7 +1,9 @@
-//! Scaling and repair with gigabytes: three nodes on loopback are filled, one is replaced, and they become five and three again.
-//! Clients write all the time, and at the end every value is read from the node that was replaced.
+//! Scaling and repair with gigabytes: three nodes on loopback are filled, one is replaced, and they
+//! become five and three again. Clients write all the time, and at the end every value is read from
+//! the node that was replaced.
 //!
-//! The steps block a thread of their own. The thread of the runtime is left to the clients, so that nothing else adds to their waits.
+//! The steps block a thread of their own. The thread of the runtime is left to the clients, so that
+//! nothing else adds to their waits.
 
 mod data;
 mod report;
@@ -41,10 +43,12 @@ pub(crate) struct Options {
     /// The size of the data, in percent. Only runs with 100 and 10 go to the file and the page.
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000))]
     percent: u32,
-    /// The folder with the programs of the last release: measures its nodes, and does not wait for their space.
+    /// The folder with the programs of the last release: measures its nodes, and does not wait for
+    /// their space.
     #[arg(long)]
     released: Option<PathBuf>,
-    /// How long a step may take. One that takes longer is reported, and the later ones are left out.
+    /// How long a step may take. One that takes longer is reported, and the later ones are left
+    /// out.
     #[arg(long, default_value_t = 600)]
     step_seconds: u64,
     /// The clients that write meanwhile.

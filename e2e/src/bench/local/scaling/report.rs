@@ -56,7 +56,8 @@ pub(super) struct Step {
     pub(super) writes: Writes,
     pub(super) elections: usize,
     pub(super) peak_mib: u64,
-    /// From the end of the step until the space of the moved replicas is free; none if that was not waited for.
+    /// From the end of the step until the space of the moved replicas is free; none if that was not
+    /// waited for.
     pub(super) space: Option<Wait>,
 }
 
@@ -98,7 +99,8 @@ impl Report {
         text
     }
 
-    /// The times with all data compared with a tenth of it, and those with a tenth compared with the last release.
+    /// The times with all data compared with a tenth of it, and those with a tenth compared with
+    /// the last release.
     fn comparison(&self) -> String {
         let mut rows = String::new();
         for run in self.runs.iter().filter(|run| run.percent == 100 && !run.is_release) {
@@ -167,7 +169,8 @@ impl Step {
         )
     }
 
-    /// A step from or to five nodes is also compared with these at rest, which share the same cores.
+    /// A step from or to five nodes is also compared with these at rest, which share the same
+    /// cores.
     fn cells(&self, rest: &Writes, on_five: Option<&Writes>) -> [String; 10] {
         let Self { time, writes, elections, peak_mib, space, .. } = self;
         let rate = |rest: &Writes| {

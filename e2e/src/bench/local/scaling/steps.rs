@@ -32,7 +32,8 @@ pub(super) struct WatchedCluster {
 pub(super) struct Steps {
     pub(super) cluster: WatchedCluster,
     pub(super) writers: Writers,
-    /// The node that is replaced. No client is connected to it, and it leads nothing, so no write or election has an excuse.
+    /// The node that is replaced. No client is connected to it, and it leads nothing, so no write
+    /// or election has an excuse.
     follower: u16,
     step_time_max: Duration,
     awaits_space: bool,
@@ -151,7 +152,8 @@ impl Steps {
         })
     }
 
-    /// Makes the replaced node the leader of all partitions, so that reads see data that came in snapshots.
+    /// Makes the replaced node the leader of all partitions, so that reads see data that came in
+    /// snapshots.
     pub(super) fn lead_on_replaced_node(&mut self) -> Result<()> {
         let node = self.follower;
         (0..3)
@@ -166,7 +168,8 @@ impl Steps {
         self.cluster.nodes.resp_address((self.follower + 1) % 3)
     }
 
-    /// Measures from `change` until `is_done`, and then until the nodes that give replicas away have freed their space.
+    /// Measures from `change` until `is_done`, and then until the nodes that give replicas away
+    /// have freed their space.
     fn measure(
         &mut self,
         name: &str,

@@ -1,4 +1,5 @@
-//! The clients beside the moves. Each write has a new key, so that no later write can hide its loss.
+//! The clients beside the moves. Each write has a new key, so that no later write can hide its
+//! loss.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -46,7 +47,8 @@ pub(super) fn target(address: &str, mode: Mode) -> Arc<Target> {
 }
 
 impl Writers {
-    /// Every other client sends each write to the leader of its key, and the rest send all to `address`.
+    /// Every other client sends each write to the leader of its key, and the rest send all to
+    /// `address`.
     pub(super) fn new(address: &str, connections: u32) -> Self {
         let targets = [Mode::Cluster, Mode::Plain].map(|mode| target(address, mode));
         let topology = Arc::default();

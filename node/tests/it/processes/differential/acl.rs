@@ -17,7 +17,8 @@ const PATTERN_RULES: &str = "~a* ~b ~?1 ~[bc] %R~a* %W~a* %R~b* %W~b* %W~c %RW~c
     allchannels resetchannels";
 const OTHER_RULES: &str =
     "+@all allcommands -@all +select|a -debug +nonsense -@nonsense +client|nonsense %X~a";
-/// Unlike in Redis, a flush needs the right to write all keys, and claiming entries the right to read them.
+/// Unlike in Redis, a flush needs the right to write all keys, and claiming entries the right to
+/// read them.
 const STRICTER: [&str; 4] = ["flushall", "flushdb", "xautoclaim", "xclaim"];
 
 fn words(line: &str) -> Request {
@@ -95,7 +96,8 @@ impl Generator {
             }
             // With a condition Flin also wants the right to read.
             ("delex", _) => String::new(),
-            // Redis 7.0 wants other numbers of arguments, and checks no key of a PFMERGE without sources.
+            // Redis 7.0 wants other numbers of arguments, and checks no key of a PFMERGE without
+            // sources.
             ("zrank" | "zrevrank", _) => String::new(),
             ("command|getkeys" | "command|getkeysandflags" | "pfmerge", _) => one.to_owned(),
             _ if info.command.arity > 0 || self.random.random_bool(0.4) => String::new(),
@@ -110,7 +112,8 @@ impl Generator {
     }
 }
 
-/// `OK`, `error`, or what is denied: `command`, `key` or `channel`. The other words depend on the version of Redis.
+/// `OK`, `error`, or what is denied: `command`, `key` or `channel`. The other words depend on the
+/// version of Redis.
 fn verdict(reply: &Value) -> &str {
     match reply {
         Value::Simple(ok) => ok,
@@ -122,7 +125,8 @@ fn verdict(reply: &Value) -> &str {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
 async fn users_have_the_rights_that_redis_gives_them() {
-    // Redis 8 has added these to `@blocking`. In Flin they never block, and users keep their rights to them.
+    // Redis 8 has added these to `@blocking`. In Flin they never block, and users keep their rights
+    // to them.
     compare_rights(RedisServer::start().await, &["wait", "waitaof"]).await;
 }
 

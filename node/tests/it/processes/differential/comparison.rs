@@ -32,7 +32,8 @@ struct Pair {
 pub struct Comparison {
     requests: Requests,
     pairs: [Pair; 2],
-    /// Whether consumers are created before their first use, which Redis 8 does also if they get no entry.
+    /// Whether consumers are created before their first use, which Redis 8 does also if they get no
+    /// entry.
     creates_consumers: bool,
     compared: usize,
     declared: BTreeMap<&'static str, usize>,
@@ -82,7 +83,8 @@ impl Comparison {
         self.undeclared
     }
 
-    /// Sends requests at once. What is known to be done differently goes alone, and its keys are removed.
+    /// Sends requests at once. What is known to be done differently goes alone, and its keys are
+    /// removed.
     async fn batch(&mut self, requests: Vec<Request>) {
         let mut together = Vec::new();
         for request in requests {

@@ -10,7 +10,8 @@ use super::{seed, words};
 use crate::processes::cluster::Cluster;
 use crate::resp::wire::shown;
 
-/// `K` stands for a key, `F` for a field, `S` and `M` for a time in seconds and milliseconds, and `C` and `E` for a condition or nothing.
+/// `K` stands for a key, `F` for a field, `S` and `M` for a time in seconds and milliseconds, and
+/// `C` and `E` for a condition or nothing.
 const REQUESTS: [&str; 25] = [
     "HSET K F 1",
     "HSET K F 1 F 2",

@@ -1,7 +1,9 @@
-//! Flin and a real Redis are sent the same requests and give the same replies: same types, same words.
+//! Flin and a real Redis are sent the same requests and give the same replies: same types, same
+//! words.
 //!
-//! What differs is listed in [`differences`], with its reason; anything else fails. The seed is the same in every run,
-//! unless `DIFFERENTIAL_SEED` has another one. A long test tries new seeds, and prints them.
+//! What differs is listed in [`differences`], with its reason; anything else fails. The seed is the
+//! same in every run, unless `DIFFERENTIAL_SEED` has another one. A long test tries new seeds, and
+//! prints them.
 
 mod acl;
 mod collections;

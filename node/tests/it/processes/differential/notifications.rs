@@ -23,7 +23,8 @@ const SETUP: [&str; 8] = [
     "XADD #y 1-1 f v",
     "XGROUP CREATE #y g 0",
 ];
-/// Without those whose events differ, as docs/internals/compatibility.md says: `XADD` that trims, and `XREADGROUP`.
+/// Without those whose events differ, as docs/internals/compatibility.md says: `XADD` that trims,
+/// and `XREADGROUP`.
 const WRITES: &str = "\
     SET #s 1 | SET #d 1 EX 100 | SET #s 1 NX | SETEX #s 100 1 | SETNX #d 1 | GETSET #s 1 | GETDEL #s | GETEX #s EX 100 | \
     GETEX #t PERSIST | MSET #s 1 #d 1 | MSETNX #s 1 #d 1 | APPEND #s 1 | SETRANGE #s 1 x | INCR #s | DECRBY #d 2 | \

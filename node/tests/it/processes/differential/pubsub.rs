@@ -13,7 +13,8 @@ use crate::resp::wire::shown;
 
 const CHANNELS: [&str; 5] = ["a", "b", "news", "news.1", "a*"];
 const PATTERNS: [&str; 5] = ["*", "news*", "[ab]", "a\\*", "n?ws.[^2]"];
-/// `C` stands for a channel and `P` for a pattern. To leave all channels has no row: their order is not defined.
+/// `C` stands for a channel and `P` for a pattern. To leave all channels has no row: their order is
+/// not defined.
 const REQUESTS: [&str; 20] = [
     "SUBSCRIBE C",
     "SUBSCRIBE C C",
@@ -47,7 +48,8 @@ fn random_request(rng: &mut StdRng) -> String {
     template.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// Sends a request, and returns what each client has received since the last one. The order among patterns is not defined.
+/// Sends a request, and returns what each client has received since the last one. The order among
+/// patterns is not defined.
 async fn step(clients: &mut [Connection], sender: usize, request: &str) -> Vec<Vec<String>> {
     clients[sender].send(&[words(request)]).await;
     let mut received = vec![Vec::new(); clients.len()];

@@ -100,7 +100,8 @@ const ODD_TIMES: &[&str] = &[
     "0100",
 ];
 
-/// Not `**`: Redis finds every key by it but the one without a name, which is a slip of its matcher.
+/// Not `**`: Redis finds every key by it but the one without a name, which is a slip of its
+/// matcher.
 const PATTERNS: &[&[u8]] = &[
     b"*",
     b"a*",
@@ -438,8 +439,8 @@ impl Requests {
         Bytes::from_static(words.choose(&mut self.rng).expect("there are some").as_bytes())
     }
 
-    /// Seconds to live, far apart from all others of this comparison and from its end, so that the two clocks
-    /// order them alike.
+    /// Seconds to live, far apart from all others of this comparison and from its end, so that the
+    /// two clocks order them alike.
     fn far_s(&mut self) -> i64 {
         const STEPS: i64 = 10_007;
         self.lives += 1;

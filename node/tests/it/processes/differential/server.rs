@@ -11,8 +11,8 @@ use tempfile::TempDir;
 use super::connection::Connection;
 use crate::processes::cluster::TIMEOUT;
 
-/// The names of the server's program. The second is how Debian's redis-tools call it, which is one program for
-/// all: it does what the name says that it is started by.
+/// The names of the server's program. The second is how Debian's redis-tools call it, which is one
+/// program for all: it does what the name says that it is started by.
 const PROGRAMS: [&str; 2] = ["redis-server", "redis-check-rdb"];
 
 /// The longest value that Flin takes, so that Redis refuses the same ones.

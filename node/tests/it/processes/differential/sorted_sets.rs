@@ -11,7 +11,8 @@ use super::server::RedisServer;
 use super::{Request, seed, shown};
 use crate::processes::cluster::Cluster;
 
-/// One request a line. `a|b` is one of these words, `a,b` both of them, and [`expand`] has the variables.
+/// One request a line. `a|b` is one of these words, `a,b` both of them, and [`expand`] has the
+/// variables.
 const SORTED_SETS: &str = "\
     zadd $key $score $member $score $member $score $member $score $member
     zadd a|b 1 $member 2 $member 2 $member 3 $member

@@ -184,7 +184,8 @@ pub fn is_about_producers(name: &Value) -> bool {
     matches!(name, Value::Bulk(name) if [b"idmp-", b"pids-", b"iids-"].iter().any(|it| name.starts_with(*it)))
 }
 
-/// What two servers cannot answer alike: how long ago something was, and what Redis knows of its own making or not at all.
+/// What two servers cannot answer alike: how long ago something was, and what Redis knows of its
+/// own making or not at all.
 const BLURRED: &[&str] = &["idle", "radix-tree-keys", "radix-tree-nodes", "entries-read", "lag"];
 
 /// A reply about streams without that.
@@ -210,7 +211,8 @@ pub fn blurred(value: &Value) -> Value {
                 .map(pair)
                 .collect(),
         ),
-        // An entry that is pending: its name, its consumer, how long ago it was delivered, and how often.
+        // An entry that is pending: its name, its consumer, how long ago it was delivered, and how
+        // often.
         Value::Array(items) => match &items[..] {
             [name, consumer, Value::Integer(_), deliveries @ Value::Integer(_)] => {
                 Value::Array(vec![name.clone(), consumer.clone(), deliveries.clone()])

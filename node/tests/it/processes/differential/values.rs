@@ -1,4 +1,5 @@
-//! Floats, bitmaps, HyperLogLogs, several sets and the last ids of streams, in random requests made of templates.
+//! Floats, bitmaps, HyperLogLogs, several sets and the last ids of streams, in random requests made
+//! of templates.
 
 use bytes::Bytes;
 use flin_resp::{Protocol, Value};

@@ -13,7 +13,8 @@ use crate::processes::cluster::Cluster;
 const ROUNDS: usize = 400;
 const KEYS: &[&str] = &["{tag}a", "{tag}b", "c", "d"];
 
-/// Writes of the keys `$1` and `$2`. Many leave the value as it was, and many are refused or do nothing.
+/// Writes of the keys `$1` and `$2`. Many leave the value as it was, and many are refused or do
+/// nothing.
 const WRITES: &[&str] = &[
     "SET $1 1",
     "SET $1 1 NX",

@@ -1,4 +1,5 @@
-//! The content of stored backups, and the test that writes one. `processes/backup.rs` restores them.
+//! The content of stored backups, and the test that writes one. `processes/backup.rs` restores
+//! them.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The content of stored data: one of every kind of key, with everything that a client can read about it.
+//! The content of stored data: one of every kind of key, with everything that a client can read
+//! about it.
 
 use std::collections::BTreeMap;
 
@@ -166,7 +167,8 @@ pub fn line(key: &[u8], kind: &[u8], expires_ms: i64, content: &str) -> String {
     format!("{} {} {expires_ms} {length} {content}", bytes(key), bytes(kind))
 }
 
-/// Entries; groups with the number of pending entries and the last delivered one; the pending entries of each group.
+/// Entries; groups with the number of pending entries and the last delivered one; the pending
+/// entries of each group.
 async fn read_stream(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
     let entries: Value = ask(redis, cmd("XRANGE").arg(key).arg("-").arg("+")).await;
     let entries = list(items(&entries).iter().map(|entry| {

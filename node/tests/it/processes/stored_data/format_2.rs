@@ -27,7 +27,8 @@ const READS: [&str; 5] = [
 const CLUSTER_READS: [&str; 3] =
     ["EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0", "FCALL two 0", "ACL USERS"];
 
-/// The database of the transactions that the end of the nodes interrupts, and the number of their clients.
+/// The database of the transactions that the end of the nodes interrupts, and the number of their
+/// clients.
 const INTERRUPTED_DATABASE: u8 = 9;
 const INTERRUPTED_CLIENTS: usize = 8;
 /// Each of these clients has committed so many transactions before.
@@ -112,7 +113,8 @@ pub async fn replies(redis: &mut MultiplexedConnection, requests: &[&str]) -> Ve
     lines
 }
 
-/// Starts clients that commit transactions over partitions until the nodes end, which leaves some of them prepared.
+/// Starts clients that commit transactions over partitions until the nodes end, which leaves some
+/// of them prepared.
 pub async fn start_transactions(cluster: &DevCluster) -> JoinSet<()> {
     let mut clients = JoinSet::new();
     for client in 0..INTERRUPTED_CLIENTS {
@@ -135,7 +137,8 @@ pub async fn start_transactions(cluster: &DevCluster) -> JoinSet<()> {
     clients
 }
 
-/// Checks that each transaction of [`start_transactions`] has taken effect whole or not at all, and has left no lock.
+/// Checks that each transaction of [`start_transactions`] has taken effect whole or not at all, and
+/// has left no lock.
 pub async fn assert_transactions_are_whole(redis: &mut MultiplexedConnection) {
     say(redis, &format!("SELECT {INTERRUPTED_DATABASE}")).await;
     for keys in (0..INTERRUPTED_CLIENTS).map(keys_of) {

@@ -1,4 +1,5 @@
-//! What format 3 adds to the content of stored data: the rows of docs/internals/formats.md, and Raft groups that were split.
+//! What format 3 adds to the content of stored data: the rows of docs/internals/formats.md, and
+//! Raft groups that were split.
 
 use redis::aio::MultiplexedConnection;
 use redis::{Value, cmd};
@@ -19,7 +20,8 @@ const FLUSHED_DATABASE: u8 = 4;
 /// The sizes of hashes and sets. Up to 128 members are in the record of their key.
 const SIZES: [u32; 4] = [5, 128, 129, 700];
 
-/// Requests with short replies, for the order of insertion and whatever else the lines of keys do not show.
+/// Requests with short replies, for the order of insertion and whatever else the lines of keys do
+/// not show.
 pub const READS: [&str; 15] = [
     "HGETALL hash:5",
     "HKEYS hash:128",

@@ -1,9 +1,10 @@
 //! Data that released versions have stored, opened by this version.
 //!
-//! `node/tests/stored-data` has for each format the data directories of a cluster with one of every kind of key: `format-N` was
-//! stopped in order, `format-N-killed` ended with `kill -9`, after which the log is ahead of the state. `format-N.txt` is what
-//! clients have to read. `cargo xtask record-release` adds the samples of a format: it compiles this module against the crates of
-//! the release, so the module uses no other one of these tests.
+//! `node/tests/stored-data` has for each format the data directories of a cluster with one of every
+//! kind of key: `format-N` was stopped in order, `format-N-killed` ended with `kill -9`, after
+//! which the log is ahead of the state. `format-N.txt` is what clients have to read.
+//! `cargo xtask record-release` adds the samples of a format: it compiles this module against the
+//! crates of the release, so the module uses no other one of these tests.
 //!
 //! From format 4 on, `format-N-standby` has the clusters of a switch to a [`standby`].
 
@@ -50,7 +51,8 @@ fn stored_formats() -> Vec<u32> {
     formats
 }
 
-/// Where to keep a new sample of a format, without the suffixes of its files; `None` in a usual run of the tests.
+/// Where to keep a new sample of a format, without the suffixes of its files; `None` in a usual run
+/// of the tests.
 fn new_sample(format: u32) -> Option<PathBuf> {
     let sample = std::env::var("NEW_SAMPLE").ok()?;
     assert!(sample.ends_with(&format!("-{format}")), "{sample} would have format {format}");

@@ -1,4 +1,5 @@
-//! Redis clients that ask one thing after the other, through any node, and write down what comes of it.
+//! Redis clients that ask one thing after the other, through any node, and write down what comes of
+//! it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ const MOVES_MAX: usize = 4;
 pub struct Client {
     /// Which one.
     pub number: u32,
-    /// The addresses that it may begin with. Behind some of them a node sends it on to whoever leads the key.
+    /// The addresses that it may begin with. Behind some of them a node sends it on to whoever
+    /// leads the key.
     pub addresses: Arc<Vec<String>>,
     /// Chooses what to do.
     pub rng: StdRng,

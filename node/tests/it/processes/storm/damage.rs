@@ -8,8 +8,8 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
-/// So close to each other are the damaged bytes of a file that is damaged all over: no part of a table or of a log is
-/// so small that it could be spared.
+/// So close to each other are the damaged bytes of a file that is damaged all over: no part of a
+/// table or of a log is so small that it could be spared.
 const DISTANCE_BYTES: u64 = 64;
 
 /// How much is damaged.

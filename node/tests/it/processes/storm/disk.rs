@@ -83,8 +83,9 @@ impl Drop for Disk {
     }
 }
 
-/// Lets no write through to the disk at `root` for a moment, and then all that waited. The script ends by itself
-/// what it began, whatever becomes of the test and of the mount; where nothing is mounted it touches nothing.
+/// Lets no write through to the disk at `root` for a moment, and then all that waited. The script
+/// ends by itself what it began, whatever becomes of the test and of the mount; where nothing is
+/// mounted it touches nothing.
 pub fn stall(root: &Path) {
     shell(
         r#"trap "" INT TERM HUP

@@ -19,7 +19,8 @@ use crate::processes::damage::REPAIRS;
 const OUTLAST: Duration = Duration::from_secs(2);
 /// How long nobody can serve.
 const DARKNESS: Duration = Duration::from_millis(500);
-/// What is written to a full disk: several times the budget of the log, over and over into few keys.
+/// What is written to a full disk: several times the budget of the log, over and over into few
+/// keys.
 const BULK_VALUES: usize = 256;
 const BULK_VALUE_BYTES: usize = 64 << 10;
 const BULK_KEYS: usize = 16;

@@ -1,8 +1,9 @@
-//! Real processes under faults: each node in a network namespace and on a small disk of its own, every fault that
-//! can be made with a real system, and clients all the while.
+//! Real processes under faults: each node in a network namespace and on a small disk of its own,
+//! every fault that can be made with a real system, and clients all the while.
 //!
-//! What the clients saw is judged after each fault. After a round of faults all processes are killed at once; then
-//! everything that was ever written is read again, and the replicas are compared on their disks.
+//! What the clients saw is judged after each fault. After a round of faults all processes are
+//! killed at once; then everything that was ever written is read again, and the replicas are
+//! compared on their disks.
 //!
 //! A seed chooses faults and victims. What the processes make of them is up to the machine.
 
@@ -41,7 +42,8 @@ use recorder::HistoryRecorder;
 
 const PARTITIONS: u16 = 8;
 const CLIENTS: u32 = 6;
-/// Under every fault clients work on objects of their own, so that each history begins with nothing.
+/// Under every fault clients work on objects of their own, so that each history begins with
+/// nothing.
 const OBJECTS: u32 = 12;
 /// How long is asked whether all is well before it is seen to nodes that ended.
 const LOOK_TIME: Duration = Duration::from_secs(5);
@@ -128,8 +130,8 @@ impl Storm {
         println!("{fault:?}: {:.1} s, {verdict}", began.elapsed().as_secs_f64());
     }
 
-    /// Whatever was acknowledged is still there after the end of all processes at once, and all replicas hold the
-    /// same. No process runs afterwards.
+    /// Whatever was acknowledged is still there after the end of all processes at once, and all
+    /// replicas hold the same. No process runs afterwards.
     async fn reckon(&mut self) {
         let began = Instant::now();
         (0..self.nodes()).for_each(|node| self.cluster.kill(node));
@@ -137,7 +139,8 @@ impl Storm {
         (0..self.nodes()).for_each(|node| self.launch(node));
         self.healthy().await;
         let verdict = self.read_and_judge(0..self.objects.end).await;
-        // A node that is ready has applied all that was committed before it started, and no client wrote since.
+        // A node that is ready has applied all that was committed before it started, and no client
+        // wrote since.
         let nodes = self.nodes();
         let records = replicas::stop_and_compare(&mut self.cluster, nodes, PARTITIONS).await;
         for node in 0..self.nodes() {
@@ -192,7 +195,8 @@ impl Storm {
         timeout(TIMEOUT, all).await.expect("the clients end");
     }
 
-    /// Waits until every node is ready, every partition has all its replicas, and the load is spread evenly.
+    /// Waits until every node is ready, every partition has all its replicas, and the load is
+    /// spread evenly.
     async fn healthy(&mut self) {
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
@@ -247,7 +251,8 @@ impl Storm {
     }
 }
 
-/// Has real processes go through `rounds` of faults, with every kind of `faults` once before any comes again.
+/// Has real processes go through `rounds` of faults, with every kind of `faults` once before any
+/// comes again.
 fn storm(nodes: usize, seed: u64, faults: &[Fault], rounds: usize, faults_per_round: usize) {
     prerequisites::require();
     println!("the seed is {seed}");

@@ -1,4 +1,5 @@
-//! A network that leads nowhere: a namespace for each node, and one for the clients with the bridge between them.
+//! A network that leads nowhere: a namespace for each node, and one for the clients with the bridge
+//! between them.
 //!
 //! Nothing of it is visible on the machine but the names of the namespaces, and nothing gets out.
 

@@ -19,8 +19,9 @@ const REPLICAS: usize = 3;
 /// The records of a partition: keys of the engine with their values.
 type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Compares what the nodes with these data directories hold, and says how many records that are. How far each has
-/// applied its log may differ by entries without effect, which new leaders begin with.
+/// Compares what the nodes with these data directories hold, and says how many records that are.
+/// How far each has applied its log may differ by entries without effect, which new leaders begin
+/// with.
 pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
     let engines: Vec<RocksEngine> = data.iter().map(open).collect();
     let mut count = 0;
@@ -54,7 +55,8 @@ pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
     count
 }
 
-/// Ends all `nodes`, and compares their replicas. It starts them again first if a timer has fired while they ended one after the other.
+/// Ends all `nodes`, and compares their replicas. It starts them again first if a timer has fired
+/// while they ended one after the other.
 pub async fn stop_and_compare(cluster: &mut Cluster, nodes: usize, partitions: u16) -> usize {
     let data = Vec::from_iter((0..nodes).map(|node| cluster.data(node)));
     cluster.terminate_all().await;
@@ -86,7 +88,8 @@ fn open(data: &PathBuf) -> RocksEngine {
     RocksEngine::open(directory.state_dir(), RocksOptions::default()).expect("a whole engine")
 }
 
-/// Everything but the record that says how far the log is applied; `None` if the node has no replica.
+/// Everything but the record that says how far the log is applied; `None` if the node has no
+/// replica.
 fn records(engine: &RocksEngine, partition: Option<PartitionId>) -> Option<Records> {
     let Some(partition) = partition else {
         let state = engine.get(CLUSTER_KEY).expect("the engine can be read")?;

@@ -2,7 +2,8 @@
 
 use std::process::Command;
 
-/// Runs a script with arguments, and returns what it printed. One that fails fails the test with its words.
+/// Runs a script with arguments, and returns what it printed. One that fails fails the test with
+/// its words.
 pub fn shell(script: &str, arguments: &[&str]) -> String {
     match try_shell(script, arguments) {
         Ok(printed) => printed,

@@ -94,7 +94,8 @@ async fn wait_for_text(expected: &str, get: impl AsyncFn() -> String) {
     }
 }
 
-/// Sends `request` on a new connection. Returns all that comes until it is closed, and the error if there is one.
+/// Sends `request` on a new connection. Returns all that comes until it is closed, and the error if
+/// there is one.
 async fn exchange(connector: &Connector, address: &str, request: &str) -> String {
     let mut response = Vec::new();
     let work = async {

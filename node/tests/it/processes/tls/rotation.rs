@@ -11,8 +11,8 @@ const ALL: [usize; 3] = [0, 1, 2];
 /// Enough counters that each client writes to leaders on other nodes.
 const COUNTERS: usize = 12;
 
-/// Runs `change` while a client of each node increments counters, on a new connection for each pipeline. No request is
-/// repeated, and each must have exactly the expected reply.
+/// Runs `change` while a client of each node increments counters, on a new connection for each
+/// pipeline. No request is repeated, and each must have exactly the expected reply.
 async fn under_load(cluster: &Cluster, connector: Connector, change: impl Future<Output = ()>) {
     let (done, run) = (CancellationToken::new(), rand::random::<u64>());
     let client = async |node: usize| {

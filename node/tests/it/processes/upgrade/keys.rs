@@ -28,7 +28,8 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Begins with new objects, and returns once each of them is served. Clients of earlier objects stop.
+    /// Begins with new objects, and returns once each of them is served. Clients of earlier objects
+    /// stop.
     pub async fn renew(&mut self, client: &mut impl FnMut() -> Client) {
         self.objects = self.objects.end..self.objects.end + OBJECTS;
         let stop = Arc::new(AtomicBool::new(false));

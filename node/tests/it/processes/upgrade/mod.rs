@@ -1,8 +1,9 @@
 //! A cluster is upgraded from a release to this version, while clients use it.
 //!
-//! Nodes of both versions run side by side for a while. They restart in random order, some of them go back to the release, one
-//! node joins and another is removed, so that snapshots go in both directions. Then all run this version, and the upgrade
-//! is finalized. If that raises the feature level, the release does not start any more. Otherwise all nodes go back to it.
+//! Nodes of both versions run side by side for a while. They restart in random order, some of them
+//! go back to the release, one node joins and another is removed, so that snapshots go in both
+//! directions. Then all run this version, and the upgrade is finalized. If that raises the feature
+//! level, the release does not start any more. Otherwise all nodes go back to it.
 
 mod keys;
 mod old_data;
@@ -79,7 +80,8 @@ impl Upgrade {
     async fn mix_versions(&mut self) {
         let (queues, streams) = self.start_clients("mixed").await;
 
-        // The leaders of all partitions run the release, and send snapshots to a node of this version.
+        // The leaders of all partitions run the release, and send snapshots to a node of this
+        // version.
         self.cluster.launch(JOINING);
         self.all_settled().await;
         self.assert_got_snapshots(JOINING).await;
@@ -102,7 +104,8 @@ impl Upgrade {
         self.compare_replicas().await;
     }
 
-    /// While the node `older` runs the release, the cluster offers what the level of the release has, and no more.
+    /// While the node `older` runs the release, the cluster offers what the level of the release
+    /// has, and no more.
     async fn assert_level_stays(&self, older: usize) {
         let mut wire = Wire::connect(self.cluster.resp_address(JOINING).parse().unwrap()).await;
         let reply = wire.ask("ACL SETUSER ada").await;
@@ -171,7 +174,8 @@ impl Upgrade {
         }
     }
 
-    /// All nodes run the release again, which has everything that was ever written and serves clients.
+    /// All nodes run the release again, which has everything that was ever written and serves
+    /// clients.
     async fn go_back(&mut self) {
         for node in 0..NODES {
             self.cluster.set_version(node, Version::Released(self.release));
@@ -196,7 +200,8 @@ impl Upgrade {
         self.report(&format!("keys: {keys}\n  queues: {queues}\n  streams: {streams}"));
     }
 
-    /// Restarts a node with a version, after an orderly end or a crash, and waits until clients are served.
+    /// Restarts a node with a version, after an orderly end or a crash, and waits until clients are
+    /// served.
     async fn restart(&mut self, node: usize, version: Version) {
         let crash = self.random.random_bool(0.5);
         if crash {
@@ -278,7 +283,8 @@ fn client(cluster: &Cluster, random: &mut StdRng, recorder: &Arc<HistoryRecorder
     }
 }
 
-/// Which node restarts with which version: every first member is upgraded, and at least one node goes back in between.
+/// Which node restarts with which version: every first member is upgraded, and at least one node
+/// goes back in between.
 fn restarts(release: &'static Release, random: &mut StdRng) -> Vec<(usize, Version)> {
     let mut nodes: Vec<usize> = (0..FIRST_MEMBERS).collect();
     nodes.shuffle(random);

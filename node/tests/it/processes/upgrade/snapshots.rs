@@ -55,7 +55,8 @@ async fn write_values(cluster: &Cluster) {
     }
 }
 
-/// Checks that `senders` have sent the values in snapshots, and that all three nodes store the same.
+/// Checks that `senders` have sent the values in snapshots, and that all three nodes store the
+/// same.
 async fn assert_transferred(cluster: &mut Cluster, senders: &[usize]) {
     wait_until_settled(cluster, 3).await;
     let mut sent = 0.0;

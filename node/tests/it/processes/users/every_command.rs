@@ -78,7 +78,8 @@ impl Sample {
         replies.split_off(1 + self.preparation.len())
     }
 
-    /// What is wrong with the replies when the placeholder `forbidden` is a forbidden name, or none is.
+    /// What is wrong with the replies when the placeholder `forbidden` is a forbidden name, or none
+    /// is.
     async fn faults(&self, cluster: &Cluster, forbidden: Option<&str>) -> Vec<String> {
         let request = self.with(forbidden);
         let mut replies = self.run(cluster, &request).await;
@@ -121,7 +122,8 @@ async fn forbidden_data(admin: &mut Wire) -> Vec<String> {
     data
 }
 
-/// Fills the hot keys, the refusals and the subscriptions with forbidden names. Returns the subscriber.
+/// Fills the hot keys, the refusals and the subscriptions with forbidden names. Returns the
+/// subscriber.
 async fn leave_traces(cluster: &Cluster, admin: &mut Wire) -> Wire {
     const READS: usize = 6_000;
     admin.send(format!("EXISTS {FORBIDDEN}:s\r\n").repeat(READS)).await;
@@ -138,7 +140,8 @@ async fn leave_traces(cluster: &Cluster, admin: &mut Wire) -> Wire {
     subscriber
 }
 
-/// A connection of the user that gets all the messages, events and invalidations that it can ask for.
+/// A connection of the user that gets all the messages, events and invalidations that it can ask
+/// for.
 async fn listen(cluster: &Cluster) -> Wire {
     let mut ada = log_in(cluster, 0, "ada", PASSWORD).await;
     for request in [

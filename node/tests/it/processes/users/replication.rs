@@ -13,7 +13,8 @@ use super::{
 };
 use crate::processes::cluster::{CLUSTER_ID, Cluster};
 
-/// Starts a node again with `PASSWORD` in the files that these settings name, and waits until it listens.
+/// Starts a node again with `PASSWORD` in the files that these settings name, and waits until it
+/// listens.
 async fn launch_with_passwords(cluster: &mut Cluster, node: usize, settings: &[&'static str]) {
     let file = cluster.data(node).with_file_name("password");
     fs::write(&file, PASSWORD).unwrap();

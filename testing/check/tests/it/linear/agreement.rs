@@ -55,7 +55,8 @@ fn arbitrary() -> impl Strategy<Value = Vec<Operation>> {
     })
 }
 
-/// Client, invocation time, latency, whether there is a response, action, and values for the response.
+/// Client, invocation time, latency, whether there is a response, action, and values for the
+/// response.
 type Parts = (u32, u64, u64, bool, Action, (Option<Value>, Option<Value>, bool));
 
 fn value() -> impl Strategy<Value = Option<Value>> {

@@ -1,5 +1,6 @@
-//! A brute-force definition of linearizability for one object: some order of the operations, some choice of
-//! which values had expired, and times that make both possible. Exponential, but easy to trust.
+//! A brute-force definition of linearizability for one object: some order of the operations, some
+//! choice of which values had expired, and times that make both possible. Exponential, but easy to
+//! trust.
 
 use std::collections::BTreeMap;
 
@@ -161,7 +162,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Whether there are times that meet all bounds: no cycle may have a negative sum (Bellman and Ford).
+    /// Whether there are times that meet all bounds: no cycle may have a negative sum (Bellman and
+    /// Ford).
     fn is_satisfiable(&self) -> bool {
         let mut latest = BTreeMap::new();
         for (first, second, _) in &self.bounds {

@@ -1,5 +1,5 @@
-//! The linearizability checker: anomalies, histories that only look wrong, and comparisons with a brute-force
-//! search.
+//! The linearizability checker: anomalies, histories that only look wrong, and comparisons with a
+//! brute-force search.
 
 mod agreement;
 mod anomalies;

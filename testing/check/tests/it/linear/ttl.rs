@@ -7,8 +7,8 @@ use super::{LIMITS, add, compare_and_set, completed, is_linearizable, pending, p
 
 const TTL_US: u64 = 1_000;
 
-/// Put between 100 and 200: by some clock the deadline is between 1090 and 1210, and the clock that is compared
-/// with it may be off by another 10.
+/// Put between 100 and 200: by some clock the deadline is between 1090 and 1210, and the clock that
+/// is compared with it may be off by another 10.
 fn put_7() -> Operation {
     completed(1, 100, 200, with_ttl(7), Done)
 }

@@ -1,4 +1,5 @@
-//! Random workloads on a simple queue, with lost requests and responses. A queue with a bug breaks one promise.
+//! Random workloads on a simple queue, with lost requests and responses. A queue with a bug breaks
+//! one promise.
 
 use std::collections::BTreeMap;
 

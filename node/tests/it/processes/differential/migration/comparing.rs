@@ -90,7 +90,8 @@ async fn source_that_is_written_meanwhile_is_compared_as_it_was_read() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET counter 1 | SET deleted v | SET brief v PX 100").await;
     flin.run("SET own v").await;
-    // The snapshot is taken at once, and takes long enough to send that the writes come before its end.
+    // The snapshot is taken at once, and takes long enough to send that the writes come before its
+    // end.
     redis.run("CONFIG SET rdb-key-save-delay 500000").await;
     let migration =
         Migration::copy(&redis, Target { replace: true, ..flin.target() }, Method::Snapshot);
