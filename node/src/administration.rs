@@ -181,7 +181,8 @@ impl AdminHandler {
     async fn role(&self, state: &ClusterState) -> &'static str {
         let groups = state.groups_on(self.cluster_view.node());
         let hosted = groups.filter_map(|(group, _)| state.partitions_of(group).first().copied());
-        let (hosted, engine) = (Vec::from_iter(hosted), Arc::clone(&self.engine));
+        let hosted = Vec::from_iter(hosted);
+        let engine = Arc::clone(&self.engine);
 
         // A replica that waits for its snapshot has no record yet.
         let load = move |partition| PartitionState::load(&*engine, partition).ok()?;
@@ -285,7 +286,8 @@ mod tests {
             client_address: format!("demo-{id}:6384"),
             zone: String::new(),
         };
-        let (cluster_id, partitions) = (ClusterId(7), 2);
+        let cluster_id = ClusterId(7);
+        let partitions = 2;
         let members = (1..=2).map(member).collect();
         let state = Genesis { cluster_id, partitions, replication_factor: 1, members };
         let state = state.begin().unwrap();

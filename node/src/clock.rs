@@ -31,7 +31,8 @@ impl Clock for SystemClock {
 
     fn boot_us(&self) -> u64 {
         let now = clock_gettime(ClockId::Boottime);
-        let (seconds, nanoseconds) = (now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs());
+        let seconds = now.tv_sec.unsigned_abs();
+        let nanoseconds = now.tv_nsec.unsigned_abs();
         seconds * 1_000_000 + nanoseconds / 1_000
     }
 

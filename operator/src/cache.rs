@@ -65,14 +65,16 @@ impl ResponseCache {
     pub(crate) fn recording_client(&self, client: &Client, namespace: &str, name: &str) -> Client {
         self.forget(namespace, name);
         let responses = self.of(namespace, name);
-        let (cache, client) = (self.clone(), client.clone());
+        let cache = self.clone();
+        let client = client.clone();
         let cluster = (namespace.to_owned(), name.to_owned());
         let send = move |request: Request<Body>| {
             let (namespace, name) = cluster.clone();
             if request.method() != Method::GET {
                 cache.forget(&namespace, &name);
             }
-            let (responses, client) = (responses.clone(), client.clone());
+            let responses = responses.clone();
+            let client = client.clone();
             async move { responses.record(&name, &client, request).await }
         };
         Client::new(tower::service_fn(send), namespace)
@@ -94,7 +96,8 @@ impl Responses {
         client: &Client,
         request: Request<Body>,
     ) -> kube::Result<Response<Body>> {
-        let (is_read, uri) = (request.method() == Method::GET, request.uri().clone());
+        let is_read = request.method() == Method::GET;
+        let uri = request.uri().clone();
         let response = client.send(request).await?;
         if !is_read || !response.status().is_success() {
             return Ok(response);

@@ -27,8 +27,9 @@ where
 {
     let permits = Arc::new(Semaphore::new(passes_max.into()));
     move |object, context| {
-        let (permits, store, name) =
-            (Arc::clone(&permits), store.clone(), ObjectRef::from_obj(&*object));
+        let permits = Arc::clone(&permits);
+        let store = store.clone();
+        let name = ObjectRef::from_obj(&*object);
         Box::pin(async move {
             let _permit = permits.acquire().await;
             match store.get(&name) {

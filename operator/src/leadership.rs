@@ -51,7 +51,8 @@ impl Candidate {
             Some(class) => format!("{}-{class}", names::OPERATOR),
             None => names::OPERATOR.to_owned(),
         };
-        let (observed, observed_at) = (LeaseSpec::default(), Instant::now());
+        let observed = LeaseSpec::default();
+        let observed_at = Instant::now();
         Self { leases, lease_name, identity, observed, observed_at }
     }
 

@@ -45,7 +45,8 @@ pub struct Metrics {
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("flin_operator");
-        let (reconciles, writes) = (Family::default(), Family::default());
+        let reconciles = Family::default();
+        let writes = Family::default();
         let durations = Histogram::new(DURATION_BUCKETS);
         let leading = Gauge::default();
         registry.register("reconciles", "Reconcile passes, by outcome", reconciles.clone());
@@ -53,7 +54,8 @@ impl Default for Metrics {
         registry.register("reconcile_duration_seconds", help, durations.clone());
         registry.register("writes", "Writes to the API server, by kind", writes.clone());
         registry.register("leading", "Whether this operator holds the lease", leading.clone());
-        let (queues, clusters) = (Stores::<FlinQueue>::default(), Stores::<FlinCluster>::default());
+        let queues = Stores::<FlinQueue>::default();
+        let clusters = Stores::<FlinCluster>::default();
         registry.register_collector(Box::new(queues.clone()));
         registry.register_collector(Box::new(clusters.clone()));
         let backups = BackupCollector { clusters: clusters.clone(), ..BackupCollector::default() };

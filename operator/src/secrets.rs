@@ -91,7 +91,8 @@ impl ManagedSecret {
         secret.metadata.owner_references = self.metadata.owner_references;
         let data = data.into_iter().map(|(key, value)| (key.to_owned(), ByteString(value.into())));
         secret.data = Some(data.collect());
-        let (name, parameters) = (secret.name_any(), post_params());
+        let name = secret.name_any();
+        let parameters = post_params();
         let written = match self.stored {
             Some(stored) if stored == secret => return Ok(()),
             Some(_) => self.api.replace(&name, &parameters, &secret).await,

@@ -278,7 +278,8 @@ pub fn last_valid(
     let earlier = FlinCluster { spec: serde_json::from_str(recorded).ok()?, ..cluster.clone() };
     let mut validated =
         ValidatedCluster { rejection: Some(rejection), ..validate(&earlier, defaults).ok()? };
-    let (spec, current) = (&mut validated.spec, &cluster.spec);
+    let spec = &mut validated.spec;
+    let current = &cluster.spec;
     spec.paused = current.paused;
     spec.deletion_protection = current.deletion_protection;
     spec.storage.retain = current.storage.retain;

@@ -65,7 +65,8 @@ impl Architecture {
     /// Checks that this machine can compile for it.
     pub(crate) fn check_tools(self) -> Result<()> {
         let Some(target) = self.cross_target() else { return Ok(()) };
-        let (name, compiler) = (self.name(), self.tool("g++"));
+        let name = self.name();
+        let compiler = self.tool("g++");
         ensure!(
             find(&compiler).is_some() && find(&self.emulator()).is_some(),
             "{name} needs a cross compiler and QEMU: sudo apt-get install crossbuild-essential-{name} qemu-user"

@@ -145,7 +145,9 @@ mod tests {
             let image = Image { names: vec!["a:1".into()], layer: file, config };
             write(&dir.join(name).join("archive"), &[image]).unwrap()
         };
-        let (one, same, other) = (make("one", "x"), make("same", "x"), make("other", "y"));
+        let one = make("one", "x");
+        let same = make("same", "x");
+        let other = make("other", "y");
         std::fs::remove_dir_all(&dir).unwrap();
         assert_eq!(one, same);
         assert_ne!(one, other);

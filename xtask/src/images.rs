@@ -153,7 +153,8 @@ pub(crate) fn layer(
 
 /// What every program finds: a place for temporary files, trusted CAs and what the C library reads.
 fn furnish(root: &Path) -> Result<()> {
-    let (etc, tmp) = (root.join("etc"), root.join("tmp"));
+    let etc = root.join("etc");
+    let tmp = root.join("tmp");
     for folder in [&etc.join("ssl/certs"), &tmp, &inside(root, PROGRAMS_DIR)] {
         std::fs::create_dir_all(folder)?;
     }

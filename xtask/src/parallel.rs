@@ -25,7 +25,8 @@ pub(crate) fn on_each_core<J: Sync, T: Send>(
     jobs: &[J],
     act: impl Fn(&J) -> T + Sync,
 ) -> Vec<(&J, T)> {
-    let (waiting, done) = (Mutex::new(jobs.iter().enumerate()), Mutex::new(Vec::new()));
+    let waiting = Mutex::new(jobs.iter().enumerate());
+    let done = Mutex::new(Vec::new());
     let next = || waiting.lock().ok()?.next();
     std::thread::scope(|scope| {
         for _ in 0..cores() {

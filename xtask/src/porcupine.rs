@@ -26,7 +26,8 @@ pub(crate) fn compare(workspace: &Workspace, step: &Step) -> Result<Tests> {
         .logged(step.log())?;
     let seed = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |since| since.as_secs());
     let histories = workspace.binary("examples/histories");
-    let (histories, judge) = (histories.display(), judge.display());
+    let histories = histories.display();
+    let judge = judge.display();
     let both = format!("'{histories}' --seed {seed} --count {HISTORIES} | '{judge}'");
     run("sh").args(["-c", &both]).logged(step.log())?;
     step.note(format!("{HISTORIES} histories from seed {seed}, no disagreement"));

@@ -283,7 +283,8 @@ mod tests {
     impl Checkout {
         fn new(name: &str) -> Self {
             let folder = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
-            let (root, cache) = (folder.join("root"), folder.join("cache"));
+            let root = folder.join("root");
+            let cache = folder.join("cache");
             fs::create_dir_all(&root).unwrap();
             let checkout = Self(Workspace { root, cache, ..Workspace::open().unwrap() });
 

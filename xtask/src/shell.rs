@@ -220,7 +220,8 @@ impl Run {
         }
         let size = || log.and_then(|log| log.metadata().ok()).map_or(0, |meta| meta.len());
         let began = Instant::now();
-        let (mut size_seen, mut changed_at) = (size(), began);
+        let mut size_seen = size();
+        let mut changed_at = began;
         let mut pause = Duration::from_millis(2);
         loop {
             if let Some(status) = child.try_wait()? {

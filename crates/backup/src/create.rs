@@ -167,7 +167,8 @@ impl Repository {
         let partitions: Vec<_> = (0..).map(PartitionId).take(partitions).collect();
         let log_error = OnceLock::new();
         let snapshots = std::thread::scope(|scope| {
-            let ((_running, ended), log_error) = (sync_channel::<()>(0), &log_error);
+            let (_running, ended) = sync_channel::<()>(0);
+            let log_error = &log_error;
             scope.spawn(move || {
                 while ended.recv_timeout(LOG_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                     if let Err(error) = log.catch_up(source, objects) {
@@ -202,7 +203,8 @@ impl Repository {
         partition: PartitionId,
         read: impl FnOnce(&mut dyn FnMut(Bytes) -> Result<()>) -> Result<()>,
     ) -> Result<Snapshot> {
-        let (mut snapshot, mut part) = (Snapshot::default(), Part::default());
+        let mut snapshot = Snapshot::default();
+        let mut part = Part::default();
         let put = |snapshot: &mut Snapshot, part: &mut Part| {
             snapshot.parts += 1;
             objects.put(&part_path(snapshot, snapshot.parts - 1), mem::take(part))

@@ -126,7 +126,8 @@ impl<'a> Objects<'a> {
 
     /// Those from this `sequence` on.
     pub fn chunks_from(&self, sequence: u64) -> Result<Vec<ChunkName>> {
-        let (folder, after) = (format!("{}/log", self.folder), format!("{sequence:010}"));
+        let folder = format!("{}/log", self.folder);
+        let after = format!("{sequence:010}");
         let names = self.store.list_after(&folder, &after)?;
         let mut chunks = Vec::from_iter(names.iter().filter_map(|name| ChunkName::parse(name)));
         chunks.sort_unstable();

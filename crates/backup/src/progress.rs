@@ -101,7 +101,8 @@ mod tests {
 
     #[test]
     fn bytes_wait_for_those_before_them_and_idle_time_is_not_saved_up() {
-        let (progress, now) = (Progress::with_rate(NonZeroU64::new(100)), Instant::now());
+        let progress = Progress::with_rate(NonZeroU64::new(100));
+        let now = Instant::now();
         let wait = |second| progress.reserve(200, now + Duration::from_secs(second)).as_secs();
         assert_eq!([0, 0, 1, 60, 60].map(wait), [0, 2, 3, 0, 2]);
     }

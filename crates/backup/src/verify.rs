@@ -78,7 +78,8 @@ impl Repository {
     /// Without the key it cannot be told whether chunks are missing that the archiver has added.
     fn compare_checksums(&self, backup: &Manifest) -> Result<()> {
         let objects = self.without_key(&backup.cluster_id, &backup.id);
-        let (chunks, user_paths) = (objects.chunks()?, objects.user_paths()?);
+        let chunks = objects.chunks()?;
+        let user_paths = objects.user_paths()?;
         // The backup's own chunks are numbered without gaps, and the last has its checkpoint.
         let mut own =
             chunks.iter().zip(0..).take_while(|(chunk, number)| chunk.sequence == *number);

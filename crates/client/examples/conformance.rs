@@ -15,8 +15,8 @@ async fn main() -> Result {
     let arguments = Vec::from_iter(std::env::args().skip(1));
     let [role, name, process, count] = &arguments[..] else { return Err("four arguments".into()) };
     let client = Client::connect_from_env().await?;
-    let (queue, topic) =
-        (client.queue(format!("{name}-jobs")), client.topic(format!("{name}-events")));
+    let queue = client.queue(format!("{name}-jobs"));
+    let topic = client.topic(format!("{name}-events"));
 
     match role.as_str() {
         "produce" => produce(&queue, &topic, count.parse()?).await,
@@ -30,9 +30,10 @@ async fn main() -> Result {
 
 async fn produce(queue: &Queue, topic: &Topic, count: u64) -> Result {
     for number in 0..count {
-        let (text, group) = (number.to_string(), (number % 10).to_string());
-        let (deduplication, headers) =
-            (Some(text.clone().into()), vec![("ms".into(), "100".into())]);
+        let text = number.to_string();
+        let group = (number % 10).to_string();
+        let deduplication = Some(text.clone().into());
+        let headers = vec![("ms".into(), "100".into())];
         queue
             .group(&group)
             .push_with(&text, Push { deduplication, headers, ..Push::default() })
@@ -57,8 +58,8 @@ async fn work(job: Message, process: String) -> Result {
 }
 
 async fn consume(topic: &Topic, process: &str) -> Result {
-    let (mut stop, mut readers) =
-        (signal(SignalKind::terminate())?, topic.consume("readers").await?);
+    let mut stop = signal(SignalKind::terminate())?;
+    let mut readers = topic.consume("readers").await?;
     loop {
         let delivery = tokio::select! {
             _ = stop.recv() => return Ok(readers.close().await?),

@@ -171,7 +171,8 @@ fn collect<K: AsRef<[u8]>, N: AsRef<[u8]>, V: AsRef<[u8]>>(
 
 /// Splits entries into batches of at most so many bytes; one that is larger is alone.
 fn split(entries: Vec<Numbered>, most: usize) -> Vec<Vec<Numbered>> {
-    let (mut batches, mut size) = (Vec::<Vec<_>>::new(), 0);
+    let mut batches = Vec::<Vec<_>>::new();
+    let mut size = 0;
     for entry in entries {
         size += entry.1.size();
         match batches.last_mut() {

@@ -124,9 +124,11 @@ impl Client {
     /// All keys that match a pattern, such as `session:*`. A key that exists during the whole scan
     /// is returned at least once, any other may be.
     pub fn scan(&self, pattern: impl AsRef<[u8]>) -> BoxStream<'static, Result<Bytes>> {
-        let (client, pattern) = (self.clone(), Bytes::copy_from_slice(pattern.as_ref()));
+        let client = self.clone();
+        let pattern = Bytes::copy_from_slice(pattern.as_ref());
         let steps = stream::try_unfold(Some(0), move |cursor: Option<u64>| {
-            let (client, pattern) = (client.clone(), pattern.clone());
+            let client = client.clone();
+            let pattern = pattern.clone();
             async move {
                 let Some(cursor) = cursor else { return Ok(None) };
                 let request = Request::new("SCAN", Effect::ReadOnly).arg(cursor);

@@ -77,7 +77,8 @@ impl Worker {
         F: Future<Output = std::result::Result<(), E>> + Send + 'static,
         E: Display + 'static,
     {
-        let (mut stop, mut running) = (pin!(stop), JoinSet::new());
+        let mut stop = pin!(stop);
+        let mut running = JoinSet::new();
         let take = Take { lease: Some(self.lease), wait: WAIT };
         let result = loop {
             while running.try_join_next().is_some() {}
@@ -154,8 +155,8 @@ async fn renew(message: &Message, lease: Duration) {
 fn signals() -> std::io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
 
-    let (mut terminate, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     Ok(async move {
         tokio::select! {
             _ = terminate.recv() => {}

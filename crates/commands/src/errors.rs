@@ -58,7 +58,8 @@ pub fn wrong_arity(command: &Command, container: Option<&Command>) -> Value {
 
 /// The error reply to a `name` that is no subcommand of `container`.
 pub fn unknown_subcommand(container: &Command, name: &Bytes) -> Value {
-    let (name, container) = (quoted(name), container.name.to_uppercase());
+    let name = quoted(name);
+    let container = container.name.to_uppercase();
     Value::error(format!("ERR unknown subcommand {name}. Try {container} HELP."))
 }
 
@@ -68,7 +69,8 @@ fn quoted(bytes: &[u8]) -> String {
 
 /// The error reply to arguments that the subcommand `name` of `container` does not take.
 pub fn subcommand_syntax(container: &str, name: &Bytes) -> Value {
-    let (name, container) = (String::from_utf8_lossy(name), container.to_uppercase());
+    let name = String::from_utf8_lossy(name);
+    let container = container.to_uppercase();
     Value::error(format!(
         "ERR unknown subcommand or wrong number of arguments for '{name}'. Try {container} HELP."
     ))

@@ -122,6 +122,7 @@ fn in_pairs(values: Vec<Value>) -> Vec<(Value, Value)> {
 
 /// The reply of `TIME`.
 pub fn time(now: flin_storage::ids::Timestamp) -> Value {
-    let (seconds, microseconds) = (now.0 / 1_000, now.0 % 1_000 * 1_000);
+    let seconds = now.0 / 1_000;
+    let microseconds = now.0 % 1_000 * 1_000;
     Value::Array(vec![Value::bulk(seconds.to_string()), Value::bulk(microseconds.to_string())])
 }

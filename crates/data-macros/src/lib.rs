@@ -74,7 +74,9 @@ fn expand(mut item: DeriveInput) -> Result<TokenStream> {
 /// Returns the bodies of `put` and `take`.
 fn expand_enum(name: &Ident, data: &mut DataEnum) -> Result<(TokenStream, TokenStream)> {
     let has_fields = data.variants.iter().any(|variant| !variant.fields.is_empty());
-    let (mut used, mut puts, mut takes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut used = Vec::new();
+    let mut puts = Vec::new();
+    let mut takes = Vec::new();
     for variant in &mut data.variants {
         let layout = Layout::of(&mut variant.fields)?;
         let ident = &variant.ident;

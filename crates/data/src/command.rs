@@ -135,8 +135,9 @@ mod tests {
         for (stamp, expiry) in
             [(0, Expiry::None), (1 << 40, Expiry::In(5)), (u64::MAX, Expiry::At(i64::MAX))]
         {
-            let (mut builder, stamp, value) =
-                (CommandBuilder::default(), Timestamp(stamp), Bytes::from(vec![7; 200]));
+            let mut builder = CommandBuilder::default();
+            let stamp = Timestamp(stamp);
+            let value = Bytes::from(vec![7; 200]);
             assert_eq!(
                 builder.clone().finish(stamp).0,
                 Command { stamp, writes: Vec::new() }.encode()

@@ -23,7 +23,8 @@ enum End {
 
 /// How `pattern` ends, if it matches `text`.
 fn match_end(pattern: &[u8], text: &[u8]) -> Option<End> {
-    let (mut at, mut read) = (0, 0);
+    let mut at = 0;
+    let mut read = 0;
     let mut star: Option<(usize, usize)> = None;
     loop {
         if pattern.get(at) == Some(&b'*') {

@@ -75,13 +75,15 @@ impl Ownership {
 
     /// The ownership after `step`, in a group with these members.
     pub fn after(&self, step: &HandoverStep, configuration: &Configuration) -> Ownership {
-        let (mut next, members) = (self.clone(), configuration.nodes.keys());
+        let mut next = self.clone();
+        let members = configuration.nodes.keys();
         match *step {
             HandoverStep::Freeze { id, target, ref partitions } => {
                 let is_new = id > self.resolved.id || is_active(Bug::FreezeAgain);
                 if is_new && self.frozen.is_none() && partitions.is_subset(&self.partitions) {
                     next.partitions = &self.partitions - partitions;
-                    let (partitions, replicas) = (partitions.clone(), members.copied().collect());
+                    let partitions = partitions.clone();
+                    let replicas = members.copied().collect();
                     next.frozen = Some(Frozen { id, target, partitions, replicas });
                 }
             }

@@ -150,7 +150,8 @@ impl MemoryReservation {
     /// [`Exhausted`], and the reservation keeps its size.
     pub fn try_resize(&self, bytes: u64) -> Result<(), Exhausted> {
         let ClientMemory { bytes_max, reserved, connections, .. } = &*self.memory;
-        let (before, after) = (self.counted(self.bytes()), self.counted(bytes));
+        let before = self.counted(self.bytes());
+        let after = self.counted(bytes);
         if after <= before {
             self.resize(bytes);
             return Ok(());
@@ -206,7 +207,8 @@ mod tests {
     #[test]
     fn reservation_is_refused_until_enough_is_released() {
         let memory = ClientMemory::new(16 * MIB);
-        let (first, second) = (memory.reservation(), memory.reservation());
+        let first = memory.reservation();
+        let second = memory.reservation();
         first.try_resize(8 * MIB).unwrap();
         let refused = second.try_resize(8 * MIB).unwrap_err();
         assert!(refused.to_string().ends_with("try later"), "{refused}");

@@ -67,7 +67,8 @@ impl Mapping {
                 return Err(io::Error::last_os_error());
             }
             libc::madvise(start, length, libc::MADV_RANDOM);
-            let (start, page_bytes) = (start.cast(), libc::sysconf(libc::_SC_PAGESIZE) as usize);
+            let start = start.cast();
+            let page_bytes = libc::sysconf(libc::_SC_PAGESIZE) as usize;
             Ok(Mapping { start, length, page_bytes, protection, has_failed: false.into() })
         }
     }
@@ -123,8 +124,8 @@ impl Mapping {
     }
 
     fn advise(&self, offset: usize, length: usize, advice: c_int) {
-        let (from, to) =
-            (offset - offset % self.page_bytes, offset.saturating_add(length).min(self.length));
+        let from = offset - offset % self.page_bytes;
+        let to = offset.saturating_add(length).min(self.length);
         if from < to {
             // SAFETY: the range is within the mapping, and no advice that is given here changes a
             // shared one.
@@ -224,7 +225,8 @@ mod tests {
 
     #[test]
     fn bytes_are_read_back_up_to_the_end_of_the_file() {
-        let ((_, writable, readable), mut out) = (mapped(), b"the ".to_vec());
+        let (_, writable, readable) = mapped();
+        let mut out = b"the ".to_vec();
         writable.write(LENGTH - 3, b"end").unwrap();
         readable.read(LENGTH - 3, 3, &mut out).unwrap();
         assert_eq!(out, b"the end");

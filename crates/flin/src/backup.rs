@@ -64,7 +64,8 @@ impl Flin {
     pub fn restore(&self, backups: &Backups, name: Option<&str>) -> Result<()> {
         self.database.reset_count_if_empty()?;
         let selection = Selection { cluster_id: None, name: name.map(str::to_owned) };
-        let (format, error) = (OnceLock::new(), OnceLock::new());
+        let format = OnceLock::new();
+        let error = OnceLock::new();
         let target = DatabaseTarget { database: &self.database, format, error };
         let restored = backups.0.restore(&selection, Until::Backup, &target, &std::env::temp_dir());
         restored.map_err(|error| target.error.into_inner().unwrap_or_else(|| failure(error)))?;

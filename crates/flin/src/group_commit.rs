@@ -106,7 +106,8 @@ impl<W> GroupCommit<W> {
     /// Takes the writes that are queued behind `own`, up to [`GROUP_BYTES`].
     fn take_group(&self, own: W) -> (Vec<W>, Vec<SyncSender<Role<W>>>) {
         let mut bytes = 0;
-        let (mut writes, mut followers) = (vec![own], Vec::new());
+        let mut writes = vec![own];
+        let mut followers = Vec::new();
         let mut queue = self.queue();
         while bytes < GROUP_BYTES
             && let Some(follower) = queue.followers.pop_front()

@@ -170,7 +170,8 @@ impl Flin {
 
     /// Gives `key` a time to live, counted from now, and returns whether the key exists.
     pub fn expire(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<bool> {
-        let (at, condition) = (ExpireTime::In(ttl_ms(ttl)), ExpireCondition::Always);
+        let at = ExpireTime::In(ttl_ms(ttl));
+        let condition = ExpireCondition::Always;
         Ok(number(&self.database.write(Write::Expire { key: bytes(key), at, condition })?) == 1)
     }
 

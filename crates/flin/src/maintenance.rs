@@ -47,7 +47,8 @@ impl Maintenance {
 
         let mut maintenance =
             Maintenance { database, is_closing: Arc::default(), threads: Vec::new() };
-        let (mut collector, is_closing) = (Collector::new(), maintenance.is_closing.clone());
+        let mut collector = Collector::new();
+        let is_closing = maintenance.is_closing.clone();
         maintenance.repeat("flin-collector", move |database| {
             collector.run(database, &|| is_closing.load(Ordering::Relaxed)).map(|()| INTERVAL)
         })?;
@@ -76,9 +77,11 @@ impl Maintenance {
         name: &str,
         mut job: impl FnMut(&Database) -> Result<Duration> + Send + 'static,
     ) -> Result<()> {
-        let (database, is_closing) = (self.database.clone(), self.is_closing.clone());
+        let database = self.database.clone();
+        let is_closing = self.is_closing.clone();
         let run = move || {
-            let (mut pause, mut is_last) = (BUSY_INTERVAL, false);
+            let mut pause = BUSY_INTERVAL;
+            let mut is_last = false;
             while !is_last {
                 thread::park_timeout(pause);
                 is_last = is_closing.load(Ordering::Relaxed);

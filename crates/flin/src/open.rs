@@ -91,7 +91,8 @@ fn open_files(path: &Path, options: &Options, clock: Clock) -> Result<Dependenci
     // Records, blocks of RocksDB and the filter get a little more than half. The allocator takes
     // the rest, because each thread that has filled a cache keeps some of its memory.
     let eighth = options.cache_bytes / 8;
-    let (cache_bytes, filter_bytes) = (3 * eighth, FILTER_BYTES_MAX.min(eighth / 2));
+    let cache_bytes = 3 * eighth;
+    let filter_bytes = FILTER_BYTES_MAX.min(eighth / 2);
     let rocks_options = RocksOptions {
         block_cache_bytes: eighth,
         write_buffer_bytes: WRITE_BUFFER_BYTES,

@@ -182,10 +182,14 @@ impl Queue {
     /// Makes up to `count` dead letters ready again whose reason contains `reason`, and returns how
     /// many. Those whose time to live is over stay dead.
     pub fn redrive_some(&self, count: u32, reason: impl AsRef<[u8]>) -> Result<u64> {
-        let (most, reason) = (count.min(MESSAGES_MAX), bytes(reason));
-        let (mut next, mut redriven) = (Some(MessagePosition::default()), 0);
+        let most = count.min(MESSAGES_MAX);
+        let reason = bytes(reason);
+        let mut next = Some(MessagePosition::default());
+        let mut redriven = 0;
         while let Some(from) = next.filter(|_| redriven < most) {
-            let (state, count, reason) = (MessageState::Dead, most - redriven, reason.clone());
+            let state = MessageState::Dead;
+            let count = most - redriven;
+            let reason = reason.clone();
             let list = QueueRead::Inspect(Inspection::List { state, from, count, reason });
             let page: MessagePage = parse(self.read(list)?);
             let writes = page.messages.iter().map(|message| Write::Queue {

@@ -82,7 +82,8 @@ impl Stream {
         fields: impl IntoIterator<Item = (N, V)>,
     ) -> Result<EntryId> {
         let fields = fields.into_iter().flat_map(|(name, value)| [bytes(name), bytes(value)]);
-        let (id, fields) = (NewEntryId::Now, fields.collect());
+        let id = NewEntryId::Now;
+        let fields = fields.collect();
         self.write(StreamWrite::Add { id, fields, trim: None, if_present: false }).map(parse)
     }
 

@@ -120,7 +120,8 @@ impl Clock for AgreedClock {
 
     fn compare(&self) -> ClockComparison {
         let mut peers = lock(&self.peers);
-        let (machine, now_ms) = (self.machine.now(), self.boot_ms());
+        let machine = self.machine.now();
+        let now_ms = self.boot_ms();
         let own = boot_time_ms(machine, now_ms);
         let agreed = peers.agree(own, self.agreed_boot_time_ms(), now_ms);
         self.boot_time_ms.store(agreed.unwrap_or(NONE), Relaxed);
@@ -162,7 +163,8 @@ impl PeerClocks {
 
         let mut times = Vec::from_iter(self.clocks.values().map(|it| it.boot_time_ms).chain([own]));
         times.sort_unstable();
-        let (lower, upper) = (times[(times.len() - 1) / 2], times[times.len() / 2]);
+        let lower = times[(times.len() - 1) / 2];
+        let upper = times[times.len() / 2];
         self.had_majority |= lower.abs_diff(upper) <= TOLERANCE_MS;
 
         let data_time = Timestamp(self.data_time.0.saturating_sub(PARTITION_TOLERANCE_MS));

@@ -19,7 +19,8 @@ impl DiskUsage {
     /// # Errors
     /// Those of the engine.
     pub fn of(engine: &dyn Engine, view: &dyn Reader, ranges: &[KeyRange]) -> Result<DiskUsage> {
-        let (mut disk, mut live) = (DiskBytes::default(), 0_u64);
+        let mut disk = DiskBytes::default();
+        let mut live = 0_u64;
         for range in ranges {
             let DiskBytes { rows, shared } = engine.disk_bytes(range);
             disk = DiskBytes { rows: disk.rows + rows, shared };
@@ -32,7 +33,8 @@ impl DiskUsage {
     /// of all live data. The files also have deleted rows, and the live data are counted before
     /// their compression, so the smaller of the two is nearer.
     pub(crate) fn own_bytes(self, all_live_bytes: impl FnOnce() -> u64) -> u64 {
-        let (DiskBytes { rows, shared }, live) = (self.disk, self.live_bytes);
+        let DiskBytes { rows, shared } = self.disk;
+        let live = self.live_bytes;
         let part = match shared {
             0 => 0.0,
             _ => live as f64 / all_live_bytes().max(live).max(1) as f64,

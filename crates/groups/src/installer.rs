@@ -136,7 +136,8 @@ impl Installer {
         self.engine.install(&stage_name(group), &ranges_of(group, partitions))?;
         let state = self.load(group)?;
 
-        let (mut table, mut batch) = (self.ownership.lock(), WriteBatch::default());
+        let mut table = self.ownership.lock();
+        let mut batch = WriteBatch::default();
         table.groups.insert(group, state.ownership.clone());
         table.reserved.remove(&group);
         table.collect_garbage(&*self.engine, &mut batch)?;

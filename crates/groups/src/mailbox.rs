@@ -161,7 +161,8 @@ impl Groups {
 
     /// Lets the executor run `operations`. Reads first go to the worker, for their read index.
     pub(crate) async fn run(&self, partition: PartitionId, operations: Operations) -> BatchResult {
-        let (are_writes, (answer, result)) = (operations.are_writes(), oneshot::channel());
+        let are_writes = operations.are_writes();
+        let (answer, result) = oneshot::channel();
         match operations {
             Operations::Writes(writes) => {
                 self.execute(Request::Writes { partition, writes, answer })

@@ -189,7 +189,9 @@ pub(super) fn is_address(address: &str) -> bool {
 
 /// Checks the names, ids and addresses of members, which must be unique.
 fn check_members(members: &[GenesisMember]) -> Result<(), BadGenesis> {
-    let (mut names, mut ids, mut addresses) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut ids = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
     for member in members {
         let name = &member.name;
         if name.is_empty() {

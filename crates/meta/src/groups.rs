@@ -81,7 +81,8 @@ impl DataGroups {
     pub(super) fn of_genesis(placement: Vec<Vec<Placement>>) -> DataGroups {
         let group = |(replicas, id): (_, u16)| {
             let partitions = [PartitionId(id - 1)].into();
-            let (taken, origin) = (HandoverId(0), Origin::Genesis);
+            let taken = HandoverId(0);
+            let origin = Origin::Genesis;
             (GroupId(id), Group { replicas, partitions, taken, origin })
         };
         let by_id: BTreeMap<_, _> =

@@ -75,7 +75,8 @@ struct Link {
 
 impl<'a> Loads<'a> {
     fn of(elsewhere: &[usize], sets: &'a [Vec<usize>], weights: &'a [usize]) -> Self {
-        let (mut leads, mut led) = (elsewhere.to_vec(), vec![Vec::new(); elsewhere.len()]);
+        let mut leads = elsewhere.to_vec();
+        let mut led = vec![Vec::new(); elsewhere.len()];
         for (set, members) in sets.iter().enumerate() {
             leads[members[0]] += weights[set];
             led[members[0]].push(set);
@@ -108,8 +109,8 @@ impl<'a> Loads<'a> {
                     (first_weight, change + self.change(member, self.weights[set], weight))
                 });
                 for at in self.followers(set) {
-                    let (link, next) =
-                        (Link { set, at, after, first_weight, change }, self.sets[set][at]);
+                    let link = Link { set, at, after, first_weight, change };
+                    let next = self.sets[set][at];
                     if self.improves(start, link, &links) {
                         return Some(chain(link, &links).map(|link| (link.set, link.at)).collect());
                     }
@@ -133,7 +134,8 @@ impl<'a> Loads<'a> {
     }
 
     fn improves(&self, start: usize, last: Link, links: &[Link]) -> bool {
-        let (end, weight) = (self.sets[last.set][last.at], self.weights[last.set]);
+        let end = self.sets[last.set][last.at];
+        let weight = self.weights[last.set];
         if end == start {
             return last.change + self.change(start, weight, last.first_weight) < 0;
         }
@@ -161,12 +163,14 @@ impl Loads<'_> {
     /// member to one that leads at least two sets fewer.
     fn unweighted_chain(&self) -> Option<Vec<(usize, usize)>> {
         let leads = |member: usize| self.leads[member];
-        let (most, least) = (*self.leads.iter().max()?, *self.leads.iter().min()?);
+        let most = *self.leads.iter().max()?;
+        let least = *self.leads.iter().min()?;
         if most < least + 2 {
             return None;
         }
         let all: usize = self.leads.iter().sum();
-        let (few, many) = (all / self.leads.len(), all.div_ceil(self.leads.len()));
+        let few = all / self.leads.len();
+        let many = all.div_ceil(self.leads.len());
         self.chain_between(|from| leads(from) > many, |to| leads(to) < few)
             .or_else(|| self.chain_between(|from| leads(from) > many, |to| leads(to) < many))
             .or_else(|| self.chain_between(|from| leads(from) > few, |to| leads(to) < few))

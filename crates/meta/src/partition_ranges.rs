@@ -32,7 +32,8 @@ fn parse(text: &str) -> Option<BTreeSet<PartitionId>> {
     let mut partitions = BTreeSet::new();
     for range in text.split_terminator(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let (first, last): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
+        let first: u16 = first.parse().ok()?;
+        let last: u16 = last.parse().ok()?;
         if first > last || last >= PARTITIONS_MAX {
             return None;
         }

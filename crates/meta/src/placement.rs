@@ -72,7 +72,8 @@ fn separate_zones(zones: &[usize], sets: &mut [Vec<usize>]) {
                     .map(|there| (other, there))
             });
             let Some((other, there)) = exchange else { break };
-            let (mine, theirs) = (sets[at][place], sets[other][there]);
+            let mine = sets[at][place];
+            let theirs = sets[other][there];
             sets[at][place] = theirs;
             sets[other][there] = mine;
         }
@@ -86,7 +87,8 @@ fn crowded(zones: &[usize], set: &[usize], share: usize) -> Option<usize> {
 }
 
 fn exchange_helps(zones: &[usize], a: &[usize], at: usize, b: &[usize], there: usize) -> bool {
-    let (mine, theirs) = (a[at], b[there]);
+    let mine = a[at];
+    let theirs = b[there];
     if a.contains(&theirs) || b.contains(&mine) {
         return false;
     }

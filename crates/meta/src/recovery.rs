@@ -136,7 +136,8 @@ mod tests {
     }
 
     fn alone(id: u64, last: u64, term: u64) -> Verdict {
-        let (node, replica) = (NodeId(id), ReplicaId(id));
+        let node = NodeId(id);
+        let replica = ReplicaId(id);
         Verdict::Alone { node, replica, last: LogIndex(last), term: Term(term) }
     }
 

@@ -64,7 +64,8 @@ impl SparseString {
 
     /// The payload for `RESTORE`. Its zeros are compressed with LZF, to 12 KiB for each MiB.
     pub fn into_payload(self) -> Bytes {
-        let (mut compressed, mut end) = (Vec::new(), 0);
+        let mut compressed = Vec::new();
+        let mut end = 0;
         for (offset, part) in self.parts.into_iter().chain([(self.length, Bytes::new())]) {
             put_zeros(offset - end, &mut compressed);
             put_literals(&part, &mut compressed);

@@ -82,7 +82,8 @@ impl CatchUpMessages {
     }
 
     fn room_bytes(&self) -> Option<u64> {
-        let (used, max) = (self.window.bytes.load(Relaxed), self.window.bytes_max);
+        let used = self.window.bytes.load(Relaxed);
+        let max = self.window.bytes_max;
         if used < max {
             return Some((max - used).max(SMALL_MESSAGE_BYTES));
         }
@@ -95,7 +96,9 @@ impl CatchUpMessages {
         let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
         self.window.bytes.fetch_add(bytes, Relaxed);
         self.credit_bytes = self.credit_bytes.saturating_sub(bytes);
-        let (previous, last, window) = (first.index - 1, last.index, self.window.clone());
+        let previous = first.index - 1;
+        let last = last.index;
+        let window = self.window.clone();
         self.in_flight.push(InFlight { previous, last, age_ticks: 0, bytes, window });
     }
 

@@ -100,14 +100,16 @@ fn decode_context(mut bytes: &[u8]) -> Result<ConfigurationChange, &'static str>
     }
     let change = match byte(&mut bytes)? {
         ADD_LEARNER => {
-            let (replica, node) = (ReplicaId(number(&mut bytes)?), NodeId(number(&mut bytes)?));
+            let replica = ReplicaId(number(&mut bytes)?);
+            let node = NodeId(number(&mut bytes)?);
             ConfigurationChange::AddLearner { replica, node }
         }
         REMOVE_LEARNER => {
             ConfigurationChange::RemoveLearner { replica: ReplicaId(number(&mut bytes)?) }
         }
         EXCHANGE => {
-            let (promote, remove) = (replicas(&mut bytes)?, replicas(&mut bytes)?);
+            let promote = replicas(&mut bytes)?;
+            let remove = replicas(&mut bytes)?;
             ConfigurationChange::Exchange { promote, remove }
         }
         LEAVE_JOINT => ConfigurationChange::LeaveJoint,

@@ -107,7 +107,8 @@ pub(crate) fn encode(group: GroupId, message: &eraftpb::Message) -> Message {
     bytes.put_u8(VERSION);
     bytes.put_u8(message.msg_type as u8);
     message.encode(&mut bytes).expect("a growing buffer has room");
-    let (from, to) = (ReplicaId(message.from), ReplicaId(message.to));
+    let from = ReplicaId(message.from);
+    let to = ReplicaId(message.to);
     Message { group, from, to, bytes: bytes.freeze() }
 }
 

@@ -213,7 +213,8 @@ mod tests {
     }
 
     fn add(id: u64) -> MoveStep {
-        let (replica, node) = (ReplicaId(id), NodeId(id));
+        let replica = ReplicaId(id);
+        let node = NodeId(id);
         MoveStep::Propose(ConfigurationChange::AddLearner { replica, node })
     }
 
@@ -222,7 +223,8 @@ mod tests {
     }
 
     fn exchange(promote: &[u64], remove: &[u64]) -> MoveStep {
-        let (promote, remove) = (ids(promote), ids(remove));
+        let promote = ids(promote);
+        let remove = ids(remove);
         MoveStep::Propose(ConfigurationChange::Exchange { promote, remove })
     }
 

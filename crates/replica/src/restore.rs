@@ -48,7 +48,8 @@ pub(crate) fn hard_state(
 ) -> Result<HardState, Error> {
     let group = options.group;
     check_hosted(log, group, options.replica)?;
-    let (first, last) = (log.first_index(group), log.last_index(group));
+    let first = log.first_index(group);
+    let last = log.last_index(group);
     if applied.next() < first {
         return Err(Error::StateBehindLog { group, applied, first });
     }
@@ -86,7 +87,8 @@ pub(crate) fn conf_changes(
 ) -> Result<ConfChangeTracker, Error> {
     let group = options.group;
     let mut conf_changes = ConfChangeTracker::new(applied);
-    let (mut from, end) = (applied.next(), log.last_index(group).next());
+    let mut from = applied.next();
+    let end = log.last_index(group).next();
     while from < end {
         let page = log
             .entries(group, from, end, options.committed_page_bytes_max)

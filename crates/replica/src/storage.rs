@@ -51,7 +51,9 @@ impl GroupLog {
     fn old_page(&self, low: u64, high: u64, bytes_max: u64) -> Page {
         let mut catch_up = self.catch_up.borrow_mut();
         let Some(allowed) = catch_up.allowed_bytes() else { return Ok(Vec::new()) };
-        let (from, to, bytes_max) = (LogIndex(low), LogIndex(high), bytes_max.min(allowed));
+        let from = LogIndex(low);
+        let to = LogIndex(high);
+        let bytes_max = bytes_max.min(allowed);
         let page =
             fitting(self.log.prefetched_entries(self.group, from, to, bytes_max)?, bytes_max);
         catch_up.sent(&page);

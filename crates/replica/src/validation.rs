@@ -21,7 +21,8 @@ pub(crate) fn validate(
     raft: &Raft<GroupLog>,
     newest_replica: ReplicaId,
 ) -> Result<eraftpb::Message, StepError> {
-    let (group, replica) = (raft.store().group, ReplicaId(raft.id));
+    let group = raft.store().group;
+    let replica = ReplicaId(raft.id);
     if message.group != group {
         return Err(StepError::WrongGroup { found: message.group, own: group });
     }
@@ -136,7 +137,8 @@ fn check_append(inner: &eraftpb::Message) -> Result<(), StepError> {
     if inner.log_term == 0 {
         return impossible("an append after an entry without a term");
     }
-    let (mut index, mut term) = (inner.index, inner.log_term);
+    let mut index = inner.index;
+    let mut term = inner.log_term;
     for entry in &inner.entries {
         if index.checked_add(1) != Some(entry.index) {
             return impossible("entries with a gap");
@@ -181,7 +183,8 @@ fn check_commit(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), S
 /// A leader's heartbeat commits only what this replica has acknowledged. If the log does not have
 /// that, it has lost entries; raft would panic.
 fn check_heartbeat(inner: &eraftpb::Message, raft: &Raft<GroupLog>) -> Result<(), StepError> {
-    let (commit, last) = (LogIndex(inner.commit), LogIndex(raft.raft_log.last_index()));
+    let commit = LogIndex(inner.commit);
+    let last = LogIndex(raft.raft_log.last_index());
     if inner.term >= raft.term && !concerns_leader(inner, raft) && commit > last {
         return Err(StepError::LostLog { commit, last });
     }

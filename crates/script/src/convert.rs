@@ -147,14 +147,16 @@ impl ReplyBuilder<'_> {
                     }
                 }
                 (Value::Table(map), "map") => {
-                    let (mut pairs, mut replies) = (map.pairs()?, Vec::new());
+                    let mut pairs = map.pairs()?;
+                    let mut replies = Vec::new();
                     while let Some([name, value]) = pairs.advance() {
                         replies.push((self.value(name, depth)?, self.value(value, depth)?));
                     }
                     Reply::Map(replies)
                 }
                 (Value::Table(set), "set") => {
-                    let (mut pairs, mut replies) = (set.pairs()?, Vec::new());
+                    let mut pairs = set.pairs()?;
+                    let mut replies = Vec::new();
                     while let Some([member, _]) = pairs.advance() {
                         replies.push(self.value(member, depth)?);
                     }

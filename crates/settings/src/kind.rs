@@ -129,7 +129,8 @@ impl Size {
     /// more than 64 bits hold.
     pub fn parse(text: &str) -> Option<Size> {
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let (count, unit) = (number(digits.trim_end())?, unit_bytes(&text[digits.len()..])?);
+        let count = number(digits.trim_end())?;
+        let unit = unit_bytes(&text[digits.len()..])?;
         count.checked_mul(unit).map(Size)
     }
 }

@@ -78,7 +78,8 @@ pub fn markdown() -> String {
     }
     text += IN_SPEC;
     for setting in in_spec() {
-        let (field, key) = (field_name(setting.key), setting.key);
+        let field = field_name(setting.key);
+        let key = setting.key;
         row(&mut text, [&format!("`{field}`"), &format!("`{key}`"), &allowed_in_spec(setting)]);
     }
     text + EXIT_CODES

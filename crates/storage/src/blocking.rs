@@ -11,7 +11,8 @@ impl Blocking {
 
     /// Calls `work`, which may block, and returns its result.
     pub fn run<T>(self, work: impl FnOnce() -> T) -> T {
-        let (mut work, mut result) = (Some(work), None);
+        let mut work = Some(work);
+        let mut result = None;
         (self.0)(&mut || result = work.take().map(|work| work()));
         result.expect("it was called once")
     }

@@ -102,7 +102,8 @@ impl Configuration {
                 next.voters_outgoing.clear();
                 next.learners.append(&mut next.learners_next);
                 next.auto_leave = false;
-                let (voters, learners) = (&next.voters, &next.learners);
+                let voters = &next.voters;
+                let learners = &next.learners;
                 next.nodes
                     .retain(|replica, _| voters.contains(replica) || learners.contains(replica));
             }

@@ -19,8 +19,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
         return Err("usage: connects HOST:PORT CA_FILE PER_SECOND SECONDS".into());
     };
     let connector = Connector::from_ca_pem(&std::fs::read_to_string(ca_file)?)?;
-    let (rate, seconds): (u32, u32) = (rate.parse()?, seconds.parse()?);
-    let (began, mut connects) = (Instant::now(), JoinSet::new());
+    let rate: u32 = rate.parse()?;
+    let seconds: u32 = seconds.parse()?;
+    let began = Instant::now();
+    let mut connects = JoinSet::new();
     for number in 0..rate.saturating_mul(seconds) {
         sleep_until(began + Duration::from_secs(number.into()) / rate).await;
         connects.spawn(timeout(Acceptor::TIMEOUT, ping(connector.clone(), address.clone())));

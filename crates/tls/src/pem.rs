@@ -118,7 +118,8 @@ pub fn inspect(pem: &str) -> Result<Vec<CertificateInfo>, Error> {
     let describe = |der: &CertificateDer<'_>| {
         let (_, certificate) = x509_parser::parse_x509_certificate(der)
             .map_err(|error| Error::invalid("a certificate", format!("is malformed: {error}")))?;
-        let (from, until) = (certificate.validity.not_before, certificate.validity.not_after);
+        let from = certificate.validity.not_before;
+        let until = certificate.validity.not_after;
         let names = certificate.subject_alternative_name().ok().flatten();
         let names = names.iter().flat_map(|names| &names.value.general_names);
         Ok(CertificateInfo {

@@ -29,7 +29,8 @@ fn refusal(new: &FlinCluster, old: Option<&FlinCluster>) -> Option<String> {
 }
 
 fn changed(change: impl FnOnce(&mut FlinCluster)) -> Option<String> {
-    let (old, mut new) = (smallest(), smallest());
+    let old = smallest();
+    let mut new = smallest();
     change(&mut new);
     refusal(&new, Some(&old))
 }
@@ -182,7 +183,8 @@ fn node_ports_need_a_service_that_has_them() {
 #[test]
 fn source_of_passwords_is_fixed() {
     let with = |auth: Value| cluster(json!({"storage": {"size": "2Gi"}, "auth": auth}));
-    let (own, other) = (with(json!({"secretName": "a"})), with(json!({"secretName": "b"})));
+    let own = with(json!({"secretName": "a"}));
+    let other = with(json!({"secretName": "b"}));
     let message = refusal(&other, Some(&own)).expect("refused");
     assert!(message.contains("auth.secretName is fixed"), "{message}");
     let message = refusal(&own, Some(&smallest())).expect("refused");

@@ -19,7 +19,8 @@ pub(super) const REQUESTS: Part = Part("cargo xtask bench --kind");
 /// # Errors
 /// When the page lacks the markers.
 pub(super) fn insert(page: &str, part: Part, figures: &str) -> Result<String> {
-    let (begin, end) = (format!("<!-- begin: {} -->", part.0), format!("<!-- end: {} -->", part.0));
+    let begin = format!("<!-- begin: {} -->", part.0);
+    let end = format!("<!-- end: {} -->", part.0);
     let missing = |marker: &str| format!("the page lacks the marker {marker}");
     let (before, rest) = page.split_once(&begin).with_context(|| missing(&begin))?;
     let (_, after) = rest.split_once(&end).with_context(|| missing(&end))?;

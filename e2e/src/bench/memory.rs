@@ -30,7 +30,8 @@ pub(super) async fn read_idle(kubernetes: &Kubernetes) -> Result<Memory> {
         let path = format!("/api/v1/nodes/{name}/proxy/stats/summary");
         let summary = kubernetes.get(&path, "application/json").await?;
         for pod in summary["pods"].as_array().into_iter().flatten() {
-            let (namespace, name) = (&pod["podRef"]["namespace"], &pod["podRef"]["name"]);
+            let namespace = &pod["podRef"]["namespace"];
+            let name = &pod["podRef"]["name"];
             let name = name.as_str().unwrap_or_default();
             if namespace == OPERATOR_NAMESPACE {
                 memory.operator_mib.extend(resident_mib(pod));
@@ -51,7 +52,8 @@ impl Memory {
                 .reduce(f64::max)
                 .map_or("unknown".into(), |mib| format!("{mib:.0} MiB"))
         };
-        let (operator, node) = (largest(&self.operator_mib), largest(&self.idle_node_mib));
+        let operator = largest(&self.operator_mib);
+        let node = largest(&self.idle_node_mib);
         format!(
             "memory at rest (anonymous pages, by the kubelet): operator {operator}, node {node}"
         )

@@ -61,7 +61,8 @@ pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Resul
     let with_nats = options.peers.contains(&Peer::Nats);
     let environment =
         environment::read(kubernetes, with_nats.then(|| Peer::Nats.image()).transpose()?).await?;
-    let (seconds, rounds) = (options.seconds, options.rounds);
+    let seconds = options.seconds;
+    let rounds = options.rounds;
     with_namespace(kubernetes, "e2e-bench-messages", async |namespace| {
         let spec = json!({"replicas": 3, "partitions": PARTITIONS, "storage": {"size": "5Gi"}});
         let cluster = FlinCluster::create_available(namespace, "bench", spec).await?;
@@ -91,7 +92,8 @@ pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Resul
                         "round {round}  {workload}  {name:<4}  {:>6.0}/s",
                         load.all.per_second
                     );
-                    let (workload, store) = ((*workload).to_owned(), (*name).to_owned());
+                    let workload = (*workload).to_owned();
+                    let store = (*name).to_owned();
                     runs.push(Run { workload, store, round, load });
                 }
             }
@@ -105,7 +107,8 @@ pub(super) async fn measure(kubernetes: &Kubernetes, options: &Options) -> Resul
 /// nothing.
 async fn load(namespace: &TestNamespace, job: JobOptions, timeout: Duration) -> Result<Load> {
     let name = job.name.clone();
-    let (mut job, mut last) = (namespace.start_job(job, timeout).await?, String::new());
+    let mut job = namespace.start_job(job, timeout).await?;
+    let mut last = String::new();
     while let Some(line) = job.next().await? {
         if let OutputLine::Other(text) = line {
             match serde_json::from_str(&text) {
@@ -181,7 +184,9 @@ mod tests {
     #[test]
     fn the_table_shows_medians_and_their_ratio() {
         let run = |store: &str, round, per_second| {
-            let (p50_us, p99_us, p999_us) = (900.0, 12_345.0, 1e6);
+            let p50_us = 900.0;
+            let p99_us = 12_345.0;
+            let p999_us = 1e6;
             let all = Latencies { answered: 1, per_second, p50_us, p99_us, p999_us };
             let load = Load {
                 all,

@@ -109,17 +109,20 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
     }
     if is_wanted(Subject::Scale) {
         let report = scale::measure(kubernetes, options.scale_keys).await?;
-        let (out, figures) = (beside("scale.json"), scale::figures(&report));
+        let out = beside("scale.json");
+        let figures = scale::figures(&report);
         write(&report, out.as_deref(), (&*options.page, scale::PART), &figures)?;
     }
     if is_wanted(Subject::Messages) {
         let report = messages::measure(kubernetes, options).await?;
-        let (out, figures) = (beside("messages.json"), messages::figures(&report));
+        let out = beside("messages.json");
+        let figures = messages::figures(&report);
         write(&report, out.as_deref(), (&*options.page, messages::PART), &figures)?;
     }
     if is_wanted(Subject::Bullmq) {
         let report = bullmq::measure(kubernetes, options).await?;
-        let (out, figures) = (beside("bullmq.json"), bullmq::figures(&report));
+        let out = beside("bullmq.json");
+        let figures = bullmq::figures(&report);
         write(&report, out.as_deref(), (&*options.page, bullmq::PART), &figures)?;
     }
     Ok(())
@@ -164,7 +167,8 @@ async fn requests(kubernetes: &Kubernetes, options: &Options) -> Result<()> {
         Ok(report)
     })
     .await?;
-    let (page, figures) = ((&*options.page, document::REQUESTS), document::table(&report));
+    let page = (&*options.page, document::REQUESTS);
+    let figures = document::table(&report);
     write(&report, options.out.as_deref(), page, &figures)?;
     report.ensure_nothing_lost()
 }

@@ -13,7 +13,8 @@ impl Spread {
     pub(super) fn of(figures: impl IntoIterator<Item = f64>) -> Option<Spread> {
         let mut figures: Vec<f64> = figures.into_iter().collect();
         figures.sort_by(f64::total_cmp);
-        let (low, high) = (*figures.first()?, *figures.last()?);
+        let low = *figures.first()?;
+        let high = *figures.last()?;
         Some(Spread { median: figures[figures.len() / 2], low, high })
     }
 }

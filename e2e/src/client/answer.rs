@@ -45,7 +45,9 @@ impl Moved {
     /// Reads `MOVED 3999 host:port`.
     pub(crate) fn parse(error: &str) -> Option<Self> {
         let mut words = error.split(' ');
-        let (kind, slot, address) = (words.next()?, words.next()?, words.next()?);
+        let kind = words.next()?;
+        let slot = words.next()?;
+        let address = words.next()?;
         let slot = slot.parse().ok()?;
         (kind == "MOVED").then(|| Self { slot, address: address.to_owned() })
     }

@@ -66,7 +66,8 @@ pub(crate) struct Client {
 impl Client {
     /// A client that has not connected yet. Clients of one run share the topology.
     pub(crate) fn new(target: Arc<Target>, topology: Arc<Topology>) -> Self {
-        let (connections, suspects) = (BTreeMap::new(), BTreeMap::new());
+        let connections = BTreeMap::new();
+        let suspects = BTreeMap::new();
         Self { target, topology, connections, suspects, redirections: 0 }
     }
 

@@ -87,7 +87,8 @@ fn parse_range(range: &Value) -> Option<(u16, u16, String)> {
     let [Value::Int(first), Value::Int(last), Value::Array(owner), ..] = fields.as_slice() else {
         return None;
     };
-    let (first, last) = (u16::try_from(*first).ok()?, u16::try_from(*last).ok()?);
+    let first = u16::try_from(*first).ok()?;
+    let last = u16::try_from(*last).ok()?;
     let [host, Value::Int(port), ..] = owner.as_slice() else { return None };
     (first <= last && last < SLOTS).then_some((first, last, format!("{}:{port}", host.text()?)))
 }

@@ -80,8 +80,10 @@ async fn events(namespace: &TestNamespace) -> Result<String> {
     events.sort_by_key(last_us);
     let mut text = String::new();
     for event in events.iter().rev().take(EVENTS).rev() {
-        let (object, reason) = (&event.involved_object, event.reason.as_deref().unwrap_or("?"));
-        let (kind, name) = (object.kind.as_deref(), object.name.as_deref());
+        let object = &event.involved_object;
+        let reason = event.reason.as_deref().unwrap_or("?");
+        let kind = object.kind.as_deref();
+        let name = object.name.as_deref();
         let message = event.message.as_deref().unwrap_or_default();
         write!(
             text,

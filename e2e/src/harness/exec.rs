@@ -58,7 +58,8 @@ impl FlinCluster {
         let mut out = process.stdout().context("it has an output")?;
         let mut error = process.stderr().context("it has a standard error")?;
         let ended = process.take_status().context("the status is taken once")?;
-        let (mut said, mut complaint) = (String::new(), String::new());
+        let mut said = String::new();
+        let mut complaint = String::new();
         let read = (out.read_to_string(&mut said), error.read_to_string(&mut complaint));
         futures::try_join!(read.0, read.1)?;
         let ended = ended.await.context("there is no exit status")?;

@@ -169,7 +169,8 @@ fn plain(mut spec: DeploymentSpec) -> DeploymentSpec {
         return spec;
     }
     for container in &mut pod.containers {
-        let (env, mounts) = (&mut container.env, &mut container.volume_mounts);
+        let env = &mut container.env;
+        let mounts = &mut container.volume_mounts;
         env.iter_mut().for_each(|all| all.retain(|one| ![FAILPOINT, MEMORY].contains(&&*one.name)));
         mounts.iter_mut().for_each(|all| all.retain(|mount| mount.name != VOLUME));
         container.termination_message_policy = None;

@@ -250,8 +250,8 @@ impl FlinCluster {
             "it is Available with every node ready",
             AVAILABLE_TIMEOUT,
             |object| {
-                let (wanted, ready) =
-                    (&object["spec"]["replicas"], &object["status"]["readyReplicas"]);
+                let wanted = &object["spec"]["replicas"];
+                let ready = &object["status"]["readyReplicas"];
                 condition(object, "Available")["status"] == "True" && wanted == ready
             },
         );

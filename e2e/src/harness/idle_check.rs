@@ -61,7 +61,8 @@ impl IdleCheck {
         let rest = self.kubernetes.rest;
         sleep_until(self.begin + rest).await;
         let after = Versions::read(&self.kubernetes, &self.namespaces).await?;
-        let (changed, seconds) = (self.before.differences(&after), rest.as_secs());
+        let changed = self.before.differences(&after);
+        let seconds = rest.as_secs();
         ensure!(changed.is_empty(), "written in {seconds} s while idle: {}", changed.join(", "));
         let renewed = operator::lease(&self.kubernetes).await?;
         ensure!(self.lease != renewed, "the operator's lease was not renewed: there is no leader");

@@ -71,7 +71,8 @@ impl TestNamespace {
     /// # Errors
     /// When it does not start.
     pub(crate) async fn start_job(&self, options: JobOptions, timeout: Duration) -> Result<Job> {
-        let (deadline, name) = (Instant::now() + timeout, options.name.clone());
+        let deadline = Instant::now() + timeout;
+        let name = options.name.clone();
         let job = manifest(&options, &self.kubernetes.image, timeout);
         let job: KubernetesJob = serde_json::from_value(job).context("the Job's manifest")?;
         let created = self.api().create(&PostParams::default(), &job).await;

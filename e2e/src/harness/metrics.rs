@@ -24,7 +24,8 @@ impl FlinCluster {
     /// # Errors
     /// As [`FlinCluster::metric`].
     pub(crate) async fn metric_by_pod(&self, name: &str) -> Result<BTreeMap<String, u64>> {
-        let (pods, credentials) = (self.pods().await?, self.admin_credentials().await?);
+        let pods = self.pods().await?;
+        let credentials = self.admin_credentials().await?;
         let found =
             try_join_all(pods.into_iter().map(|pod| self.metric_of(pod, name, &credentials)))
                 .await?;

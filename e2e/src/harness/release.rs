@@ -51,7 +51,8 @@ impl Release<'_> {
     }
 
     pub(crate) async fn metrics(&self) -> Result<String> {
-        let (namespace, pod) = (&self.0.name, self.pod().await?.name_any());
+        let namespace = &self.0.name;
+        let pod = self.pod().await?.name_any();
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:8080/proxy/metrics");
         Ok(self
             .0

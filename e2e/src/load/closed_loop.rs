@@ -193,8 +193,8 @@ mod tests {
         tally.record(at(2_000)..at(2_001), Err("no quorum".into()));
         tally.record(at(2_000)..at(2_001), Err("closed".into()));
 
-        let (all, Measurements { misses, errors, .. }) =
-            (tally.measurements.all(), tally.measurements);
+        let all = tally.measurements.all();
+        let Measurements { misses, errors, .. } = tally.measurements;
         assert_eq!((all.answered, all.in_time, tally.answered_before, misses), (3, 2, 1, 1));
         assert!(all.latency_ns.value_at_quantile(0.5).abs_diff(10_000_000) < 10_000);
         assert_eq!(errors["failed"], ErrorCount { count: 2, first: "no quorum".into() });

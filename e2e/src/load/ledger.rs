@@ -87,7 +87,8 @@ impl Ledger {
         if fit.any(|version| seen == tag(&entry.key, *version)) {
             return Ok(());
         }
-        let (last, key) = (entry.acknowledged, &entry.key);
+        let last = entry.acknowledged;
+        let key = &entry.key;
         Err(format!("{key} holds {seen:?}; acknowledged last was version {last:?}"))
     }
 
@@ -106,7 +107,8 @@ impl Ledger {
             let versions = entry.maybe.iter().map(|version| (*version, Outcome::Unknown));
             let last = entry.acknowledged.map(|version| (version, Outcome::Acknowledged));
             for (version, outcome) in versions.chain(last) {
-                let (key, value) = (entry.key.clone(), tag(&entry.key, version));
+                let key = entry.key.clone();
+                let value = tag(&entry.key, version);
                 history.push(Write { key, value: Some(value), from: 0, to: 1, outcome });
             }
         }

@@ -50,7 +50,9 @@ pub(super) struct Member {
 impl MessagingOptions {
     /// The member of each connection.
     pub(super) fn members(&self, count: u32) -> impl Iterator<Item = (u32, Member)> {
-        let (login, mode, timeout) = (self.login.clone(), Mode::Cluster, REQUEST_TIMEOUT);
+        let login = self.login.clone();
+        let mode = Mode::Cluster;
+        let timeout = REQUEST_TIMEOUT;
         (0..count).zip(self.members.iter().cloned().cycle()).map(move |(number, address)| {
             let target = Target { address, login: login.clone(), mode, timeout };
             (number, Member { store: self.store, target })

@@ -70,7 +70,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let systems = addresses.systems();
     let mut datasets = BTreeMap::new();
     for system in &systems {
-        let (store, Options { keys, value_bytes, connections, .. }) = (system.store(), &options);
+        let store = system.store();
+        let Options { keys, value_bytes, connections, .. } = &options;
         if !datasets.contains_key(store) {
             let fill =
                 Dataset::fill(Arc::clone(&addresses), *system, *keys, *value_bytes, *connections);

@@ -106,7 +106,8 @@ pub(crate) struct Load {
 
 impl From<Outcome> for Load {
     fn from(outcome: Outcome) -> Load {
-        let (all, per_second) = (outcome.measurements.all(), outcome.per_second());
+        let all = outcome.measurements.all();
+        let per_second = outcome.per_second();
         let [p50_us, p99_us, p999_us] = [0.5, 0.99, 0.999]
             .map(|quantile| all.latency_ns.value_at_quantile(quantile) as f64 / 1e3);
         let failed = |ErrorCount { count, first }| Failed { count, first };

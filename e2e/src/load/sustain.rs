@@ -106,7 +106,8 @@ impl Requester for CheckingClient {
         let Self { worker, meter, without } = self;
         let at = worker.random.random_range(0..worker.ledger.len());
         let writes = worker.random.random_range(0..100) < WRITES_PERCENT;
-        let (begin, retries) = (meter.begin(worker.system, *without), worker.retries);
+        let begin = meter.begin(worker.system, *without);
+        let retries = worker.retries;
 
         let response = if writes {
             worker.write(at).await?;

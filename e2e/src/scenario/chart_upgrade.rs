@@ -32,7 +32,8 @@ async fn upgrade_from_each(
 ) -> Result<String> {
     let mut reports = Vec::new();
     for release in releases {
-        let (chart, from) = (release.chart()?, format!("from {}", release.version));
+        let chart = release.chart()?;
+        let from = format!("from {}", release.version);
         let scenario = async |namespace: &TestNamespace| upgrade(namespace, release, &chart).await;
         let name = release.namespace("e2e-chart-upgrade");
         let report = with_namespace(kubernetes, &name, scenario).await.context(from.clone())?;
@@ -53,7 +54,8 @@ async fn upgrade(namespace: &TestNamespace, from: &ReleasedVersion, chart: &str)
     namespace.post("apis/flin.io/v1alpha1/{ns}/flinclusters", object).await?;
     let cluster = FlinCluster::named(namespace, "kept");
     cluster.await_available().await?;
-    let (operator, before) = (release.pod().await?.uid(), containers(&cluster).await?);
+    let operator = release.pod().await?.uid();
+    let before = containers(&cluster).await?;
 
     release.install(CHART, &[]).await?;
     release.await_passes(PASSES, 2 * OPERATOR_TIMEOUT).await?;

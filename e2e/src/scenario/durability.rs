@@ -70,7 +70,8 @@ impl Traffic {
             anyhow::Ok(unix_us().saturating_sub(self.epoch_us))
         };
         let (killed_at, output) = futures::join!(kill, job.finish_into(output));
-        let (killed_at, output) = (killed_at?, output.context("write through the kill")?);
+        let killed_at = killed_at?;
+        let output = output.context("write through the kill")?;
         let later = |record: &Record| matches!(record, Record::Write(w) if w.from > killed_at);
         ensure!(output.records.iter().any(later), "everything was written before the kill came");
         Ok(output)

@@ -24,7 +24,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 async fn plain_client(kubernetes: &Kubernetes) -> Result<()> {
     let mut connection = connect_demo(kubernetes).await?;
     for key in 0..KEYS {
-        let (name, value) = (format!("external:{key}"), format!("value {key}"));
+        let name = format!("external:{key}");
+        let value = format!("value {key}");
         let () = connection.set(&name, &value).await.with_context(|| format!("SET {name}"))?;
     }
     let names: Vec<String> = (0..KEYS).map(|key| format!("external:{key}")).collect();

@@ -54,8 +54,8 @@ fn conditions(object: &Value) -> Result<()> {
             let text = condition[field].as_str().unwrap_or_default();
             ensure!(!text.is_empty(), "{kind} has no {field}: {condition}");
         }
-        let (seen, current) =
-            (&condition["observedGeneration"], &object["status"]["observedGeneration"]);
+        let seen = &condition["observedGeneration"];
+        let current = &object["status"]["observedGeneration"];
         ensure!(
             seen.is_null() || seen == current,
             "{kind} speaks of generation {seen}, not {current}"

@@ -53,7 +53,8 @@ async fn bootstrap(cluster: &FlinCluster) -> Result<Option<String>> {
 }
 
 fn options(cluster: &FlinCluster, verb: &str, epoch_us: u64) -> JobOptions {
-    let (target, epoch_us) = (cluster.address(), epoch_us.to_string());
+    let target = cluster.address();
+    let epoch_us = epoch_us.to_string();
     let args = ["traffic", verb, "--target", &target, "--keys", "500", "--epoch-us", &epoch_us];
     cluster.job(verb, args.map(str::to_owned).into())
 }

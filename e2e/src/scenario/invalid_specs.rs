@@ -71,7 +71,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
     let generation = demo.get().await?.metadata.generation;
     let changes = changes();
     for (spec, words) in &changes {
-        let (params, patch) = (dry_run(), Patch::Merge(json!({"spec": spec})));
+        let params = dry_run();
+        let patch = Patch::Merge(json!({"spec": spec}));
         let changed = flinclusters(&namespace).patch(DEMO, &params, &patch).await;
         expect(&format!("the change {spec}"), changed.map(drop), words)?;
     }

@@ -114,7 +114,8 @@ async fn measure(release: &Release<'_>) -> Result<String> {
     let increase = |name| metric_value(&after, name)?.checked_sub(metric_value(&before, name)?);
     let (all, quick) =
         increase(ALL_PASSES).zip(increase(QUICK_PASSES)).context("count the passes")?;
-    let (slow, writes) = (all - quick, writes(&after) - writes(&before));
+    let slow = all - quick;
+    let writes = writes(&after) - writes(&before);
     let summary =
         format!("{memory_mib} MiB, {slow} of {all} passes over 50 ms, {writes} writes at rest");
     ensure!(memory_mib < MEMORY_MIB_MAX && slow * 100 <= all && writes == 0, "{summary}");

@@ -85,7 +85,8 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
     let begin = Instant::now();
     let kubernetes = &Kubernetes { rest: options.tier.rest(), ..kubernetes.clone() };
     let chosen = chosen(&options.scenario, options.tier)?;
-    let (mut failed, mut skipped) = (Vec::new(), 0);
+    let mut failed = Vec::new();
+    let mut skipped = 0;
     for scenario in &chosen {
         let begin = Instant::now();
         let result = timeout(scenario.time_max, (scenario.run)(kubernetes)).await;
@@ -113,7 +114,8 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
         println!("FAILED  clean up\n{}", indented(&format!("{error:?}")));
         failed.push("clean up");
     }
-    let (all, seconds) = (chosen.len(), begin.elapsed().as_secs());
+    let all = chosen.len();
+    let seconds = begin.elapsed().as_secs();
     if failed.is_empty() {
         println!("{} scenarios passed in {seconds} s, {skipped} skipped", all - skipped);
         return Ok(());

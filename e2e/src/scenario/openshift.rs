@@ -106,7 +106,8 @@ async fn await_policies(namespace: &TestNamespace) -> Result<()> {
         result.err().map(|error| format!("{error:#}"))
     };
     await_condition("only a pod with a fixed id is refused", OPERATOR_TIMEOUT, async || {
-        let (fixed, open) = (admit(Some(65_532)).await, admit(None).await);
+        let fixed = admit(Some(65_532)).await;
+        let open = admit(None).await;
         let is_refused = fixed.as_ref().is_some_and(|error| error.contains("ids out of range"));
         Ok(Poll::when(is_refused && open.is_none(), format!("{fixed:?}, {open:?}")))
     })

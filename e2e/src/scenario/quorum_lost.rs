@@ -79,7 +79,8 @@ fn is_whole(object: &Value) -> bool {
 }
 
 fn options(cluster: &FlinCluster, verb: &str, epoch_us: u64) -> JobOptions {
-    let (keys, epoch_us) = (KEYS.to_string(), epoch_us.to_string());
+    let keys = KEYS.to_string();
+    let epoch_us = epoch_us.to_string();
     let target = cluster.address();
     let args = ["traffic", verb, "--target", &target, "--keys", &keys, "--epoch-us", &epoch_us];
     cluster.job(verb, args.map(str::to_owned).into())

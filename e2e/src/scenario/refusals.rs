@@ -109,7 +109,8 @@ async fn label(namespace: &TestNamespace, kind: &str) -> Result<Namespace> {
 
 /// The policy always refuses ResourceQuotas, whose refusal shows which label it has seen.
 async fn install_policy(namespace: &TestNamespace) -> Result<()> {
-    let (name, uid) = (&namespace.name, label(namespace, "nothing").await?.uid());
+    let name = &namespace.name;
+    let uid = label(namespace, "nothing").await?.uid();
     let owner = json!({"apiVersion": "v1", "kind": "Namespace", "name": name, "uid": uid});
     let refused = format!("namespaceObject.metadata.labels['{LABEL}']");
     let policy = json!({

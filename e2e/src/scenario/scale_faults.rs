@@ -48,7 +48,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 /// Kills the operator at every step that the status shows; returns how often.
 async fn scale_killing_operators(loaded: &LoadedCluster, nodes: u32) -> Result<u32> {
     loaded.cluster.scale(nodes).await?;
-    let (mut last, mut kills) = (String::from("Idle"), 0);
+    let mut last = String::from("Idle");
+    let mut kills = 0;
     loop {
         let next =
             |observation: &Observation| !["", last.as_str()].contains(&observation.scale_phase());

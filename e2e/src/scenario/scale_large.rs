@@ -88,7 +88,8 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
 
 /// Runs `load fill` or `load verify` in a Job.
 pub(super) async fn bulk(cluster: &FlinCluster, verb: &str) -> Result<()> {
-    let (address, keys) = (cluster.address(), DATA_BYTES / VALUE_BYTES);
+    let address = cluster.address();
+    let keys = DATA_BYTES / VALUE_BYTES;
     let args = format!(
         "load {verb} --target {address} --mode cluster --request-timeout-ms 30000 --keys {keys} --value-bytes {VALUE_BYTES}"
     );
@@ -107,7 +108,9 @@ pub(super) async fn bulk(cluster: &FlinCluster, verb: &str) -> Result<()> {
 }
 
 async fn scale_with_faults(loaded: &LoadedCluster, nodes: u32) -> Result<String> {
-    let (cluster, began, begin_us) = (&loaded.cluster, Instant::now(), unix_us());
+    let cluster = &loaded.cluster;
+    let began = Instant::now();
+    let begin_us = unix_us();
     let rate = SLOW_BYTES_PER_SECOND.to_string();
     cluster.change(json!({"rebalance": {"bytesPerSecond": rate}})).await?;
     let is_slow = |seen: &Observation| seen.cluster().is_some_and(|it| it.bytes_per_second > 0);
@@ -134,10 +137,12 @@ enum Fault {
 
 /// Ends one side of a transfer, and waits until its pod runs again.
 async fn strike(loaded: &LoadedCluster, fault: Fault) -> Result<()> {
-    let (cluster, namespace) = (&loaded.cluster, &loaded.cluster.namespace);
+    let cluster = &loaded.cluster;
+    let namespace = &loaded.cluster.namespace;
     let transfer = await_transfer(loaded).await?;
     let TransferInfo { leader, receiver, bytes_done, bytes_total, .. } = &transfer;
-    let (done, total) = (bytes_done >> 20, bytes_total >> 20);
+    let done = bytes_done >> 20;
+    let total = bytes_total >> 20;
     println!("    {leader} has sent {done} of {total} MiB to {receiver}: {fault:?}");
 
     let found = Instant::now();

@@ -56,7 +56,8 @@ pub(super) async fn run_switch_on(kubernetes: &Kubernetes) -> Result<String> {
 pub(super) async fn run_own_certificate(kubernetes: &Kubernetes) -> Result<String> {
     with_namespace(kubernetes, "e2e-own-certificate", async |namespace| {
         let authority = |name| Authority::generate(name, valid_for(CERTIFICATE_LIFETIME));
-        let (first, second) = (authority("first")?, authority("second")?);
+        let first = authority("first")?;
+        let second = authority("second")?;
         issue(namespace, &first).await?;
         let spec = small_spec_with(json!({"tls": {"mode": "Required", "secretName": OWN_SECRET}}));
         let mut cluster = FlinCluster::create(namespace, NAME, spec).await?;
@@ -123,7 +124,8 @@ async fn unnoticed(
 }
 
 async fn refusals(cluster: &FlinCluster) -> Result<()> {
-    let (namespace, valid) = (&cluster.namespace, cluster.user().credentials().await?);
+    let namespace = &cluster.namespace;
+    let valid = cluster.user().credentials().await?;
     let foreign = Authority::generate("foreign", valid_for(TIMEOUT))?.certificate_pem().to_owned();
     await_login(cluster, &Credentials { ca: None, ..valid.clone() }, "TLS").await?;
     await_login(cluster, &Credentials { ca: Some(foreign), ..valid.clone() }, "UnknownIssuer")
@@ -207,7 +209,8 @@ async fn change_password(cluster: &FlinCluster, password: Value) -> Result<()> {
 
 /// Waits until all clients have connected with the current password and CAs.
 async fn await_clients(loaded: &LoadedCluster) -> Result<()> {
-    let (cluster, pods) = (&loaded.cluster, loaded.cluster.namespace.api::<Pod>());
+    let cluster = &loaded.cluster;
+    let pods = loaded.cluster.namespace.api::<Pod>();
     let ca = cluster.admin_credentials().await?.ca;
     let current = Credentials { ca, ..cluster.user().credentials().await? };
     for pod in pods.list(&ListParams::default().labels("batch.kubernetes.io/job-name")).await? {

@@ -25,7 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
-    let (releases, mut reports) = (ReleasedVersion::all()?, Vec::new());
+    let releases = ReleasedVersion::all()?;
+    let mut reports = Vec::new();
     for release in releases.into_iter().filter(ReleasedVersion::allows_rolling_upgrade) {
         let report = upgrade(kubernetes, &release).await;
         reports.push(report.with_context(|| format!("from {}", release.version))?);

@@ -73,7 +73,8 @@ async fn with_workers<T>(
     change: impl AsyncFnOnce() -> Result<T>,
 ) -> Result<Vec<String>> {
     let cluster = &loaded.cluster;
-    let (any, leader) = (cluster.address(), format!("{}-leader:6380", cluster.name));
+    let any = cluster.address();
+    let leader = format!("{}-leader:6380", cluster.name);
     let kinds = [("work", &any), ("share", &any), ("transact", &leader)];
     let jobs = try_join_all(kinds.map(|(kind, address)| begin(cluster, kind, address))).await?;
     let pods = Vec::from_iter(jobs.iter().map(|(job, _)| job.pod.clone()));

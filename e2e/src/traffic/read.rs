@@ -21,13 +21,16 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// # Errors
 /// When a key was not answered in the time given, or a read was refused.
 pub(super) async fn run(options: Options) -> Result<()> {
-    let (done, topology) = (Arc::new(AtomicU64::new(0)), Arc::new(Topology::default()));
-    let (target, clock) = (options.target.target(), Clock::since(options.keys.epoch_us));
+    let done = Arc::new(AtomicU64::new(0));
+    let topology = Arc::new(Topology::default());
+    let target = options.target.target();
+    let clock = Clock::since(options.keys.epoch_us);
     let deadline = Instant::now() + Duration::from_secs(options.keys.seconds_max);
     let mut readers = JoinSet::new();
     for connection in 0..options.keys.connections {
         let mut client = Client::new(Arc::clone(&target), Arc::clone(&topology));
-        let (keys, done) = (options.keys.clone(), Arc::clone(&done));
+        let keys = options.keys.clone();
+        let done = Arc::clone(&done);
         readers.spawn(async move {
             let mut records = Vec::<Record>::new();
             for key in keys.share(connection) {

@@ -58,7 +58,8 @@ async fn with_redis_cluster_client(options: &Options) -> Result<()> {
         .retries(0);
     let mut connection = builder.build()?.get_async_connection().await.context("connect")?;
     for key in 0..options.keys.keys {
-        let (name, value) = (options.keys.name(key), format!("by a cluster client {key}"));
+        let name = options.keys.name(key);
+        let value = format!("by a cluster client {key}");
         let () = connection.set(&name, &value).await.with_context(|| format!("SET {name}"))?;
         let seen: Option<String> =
             connection.get(&name).await.with_context(|| format!("GET {name}"))?;
@@ -90,7 +91,8 @@ async fn check_ports(options: &Options, owners: &[(u16, u16, String)]) -> Result
     let mut nodes: Vec<&str> = owners.iter().map(|(_, _, address)| address.as_str()).collect();
     nodes.sort_unstable();
     nodes.dedup();
-    let (mut moved, mut answered) = (0, 0);
+    let mut moved = 0;
+    let mut answered = 0;
     for node in &nodes {
         let mut routed = Connection::open(node, &credentials).await?;
         let proxying = node.replace(":6384", ":6380");

@@ -134,7 +134,8 @@ async fn publish(topic: &Topic, number: u64, state: &GroupState, think: Duration
 
 /// Lets members join and leave until the end. Returns how many there were, and those that are left.
 async fn rotate_members(topic: &Topic, state: &Arc<GroupState>) -> Result<(u64, VecDeque<Member>)> {
-    let (mut members, mut count) = (VecDeque::new(), 0);
+    let mut members = VecDeque::new();
+    let mut count = 0;
     while !state.is_stopped.load(Ordering::Relaxed) {
         members.push_back(Member::join(topic, state, count).await?);
         count += 1;

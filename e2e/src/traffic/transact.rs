@@ -24,7 +24,8 @@ const SCRIPT: &str = "return {redis.call('INCR', KEYS[1]), redis.call('INCR', KE
 /// # Errors
 /// When a script is refused, torn, lost or done twice.
 pub(super) async fn run(options: &TargetOptions) -> Result<()> {
-    let (mut terminated, done) = (signal(SignalKind::terminate())?, AtomicU64::new(0));
+    let mut terminated = signal(SignalKind::terminate())?;
+    let done = AtomicU64::new(0);
     let count = |number| count(Client::new(options.target(), Arc::default()), number, &done);
     tokio::select! {
         _ = terminated.recv() => {}
@@ -38,7 +39,8 @@ async fn count(mut client: Client, number: u32, done: &AtomicU64) -> Result<()> 
     let [a, b, c] = ["orders", "stock", "invoices"].map(|name| format!("e2e-{name}-{number}"));
     let words = ["EVAL", SCRIPT, "3", &a, &b, &c].map(str::as_bytes);
     // A script with an unknown outcome may take effect at any later time.
-    let (mut last, mut most) = (0, 0);
+    let mut last = 0;
+    let mut most = 0;
     loop {
         match client.attempt(a.as_bytes(), &words).await {
             Answer::Done(reply) => {

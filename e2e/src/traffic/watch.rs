@@ -51,7 +51,8 @@ pub(crate) struct Options {
 /// When the address is invalid.
 pub(super) async fn run(options: &Options) -> Result<()> {
     let answered = (0..options.partitions).map(|_| AtomicU64::new(unix_us())).collect::<Vec<_>>();
-    let (answered, mut probes) = (Arc::new(answered), JoinSet::new());
+    let answered = Arc::new(answered);
+    let mut probes = JoinSet::new();
     let every = Duration::from_millis(options.probe_ms);
     for (at, key) in keys_of_partitions("watch:", options.partitions).into_iter().enumerate() {
         let target = options.target.in_mode(Mode::Plain);

@@ -28,13 +28,16 @@ const LOOK_BACK: usize = 7;
 /// # Errors
 /// When a key was not acknowledged in the time given, or a write was refused.
 pub(super) async fn run(options: Options) -> Result<()> {
-    let (done, topology) = (Arc::new(AtomicU64::new(0)), Arc::new(Topology::default()));
-    let (target, clock) = (options.target.target(), Clock::since(options.keys.epoch_us));
+    let done = Arc::new(AtomicU64::new(0));
+    let topology = Arc::new(Topology::default());
+    let target = options.target.target();
+    let clock = Clock::since(options.keys.epoch_us);
     let deadline = Instant::now() + Duration::from_secs(options.keys.seconds_max);
     let mut writers = JoinSet::new();
     for connection in 0..options.keys.connections {
         let client = Client::new(Arc::clone(&target), Arc::clone(&topology));
-        let (keys, done) = (options.keys.clone(), Arc::clone(&done));
+        let keys = options.keys.clone();
+        let done = Arc::clone(&done);
         let writer = Writer { client, keys, clock, deadline, done, records: Vec::new() };
         writers.spawn(writer.run(connection));
     }

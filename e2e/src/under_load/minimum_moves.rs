@@ -20,7 +20,8 @@ pub(super) fn minimum_moves(held: &[NodeReplicas], nodes: u32) -> u64 {
     staying.resize(nodes as usize, 0);
     staying.sort_unstable_by(|a, b| b.cmp(a));
     // The fullest nodes keep the one replica more that some must have.
-    let (share, more) = (total / nodes.max(1), total % nodes.max(1));
+    let share = total / nodes.max(1);
+    let more = total % nodes.max(1);
     let shares = (0..nodes).map(|at| share + u32::from(at < more));
     let added = staying.iter().zip(shares).map(|(has, share)| share.saturating_sub(*has));
     let meta = held.iter().filter(|held| !held.stays).map(|held| held.meta);

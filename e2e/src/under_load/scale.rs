@@ -76,7 +76,8 @@ impl LoadedCluster {
     pub(crate) async fn scale_to(&self, to: u32, timeout: Duration) -> Result<ScaleResult> {
         sleep(BEFORE).await;
         let before = self.observer.now();
-        let (mut sent, begin_us) = (SnapshotTraffic::begin(&self.cluster).await?, unix_us());
+        let mut sent = SnapshotTraffic::begin(&self.cluster).await?;
+        let begin_us = unix_us();
         self.cluster.scale(to).await?;
         let after = sent.count_during(self.settled(to, timeout)).await?;
         let end_us = unix_us();
@@ -186,8 +187,8 @@ impl LoadedCluster {
     /// When something stays.
     pub(crate) async fn await_no_leftovers(&self, nodes: u32) -> Result<()> {
         await_condition("pods and volumes are gone with their nodes", VOLUMES_GO, async || {
-            let (pods, volumes) =
-                (self.cluster.pods().await?.len(), self.count::<PersistentVolumeClaim>().await?);
+            let pods = self.cluster.pods().await?.len();
+            let volumes = self.count::<PersistentVolumeClaim>().await?;
             let fit = (pods, volumes) == (nodes as usize, nodes as usize);
             Ok(Poll::when(fit, format!("{pods} pods and {volumes} volumes")))
         })

@@ -242,7 +242,9 @@ mod tests {
             zone: format!("z{id}"),
         };
         let members = (1..=4).map(member).collect();
-        let (cluster_id, partitions, replication_factor) = (ClusterId(7), 8, 3);
+        let cluster_id = ClusterId(7);
+        let partitions = 8;
+        let replication_factor = 3;
         Genesis { cluster_id, partitions, replication_factor, members }.begin().unwrap()
     }
 

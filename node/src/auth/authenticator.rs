@@ -129,7 +129,9 @@ impl Auth {
         // A name that is no user's may be a password in the wrong place.
         let user = self.account(name).map_or_else(|| "(unknown)".to_owned(), |it| it.name.clone());
         self.audit.record(Event::new(Kind::LoginRefused, &user, client, "", why));
-        let (reason, context, object) = ("auth", RequestContext::TopLevel, "AUTH".to_owned());
+        let reason = "auth";
+        let context = RequestContext::TopLevel;
+        let object = "AUTH".to_owned();
         self.count_refusal(Refusal { reason, context, object, user }, client);
     }
 

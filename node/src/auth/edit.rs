@@ -130,7 +130,8 @@ impl Login {
         let Some(Account { user, .. }) = &edited.account else {
             return self.record(Kind::UserChanged, &format!("delete {name}{remark}"), "");
         };
-        let (flags, rights) = (user.flags().join(" "), user.rights().join(" "));
+        let flags = user.flags().join(" ");
+        let rights = user.rights().join(" ");
         let detail = format!("{flags} passwords={} {rights}", user.passwords().len());
         self.record(Kind::UserChanged, &format!("set {name}{remark}"), &detail);
     }

@@ -157,7 +157,9 @@ impl Login {
     #[cold]
     fn refuse(&self, action: &str, denial: Denial, context: RequestContext) -> Denied {
         self.record(Kind::RequestRefused, action, &denial.to_string());
-        let (user, reason, object) = (self.name().to_owned(), denial.reason(), denial.object());
+        let user = self.name().to_owned();
+        let reason = denial.reason();
+        let object = denial.object();
         self.auth
             .count_refusal(Refusal { reason, context, object, user: user.clone() }, self.client);
         Denied { user, denial }

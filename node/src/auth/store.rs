@@ -92,7 +92,8 @@ impl UserStore {
 
     /// The members that have reported lately, and how many are a majority of all.
     fn members_up(&self) -> (Vec<NodeId>, usize) {
-        let (state, now_ms) = (self.state(), self.clock.monotonic_ms());
+        let state = self.state();
+        let now_ms = self.clock.monotonic_ms();
         let members = state.iter().flat_map(|state| &state.members);
         let nodes =
             members.filter(|(_, it)| it.state != MemberState::Replaced).map(|(node, _)| *node);

@@ -40,7 +40,8 @@ impl Cursors {
 
     /// Begins a snapshot.
     pub fn begin(&self, engine: Arc<dyn Engine>, partition: PartitionId) -> Pages {
-        let ((sender, pages), stop) = (mpsc::channel(1), self.stop.clone());
+        let (sender, pages) = mpsc::channel(1);
+        let stop = self.stop.clone();
         self.tasks.spawn_blocking(move || {
             let send = |page| {
                 let sending = stop.run_until_cancelled(sender.send_timeout(page, IDLE_TIME));
@@ -58,7 +59,8 @@ impl Cursors {
     /// Keeps the rest of a snapshot. The id that it returns is good for one page, so that none can
     /// be skipped.
     pub fn keep(&self, pages: Pages) -> u64 {
-        let (mut open, id) = (lock(&self.open), rand::random());
+        let mut open = lock(&self.open);
+        let id = rand::random();
         if open.len() == CURSORS_MAX {
             open.pop_front();
         }

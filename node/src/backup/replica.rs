@@ -108,8 +108,10 @@ impl LocalReplicas {
     ) -> Result<ReadLogResponse, Status> {
         // Entries that are not applied may still be replaced.
         let state = self.state(partition)?;
-        let (applied, applied_term) = (state.applied, state.applied_term);
-        let (index, until) = (LogIndex(after.index), LogIndex(until).min(applied));
+        let applied = state.applied;
+        let applied_term = state.applied_term;
+        let index = LogIndex(after.index);
+        let until = LogIndex(until).min(applied);
         if state.is_separate() && until > index {
             self.check_history(partition, after)?;
             let commands = if applied_term.0 == after.term {

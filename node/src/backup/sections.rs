@@ -84,7 +84,9 @@ impl SectionIndex {
         partition: PartitionId,
         wanted: RangeInclusive<LogIndex>,
     ) -> Result<Vec<Bytes>, LogError> {
-        let (mut found, mut next, mut first_window) = (Vec::new(), *wanted.start(), None);
+        let mut found = Vec::new();
+        let mut next = *wanted.start();
+        let mut first_window = None;
         while wanted.contains(&next)
             && let Some((id, page)) = self.page_of(partition, next)
             && let window = (id, page.offset / WINDOW_BYTES)
@@ -205,7 +207,8 @@ mod tests {
         let writes = [Write::Rename { key: vec![0; 1_024].into(), to: Bytes::new() }];
         let section =
             |number| Section::new(PartitionId(number), LogIndex(index), Digest(index), &writes);
-        let (level, sections) = (FeatureLevel::THIRD, partitions.map(section).collect());
+        let level = FeatureLevel::THIRD;
+        let sections = partitions.map(section).collect();
         Envelope { level, stamp: Timestamp(index), sections, step: None }.encode()
     }
 
@@ -272,7 +275,9 @@ mod tests {
 
     #[test]
     fn partitions_that_take_turns_read_a_log_once() {
-        let (log, mut index, group) = (BusyLog::default(), SectionIndex::default(), GroupId(1));
+        let log = BusyLog::default();
+        let mut index = SectionIndex::default();
+        let group = GroupId(1);
         let pages = index.logs.entry((group, ReplicaId(1))).or_default();
         extend(pages, &log, group, LogIndex(ENTRIES)).unwrap();
         log.0.store(0, Relaxed);

@@ -191,7 +191,8 @@ impl Backup for BackupService {
             answer => return answer,
         };
         // The leader may have begun with a snapshot.
-        let (cluster, partition) = (self.cluster()?, partition_id(request.partition)?);
+        let cluster = self.cluster()?;
+        let partition = partition_id(request.partition)?;
         for replica in cluster.replicas_of(cluster.group_of(partition)) {
             if replica.node != leader
                 && let Ok(answer) = self.relay.read_log(replica.node, request).await

@@ -169,7 +169,8 @@ mod tests {
             client_address: "n1:6384".into(),
             zone: "a".into(),
         };
-        let (cluster_id, members) = (ClusterId(7), vec![member]);
+        let cluster_id = ClusterId(7);
+        let members = vec![member];
         let genesis = Genesis { cluster_id, partitions: 1, replication_factor: 1, members };
         let state = genesis.begin().unwrap();
         let told = |peer: Option<&str>, zone: Option<&str>| AdvertisedMember {

@@ -164,7 +164,8 @@ pub(super) mod tests {
 
     #[test]
     fn nonces_are_uuids_and_differ() {
-        let (one, other) = (random_nonce(), random_nonce());
+        let one = random_nonce();
+        let other = random_nonce();
         assert_ne!(one, other);
         for nonce in [one, other] {
             let parts: Vec<_> = nonce.split('-').map(str::len).collect();

@@ -31,7 +31,8 @@ async fn of_queue(
     Path(queue): Path<String>,
     headers: HeaderMap,
 ) -> ApiResult<Response> {
-    let (call, queue) = (Console::of(&slot)?.authenticate(&origin, &headers)?, Bytes::from(queue));
+    let call = Console::of(&slot)?.authenticate(&origin, &headers)?;
+    let queue = Bytes::from(queue);
     call.check(&[b"q.len", &queue])?;
     let lengths = call.console.reader.keyspace()?.queues().read(&queue, QueueRead::Lengths).await?;
     let QueueLengths { ready, leased, delayed, dead } = parse(lengths)?;
@@ -46,7 +47,8 @@ async fn of_group(
     Path((topic, group)): Path<(String, String)>,
     headers: HeaderMap,
 ) -> ApiResult<Response> {
-    let (call, topic) = (Console::of(&slot)?.authenticate(&origin, &headers)?, Bytes::from(topic));
+    let call = Console::of(&slot)?.authenticate(&origin, &headers)?;
+    let topic = Bytes::from(topic);
     call.check(&[b"t.group", &topic, group.as_bytes()])?;
     let topics = call.console.reader.keyspace()?.topics();
     let backlog: u64 = match topics.groups(&topic, Some(group.into())).await {

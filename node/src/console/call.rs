@@ -42,7 +42,8 @@ pub(super) struct Listing {
 impl Call {
     /// Checks that the user may send the command with these words.
     pub(super) fn check(&self, words: &[&[u8]]) -> ApiResult<()> {
-        let (action, request) = (String::from_utf8_lossy(words[0]), request(words));
+        let action = String::from_utf8_lossy(words[0]);
+        let request = request(words);
         Ok(self.login.authorize_action(&action, &request, RequestContext::TopLevel)?)
     }
 

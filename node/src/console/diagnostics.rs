@@ -39,7 +39,8 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
     call.check(&[b"slowlog", b"get"])?;
     let (nodes, gaps) = ask_all(call, |_| DiagnoseRequest::default()).await;
     let user = call.login.user();
-    let (mut slow, mut hot) = (Vec::new(), BTreeMap::<_, u64>::new());
+    let mut slow = Vec::new();
+    let mut hot = BTreeMap::<_, u64>::new();
     for (node, diagnostics) in &nodes {
         slow.extend(diagnostics.slow_log.iter().map(|request| (node, request)));
         for key in diagnostics.hot_keys.iter().filter(|it| resp::sees_recorded_key(user, &it.key)) {
@@ -120,7 +121,8 @@ async fn ask_all(
     let _turn = call.console.scans.acquire().await;
     let replies =
         few_at_a_time(members.iter().map(|(id, _)| ask(node, **id, &request)).collect()).await;
-    let (mut answered, mut silent) = (Vec::new(), Vec::new());
+    let mut answered = Vec::new();
+    let mut silent = Vec::new();
     for ((_, member), reply) in members.into_iter().zip(replies) {
         match reply {
             Some(diagnostics) => answered.push((member.name.clone(), diagnostics)),
@@ -132,7 +134,8 @@ async fn ask_all(
 }
 
 async fn ask(own: &Dependencies, node: NodeId, request: &DiagnoseRequest) -> Option<Diagnostics> {
-    let (view, now_ms) = (&own.admin.cluster_view, own.admin.clock.monotonic_ms());
+    let view = &own.admin.cluster_view;
+    let now_ms = own.admin.clock.monotonic_ms();
     if node == view.node() {
         return Some(resp::diagnose(&own.metrics.resp, request, now_ms));
     }

@@ -70,7 +70,8 @@ async fn of_topic(reader: &Reader, key: &Bytes) -> ReadResult<Vec<Group>> {
     let topics = reader.keyspace()?.topics();
     let mut groups = Vec::new();
     for group in reader.limited(key, topics.positions(key, None)).await? {
-        let (members, shards) = (group.members.len() as u64, group.shards);
+        let members = group.members.len() as u64;
+        let shards = group.shards;
         groups.push(Group { name: group.name, members, pending: None, shards, lags: Vec::new() });
     }
     Ok(groups)
@@ -89,11 +90,13 @@ async fn of_stream(reader: &Reader, key: &Bytes) -> ReadResult<Vec<Group>> {
 
 async fn lags(reader: &Reader, stream: Bytes, positions: Vec<EntryId>) -> ReadResult<Vec<Lag>> {
     let read = |id| Read::Stream { key: stream.clone(), read: StreamRead::Lag { id } };
-    let (keyspace, reads) = (reader.keyspace()?, positions.into_iter().map(read).collect());
+    let keyspace = reader.keyspace()?;
+    let reads = positions.into_iter().map(read).collect();
     let replies = reader.limited(&stream, keyspace.run(Operations::Reads(reads))).await?;
     let lag = |reply: Reply| -> ReadResult<Lag> {
         let [entries, oldest_ms] = reply.into_parts()?;
-        let (entries, oldest_ms): (u64, u64) = (entries.parse()?, oldest_ms.parse()?);
+        let entries: u64 = entries.parse()?;
+        let oldest_ms: u64 = oldest_ms.parse()?;
         let ms = if entries > 0 { reader.now_ms().saturating_sub(oldest_ms) } else { 0 };
         Ok(Lag { entries, ms })
     };

@@ -105,8 +105,8 @@ impl Sample {
         for partition in 0..cluster.partitions {
             let known = view.partition_leadership(PartitionId(partition));
             if has_leader(&known, now_ms) {
-                let (reads, writes) =
-                    (u64::from(known.reads_per_second), u64::from(known.writes_per_second));
+                let reads = u64::from(known.reads_per_second);
+                let writes = u64::from(known.writes_per_second);
                 (sample.reads, sample.writes) = (sample.reads + reads, sample.writes + writes);
                 let row = &mut sample.rows[usize::from(partition) / per_row];
                 *row = (reads + writes).max(*row);
@@ -147,7 +147,8 @@ mod tests {
     fn windows_keep_their_newest_steps_as_rates() {
         let history = History::default();
         for second in 1..=400 {
-            let (reads, rows) = (10 * (second % 2), vec![4, 0]);
+            let reads = 10 * (second % 2);
+            let rows = vec![4, 0];
             let sample = Sample { time_ms: second, reads, writes: 3, p99_us: 1_000 - second, rows };
             history.0.lock().unwrap().iter_mut().for_each(|series| series.add(&sample));
         }

@@ -88,14 +88,17 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
             "bytes": row.bytes,
         })
     });
-    let (rows, next) = (rows.collect::<Vec<_>>(), page.next.as_deref().map(text));
+    let rows = rows.collect::<Vec<_>>();
+    let next = page.next.as_deref().map(text);
     Ok(json!({ "rows": rows, "next": next, "gaps": gaps }))
 }
 
 /// The first page with rows that the user sees, and its gaps. The position of the next page is
 /// derived from such a row, because any other would be the name of a forbidden key.
 async fn visible_page(call: &Call, partitions: u16, mut browse: Browse) -> (KeyPage, Vec<String>) {
-    let (reader, user, mut gaps) = (&call.console.reader, call.login.user(), Gaps::default());
+    let reader = &call.console.reader;
+    let user = call.login.user();
+    let mut gaps = Gaps::default();
     for _ in 0..SKIPPED_PAGES_MAX {
         let _turn = call.console.scans.acquire().await;
         let pages = (0..partitions).map(|number| read_page(reader, PartitionId(number), &browse));
@@ -138,7 +141,8 @@ async fn read_page(
 
 /// Runs a command. Its reply has the form of RESP2, with an excerpt for each string.
 pub(super) async fn command(call: &Call, request: CommandRequest) -> ApiResult {
-    let (reply, mut strings_left) = (run(call, &request).await?, STRINGS_MAX);
+    let reply = run(call, &request).await?;
+    let mut strings_left = STRINGS_MAX;
     to_json(reply, &mut strings_left)
 }
 
@@ -192,7 +196,8 @@ async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
 
 /// The command of these words and its key as it is stored, if the user may send it.
 fn authorized(call: &Call, database: i64, words: &[Text]) -> ApiResult<(CommandCall, Bytes)> {
-    let (database, arguments) = (call.select(database)?, words.iter().map(|word| word.0.clone()));
+    let database = call.select(database)?;
+    let arguments = words.iter().map(|word| word.0.clone());
     let (command, key) = simple_command(database, arguments.collect()).ok_or_else(|| {
         ApiError::invalid("the console runs only simple commands on one key; use a Redis client")
     })?;
@@ -210,7 +215,8 @@ fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandC
             && command.accepts(arguments.len())
     })?;
     let [name] = command.keys(&arguments).collect::<Vec<_>>()[..] else { return None };
-    let (key, call) = (database.key(name), CommandCall::new(command, database, arguments));
+    let key = database.key(name);
+    let call = CommandCall::new(command, database, arguments);
     // Invalid arguments get the error of the command.
     let procedure = call.procedure(&Partitioner::new(1));
     matches!(procedure, Ok(Some(Procedure::Operations(_))) | Err(_)).then_some((call, key))

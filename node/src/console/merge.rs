@@ -13,7 +13,8 @@ pub(super) struct Page<K, T> {
 ///
 /// Asking every partition from the `next` of the result on continues without a gap or a repetition.
 pub(super) fn merge<K: Ord, T>(pages: Vec<Page<K, T>>, count: usize) -> Page<K, T> {
-    let (mut items, mut ends) = (Vec::new(), Vec::new());
+    let mut items = Vec::new();
+    let mut ends = Vec::new();
     for page in pages {
         items.extend(page.items);
         ends.extend(page.next);
@@ -34,7 +35,8 @@ mod tests {
     fn paging_finds_everything_once_and_in_order() {
         let partitions = [vec![1, 2, 3, 4, 9], vec![], vec![2, 7, 8, 20], vec![5]];
         for (each, count) in [(1, 1), (1, 9), (2, 3), (9, 2), (9, 20)] {
-            let (mut found, mut from) = (Vec::new(), Some(0));
+            let mut found = Vec::new();
+            let mut from = Some(0);
             while let Some(first) = from {
                 let page = |all: &Vec<i32>| {
                     let items = all.iter().filter(|it| **it >= first).take(each);

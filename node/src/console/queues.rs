@@ -70,10 +70,12 @@ pub(super) async fn list(call: &Call, listing: Listing) -> Value {
 }
 
 pub(super) async fn describe(call: &Call, queue: Target) -> ApiResult {
-    let (reader, key) = (&call.console.reader, call.key_for("q.len", &queue)?);
+    let reader = &call.console.reader;
+    let key = call.key_for("q.len", &queue)?;
     let settings = settings(reader, &key).await?;
     let lengths = (0..settings.shards()).map(|shard| read(reader, &key, shard, QueueRead::Lengths));
-    let (mut sum, mut gaps) = (QueueLengths::default(), Gaps::default());
+    let mut sum = QueueLengths::default();
+    let mut gaps = Gaps::default();
     for lengths in few_at_a_time(lengths.collect()).await {
         sum.add_shard(gaps.note(lengths.and_then(parse)).unwrap_or_default());
     }
@@ -97,18 +99,20 @@ pub(super) async fn messages(call: &Call, request: MessagesRequest) -> ApiResult
     let state = MessageState::ALL.into_iter().find(|state| state.as_str() == request.state);
     let state =
         state.ok_or_else(|| ApiError::invalid("states are ready, leased, delayed and dead"))?;
-    let (reader, key) =
-        (&call.console.reader, call.key_for(command_to_see(state), &request.queue)?);
+    let reader = &call.console.reader;
+    let key = call.key_for(command_to_see(state), &request.queue)?;
     let invalid = || ApiError::invalid("`from` is not the `next` of a page");
     let cursor = request.from.as_deref().map(|text| parse_cursor(text).ok_or_else(invalid));
     let (mut shard, mut from) = cursor.transpose()?.unwrap_or_default();
     let shards = shards(reader, &key).await?;
-    let (mut rows, mut gaps) = (Vec::new(), Gaps::default());
+    let mut rows = Vec::new();
+    let mut gaps = Gaps::default();
     for _ in 0..PAGE_READS_MAX {
         if shard >= shards || rows.len() >= PAGE_MESSAGES {
             break;
         }
-        let (count, reason) = ((PAGE_MESSAGES - rows.len()) as u32, request.reason.0.clone());
+        let count = (PAGE_MESSAGES - rows.len()) as u32;
+        let reason = request.reason.0.clone();
         let page = inspect(reader, &key, shard, Inspection::List { state, from, count, reason });
         let page: MessagePage = match page.await {
             Err(error) if shards == 1 => return Err(error.into()),
@@ -124,11 +128,14 @@ pub(super) async fn messages(call: &Call, request: MessagesRequest) -> ApiResult
 
 /// How many dead messages have a text in their reason, and the most frequent of those reasons.
 pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
-    let (reader, key) = (&call.console.reader, call.key_for("q.dead", &request.queue)?);
+    let reader = &call.console.reader;
+    let key = call.key_for("q.dead", &request.queue)?;
     let inspection = Inspection::Reasons { containing: request.reason.0 };
     let shards = 0..shards(reader, &key).await?;
     let replies = shards.map(|shard| inspect(reader, &key, shard, inspection.clone()));
-    let (mut matching, mut is_complete, mut counts) = (0, true, BTreeMap::<_, u64>::new());
+    let mut matching = 0;
+    let mut is_complete = true;
+    let mut counts = BTreeMap::<_, u64>::new();
     for reply in few_at_a_time(replies.collect()).await {
         let Ok(Ok([complete, count, reasons])) = reply.map(Reply::into_parts) else {
             is_complete = false;
@@ -189,7 +196,8 @@ impl MessageRequest {
     }
 
     async fn load(&self, call: &Call) -> ApiResult<MessageDescription> {
-        let (key, id) = (self.queue_key(call, "q.len").await?, self.id()?);
+        let key = self.queue_key(call, "q.len").await?;
+        let id = self.id()?;
         let reply = inspect(&call.console.reader, &key, self.shard, Inspection::Message { id });
         let gone = || ApiError::not_found("the message is not in the queue any more");
         let message = parse::<Option<MessageDescription>>(reply.await?)?.ok_or_else(gone)?;

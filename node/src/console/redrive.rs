@@ -161,7 +161,8 @@ impl Runner {
         while let Some(from) = cursor.filter(|_| self.job.done < self.job.limit) {
             self.call.login.renew()?;
             let key = self.call.key_for("q.redrive", &self.queue)?;
-            let (began, done_before) = (Instant::now(), self.job.done);
+            let began = Instant::now();
+            let done_before = self.job.done;
             match self.step(&key, from).await {
                 Ok(next) => (cursor, last_success) = (next, Instant::now()),
                 Err(error) if last_success.elapsed() >= Duration::from_millis(SILENCE_MS) => {
@@ -223,8 +224,10 @@ impl Record {
             let (expected, job) = self.load().await?;
             let Some(job) = change(job) else { return Ok(None) };
             let job = Job { updated_ms: self.reader.now_ms(), ..job };
-            let (key, value) = (self.key.clone(), Some(json!(job).to_string().into()));
-            let (at, condition) = (ExpireTime::In(RECORD_TTL_MS), ExpireCondition::Always);
+            let key = self.key.clone();
+            let value = Some(json!(job).to_string().into());
+            let at = ExpireTime::In(RECORD_TTL_MS);
+            let condition = ExpireCondition::Always;
             let writes = vec![
                 Write::CompareAndSet { key: key.clone(), expected, value },
                 Write::Expire { key, at, condition },

@@ -74,7 +74,9 @@ impl Console {
         origin: &Origin,
         headers: &HeaderMap,
     ) -> ApiResult<Call> {
-        let (auth, client, now_ms) = (&self.node.auth, client(origin), self.reader.now_ms());
+        let auth = &self.node.auth;
+        let client = client(origin);
+        let now_ms = self.reader.now_ms();
         let session = self.sessions.token(headers).and_then(|it| self.sessions.open(it, now_ms));
         let resumed = session.map(|it| Login::resume(auth, &it.user, it.password, client));
         let (login, is_anonymous) = match resumed {
@@ -116,7 +118,8 @@ impl Sessions {
     }
 
     fn set_cookie(&self, token: &str, seconds: u64, is_secure: bool) -> Response {
-        let (name, secure) = (&self.cookie_name, if is_secure { "; Secure" } else { "" });
+        let name = &self.cookie_name;
+        let secure = if is_secure { "; Secure" } else { "" };
         let cookie =
             format!("{name}={token}; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
         (StatusCode::NO_CONTENT, [(SET_COOKIE, cookie)]).into_response()
@@ -141,7 +144,8 @@ impl Sessions {
         let Session { expires_ms, password, user } = session;
         let mut content =
             [&expires_ms.to_be_bytes(), password.as_bytes(), user.as_bytes()].concat();
-        let (key, nonce) = (self.keys().next().expect("the secret has a value"), rand::random());
+        let key = self.keys().next().expect("the secret has a value");
+        let nonce = rand::random();
         let unique = Nonce::assume_unique_for_key(nonce);
         key.seal_in_place_append_tag(unique, Aad::empty(), &mut content)
             .expect("the content is short");
@@ -153,13 +157,14 @@ impl Sessions {
         let token = BASE64_URL_SAFE_NO_PAD.decode(token).ok()?;
         let (nonce, sealed) = token.split_first_chunk::<NONCE_LEN>()?;
         let content = self.keys().find_map(|key| {
-            let (nonce, mut sealed) = (Nonce::assume_unique_for_key(*nonce), sealed.to_vec());
+            let nonce = Nonce::assume_unique_for_key(*nonce);
+            let mut sealed = sealed.to_vec();
             key.open_in_place(nonce, Aad::empty(), &mut sealed).ok().map(|content| content.to_vec())
         })?;
         let (expires_ms, rest) = content.split_first_chunk()?;
         let (password, user) = rest.split_first_chunk::<32>()?;
-        let (expires_ms, user) =
-            (u64::from_be_bytes(*expires_ms), str::from_utf8(user).ok()?.to_owned());
+        let expires_ms = u64::from_be_bytes(*expires_ms);
+        let user = str::from_utf8(user).ok()?.to_owned();
         (now_ms < expires_ms).then_some(Session { expires_ms, password: (*password).into(), user })
     }
 }

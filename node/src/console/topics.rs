@@ -57,7 +57,8 @@ pub(super) async fn list(call: &Call, listing: Listing) -> Value {
 }
 
 pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
-    let (reader, key) = (&call.console.reader, call.key_for("t.info", &topic)?);
+    let reader = &call.console.reader;
+    let key = call.key_for("t.info", &topic)?;
     let (streams, is_topic) = streams(reader, &key).await?;
     let summaries = few_at_a_time(streams.iter().map(|it| summary(reader, it)).collect()).await;
     match &summaries[..] {
@@ -91,7 +92,8 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
 /// can continue.
 pub(super) async fn entries(call: &Call, request: EntriesRequest) -> ApiResult {
     call.check(&[b"t.read", b"streams", &request.topic.name.0, b"0"])?;
-    let (reader, key) = (&call.console.reader, call.stored_key(&request.topic)?);
+    let reader = &call.console.reader;
+    let key = call.stored_key(&request.topic)?;
     let oldest_first = request.oldest_first;
     let from = match &request.from {
         Some(text) => Position::parse(text, oldest_first)?,
@@ -102,7 +104,8 @@ pub(super) async fn entries(call: &Call, request: EntriesRequest) -> ApiResult {
     let pages = streams.iter().zip(0..).map(|(stream, shard)| {
         read_shard(reader, stream, shard, from.ordered(oldest_first), oldest_first, count)
     });
-    let (pages, mut gaps) = (few_at_a_time(pages.collect()).await, Gaps::default());
+    let pages = few_at_a_time(pages.collect()).await;
+    let mut gaps = Gaps::default();
     let page = merge(pages.into_iter().filter_map(|page| gaps.note(page)).collect(), PAGE_ENTRIES);
     let next = page.next.map(|next| next.ordered(oldest_first));
     Ok(json!({

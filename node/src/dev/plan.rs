@@ -194,7 +194,8 @@ impl Plan {
         for node in &self.nodes {
             let ports = [PortKind::Resp, PortKind::Grpc, PortKind::Http];
             let [resp, grpc, http] = ports.map(|port| node.address(port));
-            let (name, log) = (&node.name, self.log(node));
+            let name = &node.name;
+            let log = self.log(node);
             text += &format!(
                 "  {name}  RESP {resp}  gRPC {grpc}  HTTP {http}  log {}\n",
                 log.display()

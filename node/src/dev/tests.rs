@@ -182,7 +182,8 @@ fn second_start_finds_its_cluster_and_refuses_another_shape_or_a_double() {
     let dir = tempfile::tempdir().unwrap();
     let first = Plan::make(&options(&dir, 3, 6380)).unwrap();
     first.write_bootstrap(Phase::Formed).unwrap();
-    let (genesis, data) = (first.genesis.clone(), first.data.clone());
+    let genesis = first.genesis.clone();
+    let data = first.data.clone();
     let error = Plan::make(&options(&dir, 3, 6380)).unwrap_err();
     assert!(matches!(error, DevError::InUse { .. }), "{error}");
     drop(first);

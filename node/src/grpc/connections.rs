@@ -39,7 +39,8 @@ pub(super) fn accept(
     listener.sockets(connections_max).into_stream().map_ok(move |stream| {
         let mut checks = interval(stall / CHECKS_PER_STALL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (unsent, memory) = (Arc::new(UnsentBytes::new(stall)), memory.clone());
+        let unsent = Arc::new(UnsentBytes::new(stall));
+        let memory = memory.clone();
         Admitted { stream, unsent, checks, memory }
     })
 }

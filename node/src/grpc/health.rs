@@ -48,7 +48,8 @@ impl health_server::Health for StandardHealth {
     type WatchStream = BoxStream<'static, Result<HealthCheckResponse, Status>>;
 
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Answer<Self::WatchStream> {
-        let (health, service) = (self.0.clone(), request.into_inner().service);
+        let health = self.0.clone();
+        let service = request.into_inner().service;
         let mut interval = tokio::time::interval(WATCH_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last = None;

@@ -77,7 +77,8 @@ pub(super) async fn names<T>(
     command: &'static str,
     kind: Kind,
 ) -> Result<Vec<Bytes>, Status> {
-    let (reservation, mut caller) = (reservation_of(&request), Caller::of(&request)?);
+    let reservation = reservation_of(&request);
+    let mut caller = Caller::of(&request)?;
     caller.check_request(&[command.into()])?;
     let names = keyspace(services)?.names(kind, caller.0.user()).await?;
     reserve(reservation.as_deref(), names.iter().map(Bytes::len).sum())?;

@@ -164,11 +164,12 @@ impl Streams for StreamsService {
         let FetchRequest { stream, after, count, wait_ms, batches } = request.into_inner();
         let needed = ["t.read".into(), "streams".into(), stream.clone(), "0".into()];
         caller.check_request(&needed)?;
-        let (id, keyspace) = (id(&after)?, keyspace(&self.0)?);
+        let id = id(&after)?;
+        let keyspace = keyspace(&self.0)?;
         let deadline = Deadline::after(self.0.clock(), Duration::from_millis(wait_ms));
         let found = loop {
-            let (source, slice) =
-                ((stream.clone(), WaitFor::Entry { after: id }), deadline.next_slice());
+            let source = (stream.clone(), WaitFor::Entry { after: id });
+            let slice = deadline.next_slice();
             let has_entries = keyspace.wait_for_any(None, [source], slice).await?.is_some();
             caller.check_request(&needed)?;
             if has_entries {
@@ -229,7 +230,9 @@ impl Streams for StreamsService {
         let JoinRequest { topic, group, member, session_ms, start } =
             authorized(request, "t.join", |it| &it.topic)?;
         let session_ms = if session_ms == 0 { SESSION_MS } else { session_ms };
-        let (group, member, start) = (group.into(), member.into(), self::start(&start)?);
+        let group = group.into();
+        let member = member.into();
+        let start = self::start(&start)?;
         let membership = GroupMember { group, member, session_ms, start };
         let shares = self.topics()?.join(&topic, membership).await?;
         Ok(Response::new(JoinResponse { shares: shares.into_iter().map(share).collect() }))
@@ -241,7 +244,9 @@ impl Streams for StreamsService {
         let CommitRequest { topic, group, positions } =
             authorized(request, command, |it| &it.topic)?;
         let positions = positions.into_iter().map(|said| {
-            let (shard, generation, release) = (said.shard, said.generation, said.release);
+            let shard = said.shard;
+            let generation = said.generation;
+            let release = said.release;
             Ok(Position { shard, generation, id: id(&said.id)?, release })
         });
         let positions = positions.collect::<Result<_, Status>>()?;
@@ -265,7 +270,8 @@ impl Streams for StreamsService {
     async fn seek_group(&self, request: Request<SeekGroupRequest>) -> Answer<TopicGroup> {
         let SeekGroupRequest { topic, group, start } =
             authorized(request, "t.seek", |it| &it.topic)?;
-        let (topics, group) = (self.topics()?, group.into());
+        let topics = self.topics()?;
+        let group = group.into();
         topics.seek(&topic, &group, self::start(&start)?).await?;
         let groups = topics.groups(&topic, Some(group)).await;
         let there = groups.map_err(OperationError::after_a_change)?.pop().map(self::group);

@@ -29,7 +29,8 @@ impl Users for UsersService {
     }
 
     async fn put_user(&self, request: Request<PutUserRequest>) -> Answer<User> {
-        let (Caller(login), request) = (Caller::of(&request)?, request.into_inner());
+        let Caller(login) = Caller::of(&request)?;
+        let request = request.into_inner();
         let edit = edit_of(&request)?;
         let edited = login.edit_user(request.name.as_bytes(), &request.managed_by, &edit).await?;
         Ok(Response::new(edited.account.as_ref().map(describe).unwrap_or_default()))

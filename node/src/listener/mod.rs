@@ -90,7 +90,8 @@ impl Listener {
 
 impl From<TcpListener> for Listener {
     fn from(tcp: TcpListener) -> Listener {
-        let (tls, metrics) = (NodeTls::default(), TlsMetrics::default());
+        let tls = NodeTls::default();
+        let metrics = TlsMetrics::default();
         Listener::new(tcp, PortKind::Resp, tls, &metrics, ClientMemory::new(0))
     }
 }

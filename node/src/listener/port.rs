@@ -124,7 +124,8 @@ impl Origin {
     pub(super) fn record(&self, refusal: Refusal) {
         let total = self.port.metrics.count(refusal);
         if self.port.may_log(refusal, Instant::now()) {
-            let (port, reason) = (self.port.kind.name(), refusal.label());
+            let port = self.port.kind.name();
+            let reason = refusal.label();
             warn!(port, reason, client = %self.address, total, advice = %refusal, "a connection was refused");
         }
     }

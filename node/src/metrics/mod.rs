@@ -63,7 +63,8 @@ impl Metrics {
         }));
         registry.register_collector(Box::new(process::ProcessCollector));
         resp.transactions.register(&mut registry);
-        let (running, leaderless) = (running::RunningCollector::default(), Gauge::default());
+        let running = running::RunningCollector::default();
+        let leaderless = Gauge::default();
         registry.register_collector(Box::new(running.clone()));
         let help = "Partitions of which this node knows no leader";
         registry.register("partitions_leaderless", help, leaderless.clone());

@@ -26,7 +26,8 @@ impl Collector for RespCollector {
             let family = encoder.encode_descriptor(name, help, None, Gauge)?;
             ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX)).encode(family)
         };
-        let (connections, reserved) = (stats.connections(), memory.reserved_bytes());
+        let connections = stats.connections();
+        let reserved = memory.reserved_bytes();
         gauge("front_connections", "Connections of RESP clients that are open", connections)?;
         gauge("client_memory_bytes", "Memory of requests and replies of clients", reserved)?;
 
@@ -44,7 +45,8 @@ impl Collector for RespCollector {
         ] {
             counter(name, help, count.get())?;
         }
-        let (refusals, slow_clients) = (memory.refusals(), memory.slow_clients());
+        let refusals = memory.refusals();
+        let slow_clients = memory.slow_clients();
         counter("client_memory_refusals", "Requests refused for lack of client memory", refusals)?;
         counter("clients_let_go", "Clients disconnected for making no progress", slow_clients)?;
         self.encode_commands(&mut encoder)?;

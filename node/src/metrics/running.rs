@@ -30,7 +30,8 @@ impl RunningCollector {
 
 impl Collector for RunningCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let (disk, broker) = (self.disk(), self.0.get().map(|(_, broker)| broker));
+        let disk = self.disk();
+        let broker = self.0.get().map(|(_, broker)| broker);
         let subscriptions = broker.map(|broker| broker.subscriptions().total());
         for (name, help, value) in [
             ("disk_size_bytes", "Size of the data volume", disk.map(|disk| disk.total)),

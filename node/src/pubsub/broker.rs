@@ -93,7 +93,8 @@ impl Broker {
     /// How many would receive a message, on this node and on those that respond.
     pub(super) fn count_subscribers(&self, publication: &Publication) -> u64 {
         let own = self.subscriptions().count(publication);
-        let (links, peers) = (self.open_links(), self.peer_subscribers.lock().expect(POISON));
+        let links = self.open_links();
+        let peers = self.peer_subscribers.lock().expect(POISON);
         let responsive = links.iter().filter(|link| link.is_responsive());
         let others = responsive.filter_map(|link| peers.get(&link.node));
         own + others.map(|peer| peer.count(publication)).sum::<u64>()
@@ -113,7 +114,8 @@ impl Broker {
             _ => Ok(None),
         };
         // A pause may still wait in the queue of such a node.
-        let (may_ask, ends_pause) = (permit.is_ok(), request.subcommand == "unpause");
+        let may_ask = permit.is_ok();
+        let ends_pause = request.subcommand == "unpause";
         let request = &BrokerRequest { port_request: Some(request), ..BrokerRequest::default() };
         let ask = |link: Arc<Link>| async move {
             let response = if ends_pause || (may_ask && link.is_responsive()) {

@@ -30,7 +30,8 @@ impl EventSink for Broker {
 }
 
 fn publications(event: &KeyEvent, filter: EventFilter) -> [Option<Publication>; 2] {
-    let ((database, key), name) = (Database::split(&event.key), event.name.as_bytes());
+    let (database, key) = Database::split(&event.key);
+    let name = event.name.as_bytes();
     let is_wanted = database != Database::SYSTEM && filter.has(class(event.name));
     [('K', "keyspace", &key[..], name), ('E', "keyevent", name, &key[..])].map(
         |(letter, prefix, subject, payload)| {

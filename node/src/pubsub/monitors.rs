@@ -61,7 +61,8 @@ impl Monitors {
 
     /// Gives a line, which ends with CRLF, to the monitors of this node.
     pub(super) fn deliver(&self, line: &Bytes) {
-        let (state, subject) = (lock(&self.state), subject_of(line));
+        let state = lock(&self.state);
+        let subject = subject_of(line);
         let admitted = state.inboxes.values().filter(|inbox| inbox.admits(subject));
         admitted.for_each(|inbox| inbox.push_line(line));
     }

@@ -33,7 +33,8 @@ impl PeerSubscribers {
         }
         self.expected = Some((batch.sender, batch.sequence.wrapping_add(1)));
         for change in &batch.subscribers {
-            let (counts, name) = (&mut self.counts[change.kind() as usize], &change.name[..]);
+            let counts = &mut self.counts[change.kind() as usize];
+            let name = &change.name[..];
             let bytes = ENTRY_BYTES + name.len();
             if counts.remove(name).is_some() {
                 self.bytes -= bytes;
@@ -48,8 +49,8 @@ impl PeerSubscribers {
 
     /// How many would receive a message.
     pub(super) fn count(&self, publication: &Publication) -> u64 {
-        let ([channels, patterns, shard_channels], channel) =
-            (&self.counts, &publication.channel[..]);
+        let [channels, patterns, shard_channels] = &self.counts;
+        let channel = &publication.channel[..];
         if publication.is_sharded {
             return shard_channels.get(channel).copied().unwrap_or(0);
         }

@@ -92,7 +92,8 @@ impl Sender {
     /// What waits in the queue. After an idle time the batch is empty, so that no message is lost
     /// to find a broken connection.
     async fn next_batch(&mut self) -> Vec<QueuedRequest> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         let mut next = timeout(self.keep_alive_interval, self.queue.recv()).await.ok().flatten();
         while let Some(queued) = next {
             bytes += queued.room.num_permits();

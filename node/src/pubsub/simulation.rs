@@ -73,7 +73,8 @@ impl Route {
         if self.erases_sequence {
             batch.sequence = 0;
         }
-        let (from, to) = (self.from, self.to.clone());
+        let from = self.from;
+        let to = self.to.clone();
         let arrival = async move {
             sleep(Duration::from_millis(delay_ms)).await;
             to.receive(from, &batch)
@@ -156,7 +157,8 @@ fn check(published: &[Published], delivered: &[&Vec<usize>]) -> Result<(), &'sta
 }
 
 async fn run(seed: u64, erases_sequence: bool) -> Result<(), &'static str> {
-    let (mut seeds, start) = (SmallRng::seed_from_u64(seed), Instant::now());
+    let mut seeds = SmallRng::seed_from_u64(seed);
+    let start = Instant::now();
     let brokers: [Arc<Broker>; NODES] = Default::default();
     let inboxes = brokers.each_ref().map(|broker| subscribe(broker));
     let mut routes = tokio::task::JoinSet::new();

@@ -75,7 +75,8 @@ impl Subscriptions {
 
     /// The changes for the next batch of `sender`.
     pub(super) fn take_changes(&mut self, sender: u64) -> Vec<SubscriberCount> {
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let mut taken = Vec::new();
+        let mut bytes = 0;
         let Some(changes) = self.unreported.get_mut(&sender) else { return taken };
         while bytes < CHANGES_BYTES
             && let Some((kind, name)) = changes.pop_first()

@@ -55,7 +55,8 @@ impl Session {
 
     /// What EXEC is to execute, if all of it is still allowed.
     pub(super) fn take_transaction(&mut self) -> Result<QueuedRequests, Value> {
-        let (queued, login) = (self.transaction.take()?, self.login.as_ref().ok_or(NOAUTH)?);
+        let queued = self.transaction.take()?;
+        let login = self.login.as_ref().ok_or(NOAUTH)?;
         for request in &queued.requests {
             login.authorize_action("exec", request, RequestContext::Multi)?;
         }

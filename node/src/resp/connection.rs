@@ -65,7 +65,8 @@ const LAST_REQUEST_TIME: Duration = Duration::from_millis(200);
 
 /// Serves one client until it leaves, breaks the protocol, or `close` is cancelled.
 pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToken) {
-    let (stats, peer) = (port.options.stats.clone(), stream.origin().address);
+    let stats = port.options.stats.clone();
+    let peer = stream.origin().address;
     let id = connection_id(port.services.router().topology().node, stats.connection_opened());
     let local = stream.tcp().local_addr().unwrap_or(port.address);
     let info = Arc::new(ConnectionInfo::new(id, peer, local, close));
@@ -289,7 +290,8 @@ impl Connection<'_> {
     async fn answer(&mut self, pipeline: &mut Pipeline, began: Instant) -> io::Result<()> {
         self.begin_pipeline(pipeline).await;
         let stats = &self.port.options.stats;
-        let (reads, requests) = (pipeline.reads(), pipeline.len());
+        let reads = pipeline.reads();
+        let requests = pipeline.len();
         self.last_pipeline_len = requests;
         // Until the last reply is sent.
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
@@ -307,7 +309,8 @@ impl Connection<'_> {
         let duration = (!may_block).then_some(elapsed);
         self.sampler.finish(&self.port.options, &self.session.info, duration);
         let latency = Latency::new(elapsed);
-        let (mut sent, mut has_failed) = (0, false);
+        let mut sent = 0;
+        let mut has_failed = false;
         for (place, mut reply) in replies.enumerate() {
             let after_exec =
                 if place + 1 == requests { mem::take(&mut self.after_exec) } else { Vec::new() };

@@ -148,8 +148,9 @@ pub async fn serve(
         tracker: Arc::default(),
         rates: Rates::default(),
     });
-    let (mut background, tracker, requests) =
-        (JoinSet::new(), port.tracker.clone(), services.router().clone());
+    let mut background = JoinSet::new();
+    let tracker = port.tracker.clone();
+    let requests = services.router().clone();
     background.spawn(async move { tracker.run(requests).await });
     background.spawn(access::close_revoked(port.clone()));
     let measured = port.clone();
@@ -166,7 +167,8 @@ pub async fn serve(
 
 /// Accepts connections until the node stops, and waits until all are closed.
 async fn accept(listener: Listener, port: Arc<Port>) {
-    let (mut connections, mut refusals) = (JoinSet::new(), JoinSet::new());
+    let mut connections = JoinSet::new();
+    let mut refusals = JoinSet::new();
     let mut modes = listener.modes();
     let mut close_plain = port.shutdown.child_token();
     loop {

@@ -32,7 +32,8 @@ pub(super) struct Monitor {
 impl Monitor {
     /// Gets requests once the nodes have executed [`renewal`].
     pub(super) fn new(id: u64, options: &RespOptions) -> Self {
-        let (broker, inbox) = (options.broker.clone(), Arc::new(Inbox::new(&options.memory)));
+        let broker = options.broker.clone();
+        let inbox = Arc::new(Inbox::new(&options.memory));
         broker.monitors.insert(id, inbox.clone());
         let renewing = broker.clone();
         let task = tokio::spawn(async move {
@@ -85,7 +86,9 @@ fn line(
     command: &Command,
     arguments: &[Bytes],
 ) -> Vec<u8> {
-    let (seconds, micros, database) = (now.as_secs(), now.subsec_micros(), database.number());
+    let seconds = now.as_secs();
+    let micros = now.subsec_micros();
+    let database = database.number();
     let mut line = format!("{seconds}.{micros:06} [{database} {source}]").into_bytes();
     // The name of HELLO and its version come before its credentials.
     let public = match command.name {

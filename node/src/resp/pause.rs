@@ -47,7 +47,8 @@ impl Pause {
 
     /// Until when a write, or another request, is held back; `None` if it is not.
     pub(super) fn deadline(&self, is_write: bool) -> Option<Instant> {
-        let (deadlines, now) = (self.deadlines.borrow(), Instant::now());
+        let deadlines = self.deadlines.borrow();
+        let now = Instant::now();
         // The borrow keeps `begin` out.
         self.is_set.store(deadlines.writes > Some(now), Relaxed);
         if is_write { deadlines.writes } else { deadlines.others }.filter(|end| *end > now)

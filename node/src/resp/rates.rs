@@ -21,7 +21,8 @@ impl Rates {
         let calls = || stats.commands().map(|it| it.calls).sum();
         let totals = || [calls(), stats.input_bytes.get(), stats.output_bytes.get()];
         loop {
-            let (before, since) = (totals(), Instant::now());
+            let before = totals();
+            let since = Instant::now();
             sleep(Duration::from_secs(1)).await;
             for ((rate, before), now) in self.0.iter().zip(before).zip(totals()) {
                 let per_second = (now - before) as f64 / since.elapsed().as_secs_f64();

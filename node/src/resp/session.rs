@@ -203,7 +203,8 @@ impl Session {
                 return errors::constant("ERR Protocol version is not an integer or out of range");
             }
         };
-        let (mut credentials, mut name) = (None, None);
+        let mut credentials = None;
+        let mut name = None;
         let mut rest = arguments.get(1..).unwrap_or_default();
         loop {
             rest = match rest {

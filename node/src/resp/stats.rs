@@ -154,7 +154,8 @@ impl Stats {
     pub fn commands(&self) -> impl Iterator<Item = CommandCounts> + '_ {
         Command::all().iter().zip(&self.commands.0).map(|(command, counts)| {
             let latency = counts.latency.counts();
-            let (calls, errors) = (latency.buckets.iter().sum(), counts.errors.load(Relaxed));
+            let calls = latency.buckets.iter().sum();
+            let errors = counts.errors.load(Relaxed);
             CommandCounts { name: command.name, calls, errors, latency }
         })
     }

@@ -151,7 +151,8 @@ impl LockedDataDir {
 
     fn refuse_other_owner(&self, name: &str, bootstrap: &Bootstrap) -> Result<()> {
         let Some(identity) = self.directory.identity() else { return Ok(()) };
-        let (path, found) = (self.directory.path().to_owned(), identity.node_id);
+        let path = self.directory.path().to_owned();
+        let found = identity.node_id;
         let wanted = bootstrap.genesis.cluster_id;
         if identity.cluster_id != wanted {
             return Err(DataError::OtherCluster { path, found: identity.cluster_id, wanted });

@@ -41,7 +41,8 @@ pub(super) async fn watch_disk(
     cluster_view: Arc<ClusterView>,
 ) {
     loop {
-        let (path, before) = (path.clone(), cluster_view.disk(cluster_view.node()));
+        let path = path.clone();
+        let before = cluster_view.disk(cluster_view.node());
         let look =
             move || measure(&path).map(|disk| check_reserve(disk, reserve_bytes, before.is_short));
         match tokio::task::spawn_blocking(look).await {

@@ -81,7 +81,8 @@ mod tests {
     fn only_a_first_member_with_an_empty_disk_forms_the_cluster() {
         use Phase::{Formed, Forming};
         use StartMode::{Existing, FormCluster, JoinCluster};
-        let (own, other) = (Some(NodeId(2)), Some(NodeId(7)));
+        let own = Some(NodeId(2));
+        let other = Some(NodeId(7));
         for (identity, has_nonce, phase, first_member, expected) in [
             (None, false, Forming, own, FormCluster(NodeId(2))),
             (None, false, Formed, own, JoinCluster),

@@ -63,7 +63,9 @@ mod tests {
 
     #[test]
     fn idle_node_frees_the_space_of_each_flush() {
-        let (full, flushed, empty) = ((3_000, 2_000), (3_000, 0), (1, 0));
+        let full = (3_000, 2_000);
+        let flushed = (3_000, 0);
+        let empty = (1, 0);
         assert_eq!(due(&[full, full, flushed, empty, full, flushed]), [2, 5]);
     }
 

@@ -35,7 +35,8 @@ pub(super) async fn watch(
     readiness: Arc<Readiness>,
     gauge: Gauge,
 ) {
-    let (mut outage, mut cut_off_checks) = (Outage::default(), 0_u32);
+    let mut outage = Outage::default();
+    let mut cut_off_checks = 0_u32;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let state = cluster_view.topology().cluster.clone();

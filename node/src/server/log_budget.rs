@@ -57,7 +57,9 @@ pub(super) async fn enforce_log_budget(
             () = stop.cancelled() => return Ok(()),
             () = until_due(&*log, budget_bytes) => {}
         }
-        let (engine, log, groups) = (engine.clone(), log.clone(), groups.clone());
+        let engine = engine.clone();
+        let log = log.clone();
+        let groups = groups.clone();
         let flushed = tokio::task::spawn_blocking(move || {
             if let Some(durable) = flush(&*engine, &*log, budget_bytes)? {
                 groups.tell_blocking(Input::Durable(durable));
@@ -86,7 +88,8 @@ pub(super) async fn mark_log_end(log: Arc<SharedLog<RealDisk>>) {
 
 /// Returns after the interval, or once the log has grown by a quarter of its budget.
 async fn until_due(log: &dyn Log, budget_bytes: u64) {
-    let (due, due_bytes) = (Instant::now() + INTERVAL, log.size_bytes() + budget_bytes / 4);
+    let due = Instant::now() + INTERVAL;
+    let due_bytes = log.size_bytes() + budget_bytes / 4;
     while Instant::now() < due && log.size_bytes() <= due_bytes {
         sleep(LOOK_INTERVAL).await;
     }

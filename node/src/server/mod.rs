@@ -364,7 +364,9 @@ impl Node {
         self.stop_clients.cancel();
         ports.drain().await;
         shutdown::drain(&self.tasks, &self.stop).await;
-        let (groups, engine, log) = (self.groups, self.data.engine.clone(), self.data.log.clone());
+        let groups = self.groups;
+        let engine = self.data.engine.clone();
+        let log = self.data.log.clone();
         let _ = tokio::task::spawn_blocking(move || groups.tell_blocking(Input::Stop)).await;
         self.threads.join().await;
 

@@ -93,7 +93,8 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
     let resp = listen(PortKind::Resp, node)?;
     let cluster = listen(PortKind::ClusterResp, node)?;
 
-    let (engine, log) = (node.data.engine.clone(), node.data.log.clone());
+    let engine = node.data.engine.clone();
+    let log = node.data.log.clone();
     let replicas =
         LocalReplicas::new(node.router.clone(), engine, log, node.tasks.clone(), node.stop.clone());
     let services = Services::new(Dependencies {
@@ -106,7 +107,8 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
     });
     node.tasks.spawn(serve_peers(node, peer, replicas.clone(), services.clone()));
     follow_users(node);
-    let (broker, followed) = (node.peers.broker.clone(), services.clone());
+    let broker = node.peers.broker.clone();
+    let followed = services.clone();
     node.spawn(async move { broker.event_setting.follow(followed).await });
 
     let mut servers = JoinSet::new();
@@ -263,13 +265,15 @@ fn serve_peers(
     replicas: Arc<LocalReplicas>,
     services: Arc<Services>,
 ) -> impl Future<Output = ()> + use<> {
-    let (view, reserve) = (node.cluster_view.clone(), node.settings.disk_reserve_bytes);
+    let view = node.cluster_view.clone();
+    let reserve = node.settings.disk_reserve_bytes;
     let data_dir = node.settings.data_dir.clone();
     let free_bytes = move || {
         super::disk_space::free_for_snapshots(&data_dir, reserve, view.disk(view.node()).is_short)
     };
     let unread = InFlightBytes::new(node.metrics.client_memory.bytes_max() / 2);
-    let (inbox, links) = (Inbox { groups: node.groups.clone(), unread }, node.peers.links.clone());
+    let inbox = Inbox { groups: node.groups.clone(), unread };
+    let links = node.peers.links.clone();
     let groups = node.groups.clone();
     let snapshots = SnapshotReceiver::new(
         node.data.engine.clone(),

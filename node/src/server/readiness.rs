@@ -115,7 +115,8 @@ mod tests {
 
     #[test]
     fn node_is_not_ready_while_it_would_refuse_logins_unless_that_lasts() {
-        let (readiness, start) = (Readiness::default(), Instant::now());
+        let readiness = Readiness::default();
+        let start = Instant::now();
         assert_eq!(readiness.has_users(true, start).unwrap_err(), "the node is loading the users");
         assert_eq!(readiness.has_users(false, start), Ok(()));
         assert_eq!(readiness.has_users(true, start + Auth::CATCH_UP_TIMEOUT), Ok(()));

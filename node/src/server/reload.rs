@@ -76,7 +76,8 @@ impl Reloader {
     }
 
     fn poll(mut self) -> Reloader {
-        let (tls, secrets) = (self.reload_tls(), self.reload_secrets());
+        let tls = self.reload_tls();
+        let secrets = self.reload_secrets();
         self.report("tls", tls.err());
         self.report("secrets", secrets.err());
         self
@@ -100,7 +101,8 @@ impl Reloader {
     }
 
     fn reload_secrets(&mut self) -> Result<(), String> {
-        let (mut rotations, mut outcome) = (Rotations::new(), Ok(()));
+        let mut rotations = Rotations::new();
+        let mut outcome = Ok(());
         let grace_ms = self.settings.secret_grace_ms;
         for (key, secret) in self.settings.secrets.all() {
             match secret.reload(now_ms(), grace_ms) {

@@ -20,8 +20,10 @@ impl Node {
     /// Starts the tasks that follow the state of the cluster and report this node's own.
     pub(super) fn spawn_cluster_tasks(&self, removal_reasons: mpsc::Sender<RemovalReason>) {
         let genesis = || self.bootstrap.genesis.clone();
-        let (cluster_view, stop) = (|| self.cluster_view.clone(), || self.stop.clone());
-        let (peers, cache) = (|| self.peers.clone(), self.data.cluster_cache.clone());
+        let cluster_view = || self.cluster_view.clone();
+        let stop = || self.stop.clone();
+        let peers = || self.peers.clone();
+        let cache = self.data.cluster_cache.clone();
         self.tasks.spawn(cluster::distribute(peers(), cache, removal_reasons, stop()));
         self.spawn(cluster::follow(genesis(), self.network.clone(), peers()));
         let clock = || self.clock.clone();
@@ -34,15 +36,16 @@ impl Node {
         let metrics = self.metrics.rebalance.clone();
         self.tasks.spawn(rebalance(cluster_view(), self.router.clone(), clock(), metrics, stop()));
         self.tasks.spawn(resolve_abandoned(self.router.clone(), clock(), stop()));
-        let (readiness, gauge) = (self.readiness.clone(), self.metrics.leaderless.clone());
+        let readiness = self.readiness.clone();
+        let gauge = self.metrics.leaderless.clone();
         self.spawn(leaders::watch(cluster_view(), peers(), clock(), readiness, gauge));
     }
 
     /// Starts the tasks that look after the data volume and its files.
     pub(super) fn spawn_disk_tasks(&self) {
         let cluster_view = || self.cluster_view.clone();
-        let (data_dir, reserve) =
-            (self.settings.data_dir.clone(), self.settings.disk_reserve_bytes);
+        let data_dir = self.settings.data_dir.clone();
+        let reserve = self.settings.disk_reserve_bytes;
         self.spawn(disk_space::watch_disk(data_dir, reserve, cluster_view()));
         self.spawn(disk_space::reclaim_space(self.data.engine.clone(), cluster_view()));
         self.spawn(delete_set_aside(self.data.directory.clone(), cluster_view(), reserve));

@@ -234,19 +234,22 @@ mod tests {
 
     #[tokio::test]
     async fn a_new_node_is_found_at_any_address_from_a_slow_name_server() {
-        let ((_socket, closed), (_listener, open)) = (closed_port(), open_port().await);
+        let (_socket, closed) = closed_port();
+        let (_listener, open) = open_port().await;
         assert_eq!(connected_to(None, slow_lookup(vec![closed, open])).await, open);
     }
 
     #[tokio::test]
     async fn a_node_that_has_moved_is_found_through_a_slow_name_server() {
-        let ((_socket, closed), (_listener, open)) = (closed_port(), open_port().await);
+        let (_socket, closed) = closed_port();
+        let (_listener, open) = open_port().await;
         assert_eq!(connected_to(Some(closed), slow_lookup(vec![open])).await, open);
     }
 
     #[tokio::test]
     async fn the_remembered_address_is_tried_before_the_others_of_its_name() {
-        let ((_first, other), (_second, last)) = (open_port().await, open_port().await);
+        let (_first, other) = open_port().await;
+        let (_second, last) = open_port().await;
         let lookup = std::future::ready(Ok(vec![other, last]));
         assert_eq!(connected_to(Some(last), lookup).await, last);
     }

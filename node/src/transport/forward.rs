@@ -37,7 +37,8 @@ const DRAIN_TIME: Duration = Duration::from_secs(10);
 
 /// Sends requests to the peer of `context` until told to stop, and reconnects whenever necessary.
 pub(crate) async fn send_loop(context: PeerContext, mut requests: mpsc::Receiver<Forwarded>) {
-    let (peer, stop) = (&context.peer, &context.peer.stop);
+    let peer = &context.peer;
+    let stop = &context.peer.stop;
     while !stop.is_cancelled() {
         match reject_during(peer.address.connect(), stop, &mut requests).await {
             Some(Ok(connection)) => {

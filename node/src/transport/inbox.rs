@@ -38,7 +38,8 @@ pub(super) fn batches(
 ) -> impl Iterator<Item = RaftBatch> {
     let mut messages = messages.into_iter();
     std::iter::from_fn(move || {
-        let (mut batch, mut bytes) = (RaftBatch::default(), 0);
+        let mut batch = RaftBatch::default();
+        let mut bytes = 0;
         while bytes <= BATCH_BYTES
             && let Some(message) = messages.next()
         {

@@ -195,7 +195,8 @@ impl LinkSender {
                 lock(&self.0.0).take();
             }
         }
-        let (_close, mut stream) = (Close(self), Some(stream));
+        let _close = Close(self);
+        let mut stream = Some(stream);
         poll_fn(|context| {
             let mut connection = lock(&self.0);
             if let Some(stream) = stream.take() {
@@ -304,7 +305,8 @@ mod tests {
 
         for piece_bytes in [61, 4_096, stream.len()] {
             let (mut sender, mut socket) = tokio::io::duplex(piece_bytes);
-            let (mut input, mut received) = (BytesMut::new(), Vec::new());
+            let mut input = BytesMut::new();
+            let mut received = Vec::new();
             let receive = async {
                 for _ in sizes {
                     received.push(read_batch(&mut socket, &mut input).await.unwrap());

@@ -114,7 +114,8 @@ async fn stream(
 
 /// Keeps a link beside the call that has `token`, if the peer knows links.
 async fn keep_link(context: PeerContext, destination: Destination, token: u128) {
-    let (peer, mut pause) = (&context.peer, LINK_PAUSE_MIN);
+    let peer = &context.peer;
+    let mut pause = LINK_PAUSE_MIN;
     loop {
         tokio::time::sleep(pause).await;
         let build = context.cluster_view.build(peer.node);

@@ -70,7 +70,8 @@ impl Peer for PeerService {
         let from = self.peers.credentials.check(request.metadata())?;
         let token =
             request.metadata().get(link::TOKEN).and_then(|token| token.to_str().ok()?.parse().ok());
-        let (mut stream, mut expected_link) = (request.into_inner(), None);
+        let mut stream = request.into_inner();
+        let mut expected_link = None;
         loop {
             tokio::select! {
                 () = self.peers.stop.cancelled() => return Err(Status::unavailable("the node is stopping")),
@@ -91,7 +92,8 @@ impl Peer for PeerService {
     ) -> Answer<Self::ForwardStream> {
         self.peers.credentials.check(request.metadata())?;
         let (answers, stream) = mpsc::channel(ANSWERS_MAX);
-        let (groups, services) = (self.peers.groups.clone(), self.services.clone());
+        let groups = self.peers.groups.clone();
+        let services = self.services.clone();
         // The task ends with either stream: the peer ends one of them, a stop of this node the
         // other.
         self.peers.spawn(serve_forwarded(groups, services, request.into_inner(), answers));
@@ -186,7 +188,8 @@ async fn serve_forwarded(
         ForwardResult { id, result: Some(forward::serve(&groups, group, request, run_part).await) }
     };
     let mut working = FuturesUnordered::new();
-    let (mut results, mut bytes) = (Vec::new(), 0);
+    let mut results = Vec::new();
+    let mut bytes = 0;
     loop {
         tokio::select! {
             biased;

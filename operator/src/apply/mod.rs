@@ -85,7 +85,8 @@ impl Applier<'_> {
         ];
         let mut writes = writes.into_iter().filter(|written| *written).count();
 
-        let (desired, observed) = (&desired.external_services, &observed.external_services);
+        let desired = &desired.external_services;
+        let observed = &observed.external_services;
         let surplus = observed.iter().filter(|(ordinal, _)| !desired.contains_key(ordinal));
         for (_, service) in surplus.filter(|_| !self.is_dry_run) {
             self.delete_observed::<Service>(&service.metadata).await?;

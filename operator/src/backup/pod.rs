@@ -78,7 +78,8 @@ impl PodBuilder {
     }
 
     pub(super) fn build(&self, task: Task<'_>) -> apply::Result<PodTemplateSpec> {
-        let (nodes, store) = (self.node_pod.clone(), task.store);
+        let nodes = self.node_pod.clone();
+        let store = task.store;
         let account = store.s3.as_ref().and_then(|s3| s3.service_account_name.clone());
         let mut pod = PodSpec {
             containers: vec![self.container(store, task.arguments)],
@@ -215,7 +216,8 @@ fn mount_scratch(pod: &mut PodSpec, scratch: &Scratch<'_>) {
         return add_volume(pod, DIRECTORY_SCRATCH, claim_volume(claim));
     }
     let size = scratch.size.map(Amount::as_str);
-    let (request, limit) = (size.unwrap_or(SCRATCH_REQUEST), size.unwrap_or(SCRATCH_LIMIT));
+    let request = size.unwrap_or(SCRATCH_REQUEST);
+    let limit = size.unwrap_or(SCRATCH_LIMIT);
     let resources = container.resources.get_or_insert_default();
     resources.requests.get_or_insert_default().extend([amount("ephemeral-storage", request)]);
     resources.limits.get_or_insert_default().extend([amount("ephemeral-storage", limit)]);

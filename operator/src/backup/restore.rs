@@ -83,7 +83,8 @@ async fn advance(step: ClusterStep<'_>, from: &RestoreFrom) -> Result<TransferSt
         Ok(pods) => pods,
         Err(waiting) => return Ok(TransferStatus::new(Pending, waiting)),
     };
-    let (claim_name, size) = (from.scratch_claim_name.as_deref(), from.scratch_size.as_ref());
+    let claim_name = from.scratch_claim_name.as_deref();
+    let size = from.scratch_size.as_ref();
     let pod = pods.build(Task {
         name: &name,
         store: &from.store,

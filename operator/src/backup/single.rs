@@ -83,7 +83,8 @@ async fn advance(
     prior: &TransferStatus,
     now: Timestamp,
 ) -> Result<TransferStatus> {
-    let (applier, namespace) = (context.applier(), namespace_of(backup));
+    let applier = context.applier();
+    let namespace = namespace_of(backup);
     let deadline_seconds = job::deadline_seconds(backup.spec.deadline_seconds);
     let created = backup.creation_timestamp().map_or(now, |time| time.0);
     let is_overdue = now.as_second() - created.as_second() > deadline_seconds;
@@ -111,7 +112,8 @@ async fn start(
     context: &Context,
     deadline_seconds: i64,
 ) -> Result<TransferStatus> {
-    let (applier, namespace) = (context.applier(), namespace_of(backup));
+    let applier = context.applier();
+    let namespace = namespace_of(backup);
     let patch = match guards::parse(backup.spec.pod_template.as_ref()) {
         Ok(patch) => patch,
         Err(invalid) => return Ok(TransferStatus::new(Failed, format!("spec.{invalid}"))),

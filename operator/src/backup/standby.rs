@@ -101,7 +101,9 @@ async fn follow(
     running: Option<&Deployment>,
     mut status: StandbyStatus,
 ) -> Result<StandbyStatus> {
-    let (client, cluster, name) = (step.applier.client, step.cluster, name(step.cluster));
+    let client = step.applier.client;
+    let cluster = step.cluster;
+    let name = name(step.cluster);
     let pods = match pod_builder(step) {
         Ok(pods) => pods,
         Err(waiting) => return Ok(StandbyStatus { message: waiting.to_owned(), ..status }),
@@ -142,7 +144,8 @@ async fn follow(
         return Ok(reported(status, report, promotion));
     }
     if let Some(done) = output::last_report::<TransferProgress>(client, pod).await {
-        let (done, all) = (done.partitions_done, done.partitions);
+        let all = done.partitions;
+        let done = done.partitions_done;
         let message = format!("reading a full backup: {done} of {all} partitions");
         let phase = if promotion.is_some() { Promoting } else { Loading };
         return Ok(StandbyStatus { phase, message, problem: None, followed_until: None, ..status });

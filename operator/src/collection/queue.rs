@@ -23,7 +23,8 @@ impl Collection for FlinQueue {
     type Change = QueueSettings;
 
     fn reference(&self) -> CollectionRef<'_> {
-        let (spec, name) = (&self.spec, self.metadata.name.as_deref());
+        let spec = &self.spec;
+        let name = self.metadata.name.as_deref();
         CollectionRef {
             cluster: &spec.cluster,
             key: spec.queue.as_deref().or(name).unwrap_or_default(),

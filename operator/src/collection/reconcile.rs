@@ -141,7 +141,8 @@ async fn write_status<K: Collection>(
         Err(SyncError::NotReady(not_ready)) => not_ready.into(),
         Err(SyncError::Failed(error)) => return Err(error),
     };
-    let (common, generation) = (K::common_status(&mut status), resource.meta().generation);
+    let common = K::common_status(&mut status);
+    let generation = resource.meta().generation;
     common.conditions = state.as_ready(&common.conditions, generation, Timestamp::now());
     common.observed_generation = generation;
     if resource.status() != Some(&status) {

@@ -38,7 +38,8 @@ impl Collection for FlinTopic {
     type Change = TopicChange;
 
     fn reference(&self) -> CollectionRef<'_> {
-        let (spec, name) = (&self.spec, self.metadata.name.as_deref());
+        let spec = &self.spec;
+        let name = self.metadata.name.as_deref();
         CollectionRef {
             cluster: &spec.cluster,
             key: spec.topic.as_deref().or(name).unwrap_or_default(),

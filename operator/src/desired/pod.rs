@@ -125,7 +125,8 @@ fn environment(cluster: &ValidatedCluster) -> Vec<EnvVar> {
     // every search domain first, which may take longer than the timeout of the node.
     let service = names::service_host(&names::headless_service(name), namespace);
     let nodes = format!("{service}.{}.", defaults.cluster_domain.trim_end_matches('.'));
-    let (client, peer) = (names::SECRET_CLIENT_PASSWORD, names::SECRET_PEER_SECRET);
+    let client = names::SECRET_CLIENT_PASSWORD;
+    let peer = names::SECRET_PEER_SECRET;
     vec![
         field("FLIN_NODE_NAME", "metadata.name"),
         field("POD_NAMESPACE", "metadata.namespace"),

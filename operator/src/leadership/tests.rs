@@ -48,7 +48,8 @@ impl ApiServer {
     fn client(&self, cut_off: CancellationToken) -> Client {
         let server = self.clone();
         let service = tower::service_fn(move |request: Request<Body>| {
-            let (server, is_cut_off) = (server.clone(), cut_off.is_cancelled());
+            let server = server.clone();
+            let is_cut_off = cut_off.is_cancelled();
             async move {
                 if is_cut_off {
                     pending::<()>().await;
@@ -67,11 +68,13 @@ impl ApiServer {
     }
 
     fn start(&self, name: &str) -> Operator {
-        let (cut_off, stop, work) =
-            (CancellationToken::new(), CancellationToken::new(), Arc::new(()));
+        let cut_off = CancellationToken::new();
+        let stop = CancellationToken::new();
+        let work = Arc::new(());
         let leases = Api::default_namespaced(self.client(cut_off.clone()));
         let candidate = Candidate::new(leases, None, name.to_owned());
-        let (weak, stopped) = (Arc::downgrade(&work), stop.clone());
+        let weak = Arc::downgrade(&work);
+        let stopped = stop.clone();
         let task = tokio::spawn(async move {
             let work = || async {
                 let _working = weak.upgrade();
@@ -84,7 +87,8 @@ impl ApiServer {
 
     /// Starts two operators at the same moment. Returns the leader and the standby.
     async fn elect(&self) -> (Operator, Operator) {
-        let (one, other) = (self.start("one"), self.start("other"));
+        let one = self.start("one");
+        let other = self.start("other");
         for _ in 0..60 {
             sleep(SECOND).await;
             assert_ne!(one.works(), other.works());

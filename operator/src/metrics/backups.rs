@@ -79,7 +79,8 @@ impl Collector for BackupCollector {
                 ConstGauge::new(value).encode(family.encode_family(labels)?)?;
             }
         }
-        let (name, help) = ("backup_schedule_ready", "Whether a schedule is ready");
+        let name = "backup_schedule_ready";
+        let help = "Whether a schedule is ready";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (mut labels, series) in all {
             let Some(ready) = series.ready else { continue };
@@ -154,7 +155,8 @@ mod tests {
 
     #[test]
     fn failed_backup_keeps_the_time_of_the_last_good_one() {
-        let (metrics, (store, mut writer)) = (Metrics::default(), reflector::store());
+        let metrics = Metrics::default();
+        let (store, mut writer) = reflector::store();
         metrics.backups.backups.insert(None, store);
         let good =
             json!({"name": "a", "clusterId": "c", "time": "1970-01-01T00:01:00Z", "keys": 1});
@@ -188,7 +190,8 @@ mod tests {
 
     #[test]
     fn schedule_without_a_backup_shows_why_it_is_not_ready() {
-        let (metrics, (store, mut writer)) = (Metrics::default(), reflector::store());
+        let metrics = Metrics::default();
+        let (store, mut writer) = reflector::store();
         metrics.backups.schedules.insert(None, store);
         let schedule = json!({
             "metadata": {"name": "daily", "namespace": "shop"},

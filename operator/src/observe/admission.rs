@@ -57,7 +57,8 @@ async fn try_create<K: Namespaced>(client: &Client, object: &K) -> Result<Option
 
 /// The pod as the StatefulSet would create it.
 fn pod(set: &StatefulSet, ordinal: u32) -> KubePod {
-    let (cluster, template) = (set.name_any(), set.spec.template.clone());
+    let cluster = set.name_any();
+    let template = set.spec.template.clone();
     let name = names::pod(&cluster, ordinal);
     let mut metadata = template.metadata.unwrap_or_default();
     (metadata.name, metadata.namespace) = (Some(name.clone()), set.namespace());

@@ -46,7 +46,8 @@ impl VolumeClaim {
 impl Observer<'_> {
     /// Reads the claims, by ordinal. Only a new cluster looks at all claims of the namespace.
     pub(super) async fn claims(&self, pods: &[Pod]) -> Result<Vec<VolumeClaim>> {
-        let (at, cluster) = (self.source(), self.cluster);
+        let at = self.source();
+        let cluster = self.cluster;
         let label = cluster.bootstrap.as_ref().map(|_| self.label());
         let mut all = list::<PersistentVolumeClaim>(at, "PersistentVolumeClaims", label).await?;
         for pod in pods {
@@ -80,7 +81,8 @@ impl Observer<'_> {
 fn parse(cluster: &str, claim: PersistentVolumeClaim) -> Option<VolumeClaim> {
     let name = claim.name_any();
     let annotation = |key: &str| claim.metadata.annotations.as_ref()?.get(key);
-    let (spec, status) = (claim.spec.unwrap_or_default(), claim.status.unwrap_or_default());
+    let spec = claim.spec.unwrap_or_default();
+    let status = claim.status.unwrap_or_default();
     let names_data = spec.volume_name.is_some()
         || spec.selector.is_some()
         || spec.data_source.is_some()

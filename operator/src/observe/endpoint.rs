@@ -59,7 +59,8 @@ pub async fn find_cluster(client: &Client, namespace: &str, name: &str) -> Resul
     let is_open = bootstrap.phase == BootstrapPhase::Formed && !cluster.is_restoring();
     Ok(match (service.and_then(|service| service.spec?.cluster_ip), passwords.credentials()) {
         (Some(ip), Some(credentials)) if is_open => {
-            let (address, credentials) = (address(&ip), credentials.clone());
+            let address = address(&ip);
+            let credentials = credentials.clone();
             ClusterAccess::Available(ClusterEndpoint { address, credentials, cluster_id })
         }
         _ => ClusterAccess::Unavailable { cluster_id: Some(cluster_id) },

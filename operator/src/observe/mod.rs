@@ -118,7 +118,8 @@ pub async fn observe(
     cluster: &ValidatedCluster,
 ) -> Result<Observed> {
     let observer = Observer { client, nodes, cluster };
-    let (at, name) = (observer.source(), &cluster.name);
+    let at = observer.source();
+    let name = &cluster.name;
     let mut found = Observed::default();
     (found.service_account, found.headless_service, found.client_service) = try_join!(
         read(at, name.clone()),

@@ -117,7 +117,8 @@ impl Observer<'_> {
         }
         words = words.or_else(|| pod.waiting_message.clone());
         if words.is_none() && pod.is_pending {
-            let (namespace, uid) = (Some(self.cluster.namespace.clone()), Some(pod.uid.clone()));
+            let namespace = Some(self.cluster.namespace.clone());
+            let uid = Some(pod.uid.clone());
             let object = ObjectMeta { namespace, uid, ..ObjectMeta::default() };
             words = last_warning(self.client, &object).await;
         }

@@ -15,7 +15,8 @@ pub(super) fn quota_usage(spec: &PodSpec) -> QuotaUsage {
         spec.containers.iter().chain(spec.init_containers.iter().flatten().filter(is_sidecar));
     let mut usage = QuotaUsage::from(["pods", "count/pods"].map(|name| (name.to_owned(), 1_000)));
     for resources in containers.filter_map(|container| container.resources.as_ref()) {
-        let (requests, limits) = (&resources.requests, &resources.limits);
+        let requests = &resources.requests;
+        let limits = &resources.limits;
         for (prefix, amounts) in [("", requests), ("requests.", requests), ("limits.", limits)] {
             for (name, amount) in amounts.iter().flatten() {
                 *usage.entry(format!("{prefix}{name}")).or_default() += thousandths(&amount.0);

@@ -104,7 +104,8 @@ pub(super) fn check(
         let room_bytes = member.disk_free_bytes.saturating_sub(reserve);
         let final_bytes = distribution.bytes_of(share, data_bytes).max(home_bytes);
         let needed_bytes = final_bytes.saturating_sub(member.data_bytes);
-        let (node, nodes) = (member.name.clone(), remaining_members.len());
+        let node = member.name.clone();
+        let nodes = remaining_members.len();
         let is_short = member.disk_total_bytes > 0 && needed_bytes > room_bytes;
         is_short.then_some(DiskShortage { node, nodes, needed_bytes, room_bytes })
     };

@@ -373,7 +373,8 @@ fn feature_level(cluster: &ValidatedCluster, report: Option<&Report>) -> Option<
 /// The command that applies `spec.rebalance`, if the nodes have other settings. A node must not be
 /// replaced while it restarts or is in maintenance.
 fn rebalance_command(input: PlanInput<'_>, rollout: &Rollout) -> Option<AdminCommand> {
-    let (cluster, report) = (input.cluster, input.report?);
+    let cluster = input.cluster;
+    let report = input.report?;
     // A pause in the middle of a restart must not leave replacements switched off.
     if cluster.spec.paused && cluster.recorded.rollout.current.is_none() {
         return None;

@@ -334,7 +334,8 @@ impl Input<'_> {
         let updated = self.pods.iter().filter(|pod| {
             pod.ordinal < self.replicas && !pod.terminating && !self.is_outdated(pod)
         });
-        let (updated, total) = (as_i32(updated.count()), as_i32(self.replicas));
+        let updated = as_i32(updated.count());
+        let total = as_i32(self.replicas);
         RolloutStatus { phase: RolloutPhase::Idle, updated, total, ..RolloutStatus::default() }
     }
 

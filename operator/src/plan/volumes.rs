@@ -53,7 +53,8 @@ pub(super) fn plan(input: PlanInput<'_>, cluster_id: &str, replicas: u32) -> Vol
 }
 
 fn plan_size(cluster: &ValidatedCluster, observed: &Observed, replicas: u32) -> Volumes {
-    let (desired, set) = (cluster.volume.bytes(), observed.statefulset.as_ref());
+    let desired = cluster.volume.bytes();
+    let set = observed.statefulset.as_ref();
     let template = set.and_then(VolumeTemplate::of).map_or(desired, |template| template.bytes());
     let used =
         observed.claims.iter().filter(|claim| claim.ordinal < replicas && !claim.terminating);

@@ -56,7 +56,8 @@ pub(super) fn shared(
     if replication_factor < 2 || count.contains_key("") {
         return None;
     }
-    let (nodes, zones) = (remaining_members.len(), count.len());
+    let nodes = remaining_members.len();
+    let zones = count.len();
     let least_held = u64::from(partitions) * u64::from(replication_factor) / nodes as u64;
     let too_few = (zones as u64) < u64::from(replication_factor);
     let too_full = !zones_first && fullest as u64 * least_held > u64::from(partitions);

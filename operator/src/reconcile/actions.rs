@@ -75,7 +75,8 @@ pub(super) async fn execute(
     at: &ClusterEndpoint,
     command: &AdminCommand,
 ) -> nodes::Result<()> {
-    let (cluster_id, result) = (&at.cluster_id, context.nodes.execute(at, command).await);
+    let cluster_id = &at.cluster_id;
+    let result = context.nodes.execute(at, command).await;
     match &result {
         Ok(()) => info!(%cluster_id, ?command, "command was committed"),
         Err(error) => warn!(%cluster_id, ?command, error = %error_chain(error), "command failed"),
@@ -209,7 +210,8 @@ impl Pass<'_> {
     async fn hand_over(&self, target: &PodRef) {
         let credentials = self.observed.passwords.credentials();
         let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return };
-        let (pod, to) = (&target.pod, address(ip));
+        let pod = &target.pod;
+        let to = address(ip);
         let until = Instant::now() + HAND_OVER_TIMEOUT;
         loop {
             let left = match self.context.nodes.step_down(&to, credentials, false).await {

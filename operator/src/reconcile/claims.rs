@@ -35,7 +35,8 @@ impl Pass<'_> {
 
     /// Resizes and deletes claims. If the API server refuses a size, that is noted in the plan.
     pub(super) async fn update_claims(&self, state: &mut DesiredState) -> Result<()> {
-        let (applier, volumes) = (self.applier(), &mut state.volumes);
+        let applier = self.applier();
+        let volumes = &mut state.volumes;
         for claim in &volumes.delete {
             applier.delete_observed::<PersistentVolumeClaim>(claim).await?;
         }

@@ -46,7 +46,8 @@ pub(crate) fn requeue_after_error<K>(object: &K, error: &Error, failures: &Failu
 where
     K: Resource<DynamicType = ()>,
 {
-    let (kind, name) = (kind_of::<K>(), object.name_any());
+    let kind = kind_of::<K>();
+    let name = object.name_any();
     let delay = failures.count(key(object));
     if matches!(error, Error::Conflict) {
         debug!(kind, %name, "the object was changed during the pass, trying again");
@@ -88,7 +89,8 @@ mod tests {
 
     #[test]
     fn delay_doubles_up_to_a_minute_and_is_reset_by_success() {
-        let (failures, demo) = (Failures::default(), ("flin".to_owned(), "demo".to_owned()));
+        let failures = Failures::default();
+        let demo = ("flin".to_owned(), "demo".to_owned());
         let delays: Vec<_> = (0..9).map(|_| failures.count(demo.clone()).as_millis()).collect();
         assert_eq!(delays, [500, 1000, 2000, 4000, 8000, 16000, 32000, 60000, 60000]);
         failures.forget(&demo);

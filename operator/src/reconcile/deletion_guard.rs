@@ -14,15 +14,20 @@ use crate::requests::{Namespaced, kind_of};
 /// A client for a pass over `resource`. It reads that again before each write to another kind of
 /// object, and fails the write unless the same resource is still there.
 pub(crate) fn guarded_client<K: Namespaced + 'static>(client: &Client, resource: &K) -> Client {
-    let (namespace, name) = (resource.namespace().unwrap_or_default(), resource.name_any());
-    let (uid, own_kind) = (resource.uid(), K::url_path(&(), Some(&namespace)));
-    let (client, resources) = (client.clone(), Api::<K>::namespaced(client.clone(), &namespace));
+    let namespace = resource.namespace().unwrap_or_default();
+    let name = resource.name_any();
+    let uid = resource.uid();
+    let own_kind = K::url_path(&(), Some(&namespace));
+    let resources = Api::<K>::namespaced(client.clone(), &namespace);
+    let client = client.clone();
 
     let send = move |request: Request<Body>| {
         let is_guarded =
             request.method() != Method::GET && !request.uri().path().starts_with(&own_kind);
-        let (client, resources) = (client.clone(), resources.clone());
-        let (name, uid) = (name.clone(), uid.clone());
+        let client = client.clone();
+        let resources = resources.clone();
+        let name = name.clone();
+        let uid = uid.clone();
         async move {
             if is_guarded {
                 let found = resources.get_metadata_opt(&name).await?.map(|found| found.metadata);

@@ -12,7 +12,8 @@ use crate::plan::{DesiredState, Mode, Rejection};
 impl Pass<'_> {
     /// Demotes the cluster or undoes that, and returns how far it is demoted.
     pub(super) async fn demotion(&self, state: &mut DesiredState) -> Option<Demotion> {
-        let (spec, status) = (&self.object.spec, self.object.status.as_ref());
+        let spec = &self.object.spec;
+        let status = self.object.status.as_ref();
         let recorded = status.and_then(|status| status.demotion);
         let phase = status.and_then(|status| Some(status.standby.as_ref()?.phase));
         let is_promoted = phase == Some(StandbyPhase::Promoted);

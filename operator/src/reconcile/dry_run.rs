@@ -39,7 +39,8 @@ fn read_only_client(client: Client, responses: Responses, stop: CancellationToke
         if request.method() != Method::GET {
             return end(&stop);
         }
-        let (cached, client) = (responses.get(request.uri()), client.clone());
+        let cached = responses.get(request.uri());
+        let client = client.clone();
         async move {
             match cached {
                 Some(response) => Ok(response),

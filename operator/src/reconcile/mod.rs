@@ -200,7 +200,8 @@ pub async fn reconcile_watched(cluster: Arc<FlinCluster>, context: Arc<Context>)
         if let Some(result) = dry_run::run(&cluster, &context).await {
             return result;
         }
-        let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+        let namespace = cluster.namespace().unwrap_or_default();
+        let name = cluster.name_any();
         let client = context.cache.recording_client(&context.client, &namespace, &name);
         Box::pin(pass(&cluster, &Context { client, ..Context::clone(&context) })).await
     };
@@ -239,7 +240,8 @@ async fn follow(
 ) -> Result<Action> {
     let mut observed = observe(&context.client, context.nodes.as_ref(), &validated).await?;
     let mut cluster = cluster.clone();
-    let (new_id, now) = (NewClusterId::generate()?, Timestamp::now());
+    let new_id = NewClusterId::generate()?;
+    let now = Timestamp::now();
     for _ in 0..PLANS_MAX {
         match plan(&validated, &observed, &new_id, now) {
             Plan::Blocked(blocker) => {
@@ -265,7 +267,8 @@ async fn follow(
                 return Ok(Action::requeue(REQUEUE_CHANGING));
             }
             Plan::Apply(mut state) => {
-                let (object, cluster) = (&cluster, &validated);
+                let object = &cluster;
+                let cluster = &validated;
                 Pass { context, object, cluster, observed: &observed }.preflight(&state).await?;
                 let plan_again = confirm(context, &state, &mut observed).await
                     || actions::send_commands(context, cluster, &mut state, &mut observed).await;
@@ -387,8 +390,10 @@ impl Pass<'_> {
         state: &mut DesiredState,
         objects: &DesiredObjects,
     ) -> apply::Result<usize> {
-        let (applier, observed) = (self.applier(), self.observed);
-        let (desired, found) = (objects.leader_service.as_ref(), observed.leader_service.as_ref());
+        let applier = self.applier();
+        let observed = self.observed;
+        let desired = objects.leader_service.as_ref();
+        let found = observed.leader_service.as_ref();
         let has_new_leader = leader_service::write(applier, desired, found).await?;
         self.update_claim_metadata(state).await?;
         if state.mode == Mode::Paused {

@@ -63,7 +63,8 @@ impl Pass<'_> {
     }
 
     async fn sync_secrets(&self, has_metrics: bool) -> Result<TlsProgress> {
-        let (name, metrics) = (&self.cluster.name, &self.context.metrics);
+        let name = &self.cluster.name;
+        let metrics = &self.context.metrics;
         let internal = own_metadata(self.cluster, names::internal_secret(name));
         let stored = self.observed.internal_secret.clone();
         let secret = ManagedSecret::observed(&self.context.client, internal, stored)?

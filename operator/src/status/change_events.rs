@@ -13,15 +13,16 @@ use crate::units::replicas;
 /// The events for a change from `old` to `new`, in the order in which they happened.
 pub(super) fn between(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Vec<ClusterEvent> {
     let mut events = Vec::new();
-    let (before, after) = (scale_of(old), scale_of(new));
+    let before = scale_of(old);
+    let after = scale_of(new);
     let (joined, removed) = membership_changes(old, new);
     events.extend(scale_started(&before, &after));
     events.extend(joined);
     events.extend(drained(&before, &after, !removed.is_empty()));
     events.extend(removed);
     events.extend(scale_progress(&before, &after));
-    let (before, after) =
-        (old.rollout.clone().unwrap_or_default(), new.rollout.clone().unwrap_or_default());
+    let before = old.rollout.clone().unwrap_or_default();
+    let after = new.rollout.clone().unwrap_or_default();
     // The first pods of a cluster are not a rollout.
     if old.phase.is_some_and(|phase| phase != Phase::Pending) {
         events.extend(rollout(&before, &after));
@@ -37,12 +38,14 @@ fn scale_of(status: &FlinClusterStatus) -> ScaleStatus {
 /// An event about the change `scale`. Its action contains the numbers, because Kubernetes merges
 /// events with the same reason and action.
 fn scale_event(scale: &ScaleStatus, reason: &str, note: &str) -> ClusterEvent {
-    let (from, to) = (scale.from.unwrap_or_default(), scale.to.unwrap_or_default());
+    let from = scale.from.unwrap_or_default();
+    let to = scale.to.unwrap_or_default();
     ClusterEvent::normal(reason, note).about(format!("Scale{from}To{to}"))
 }
 
 fn scale_started(old: &ScaleStatus, new: &ScaleStatus) -> Option<ClusterEvent> {
-    let (from, to) = (new.from?, new.to?);
+    let from = new.from?;
+    let to = new.to?;
     let event = |reason: &str, note: &str| Some(scale_event(new, reason, note));
     if old.phase == ScalePhase::Idle {
         return match to - from {
@@ -134,8 +137,10 @@ fn membership_changes(
         let members = status.members.iter();
         members.filter_map(|member| Some((member.name.clone(), member.node_id?))).collect()
     };
-    let (before, after) = (ids(old), ids(new));
-    let (mut joined, mut removed) = (Vec::new(), Vec::new());
+    let before = ids(old);
+    let after = ids(new);
+    let mut joined = Vec::new();
+    let mut removed = Vec::new();
     for (name, id) in &after {
         let event = match before.get(name) {
             None => ClusterEvent::normal("NodeJoined", format!("{name} joined as node {id}")),
@@ -191,7 +196,8 @@ fn rollout(old: &RolloutStatus, new: &RolloutStatus) -> Vec<ClusterEvent> {
 /// The event for an upgrade that can still be undone, and the one for its end. Their action
 /// contains the version, because Kubernetes merges events with the same reason and action.
 fn upgrade(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Option<ClusterEvent> {
-    let (before, after) = (old.upgrade.as_ref()?, new.upgrade.as_ref()?);
+    let before = old.upgrade.as_ref()?;
+    let after = new.upgrade.as_ref()?;
     let version = new.version.as_deref().unwrap_or_default();
     let event = |reason: &str, note: String| {
         Some(ClusterEvent::normal(reason, note).about(format!("UpgradeTo{version}")))

@@ -20,7 +20,8 @@ pub struct ClusterEvent {
 
 impl ClusterEvent {
     pub(super) fn normal(reason: &str, note: impl Into<String>) -> Self {
-        let (reason, action) = (reason.to_owned(), "Reconcile".to_owned());
+        let reason = reason.to_owned();
+        let action = "Reconcile".to_owned();
         Self { is_warning: false, reason, note: note.into(), action, node: None }
     }
 

@@ -38,7 +38,8 @@ impl<'a> Health<'a> {
         observed: &'a Observed,
     ) -> Self {
         let report = observed.report.as_ref();
-        let (scale, rollout) = (&state.scale, &state.rollout.status);
+        let scale = &state.scale;
+        let rollout = &state.rollout.status;
         let restarting = rollout.current.as_deref().filter(|_| {
             rollout.phase == RolloutPhase::Rolling && rollout.step == Some(RolloutStep::Restarting)
         });
@@ -202,7 +203,8 @@ impl<'a> Health<'a> {
         if self.is_forming() || self.all_data_is_lost() {
             return None;
         }
-        let (scale, rollout) = (&self.state.scale.status, &self.state.rollout.status);
+        let scale = &self.state.scale.status;
+        let rollout = &self.state.rollout.status;
         let reason = match scale.phase {
             ScalePhase::Joining => reason::JOINING,
             ScalePhase::Rebalancing => reason::REBALANCING,
@@ -222,7 +224,8 @@ impl<'a> Health<'a> {
             }
             ScalePhase::Idle => return self.moves(),
         };
-        let (from, to) = (scale.from.unwrap_or_default(), scale.to.unwrap_or_default());
+        let from = scale.from.unwrap_or_default();
+        let to = scale.to.unwrap_or_default();
         let message = scale.message.as_deref().unwrap_or_default();
         Some(match from == to {
             true => (reason, message.to_owned()),

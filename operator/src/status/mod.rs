@@ -82,7 +82,8 @@ pub fn applied(
 ) -> FlinClusterStatus {
     let health = Health::assess(ServiceHistory::of(&input), state, observed);
     let replicas = state.scale.replicas;
-    let (mut phase, mut conditions) = (health.phase(), health.conditions());
+    let mut phase = health.phase();
+    let mut conditions = health.conditions();
     let waking_since = operations::waking_since(input, state, &conditions);
     if waking_since.is_some() {
         phase = Phase::Hibernated;

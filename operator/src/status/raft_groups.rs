@@ -54,7 +54,8 @@ pub(super) fn events(old: &FlinClusterStatus, new: &FlinClusterStatus) -> Vec<Cl
     let (Some(old), Some(new)) = (&old.raft_groups, &new.raft_groups) else { return Vec::new() };
     let mut events = Vec::new();
 
-    let (from, to) = (old.count, new.count);
+    let from = old.count;
+    let to = new.count;
     if from != to {
         let reason = if to > from { "RaftGroupsSplit" } else { "RaftGroupsMerged" };
         let note = format!("the number of Raft groups changed from {from} to {to}");

@@ -26,8 +26,8 @@ fn required_names(cluster: &ValidatedCluster) -> [String; 4] {
 /// The names of the operator's certificate. A wildcard covers the pods.
 pub fn host_names(cluster: &ValidatedCluster) -> Vec<String> {
     let ValidatedCluster { name, namespace, defaults, .. } = cluster;
-    let (nodes, domain) =
-        (names::headless_service(name), defaults.cluster_domain.trim_end_matches('.'));
+    let nodes = names::headless_service(name);
+    let domain = defaults.cluster_domain.trim_end_matches('.');
     let hosts = [name.clone(), format!("*.{nodes}"), nodes, names::metrics(name)];
     let leader = cluster.spec.service.leader.then(|| names::leader_service(name));
     let qualified = hosts.into_iter().chain(leader.clone()).flat_map(|host| {

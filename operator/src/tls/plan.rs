@@ -78,7 +78,8 @@ impl Input<'_> {
             // Clients look a CA up by its name, so each has another.
             let name = format!("{} CA {generation}-{}", self.cluster, self.now.as_second());
             let new = Authority::generate(&name, valid_from(self.now, CA_LIFETIME))?;
-            let (certificate, key) = (new.certificate_pem().to_owned(), new.key_pem());
+            let certificate = new.certificate_pem().to_owned();
+            let key = new.key_pem();
             state.authority = Some(StoredAuthority { certificate, key, generation });
         }
         Ok(state.authority.as_ref().map(|authority| authority.certificate.clone()))

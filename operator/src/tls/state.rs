@@ -97,7 +97,8 @@ impl TlsState {
 
     /// Certificate, key and trust bundle of the nodes.
     pub fn pem(&self) -> Pem {
-        let (certificate, key) = (self.certificate.clone(), self.key.clone());
+        let certificate = self.certificate.clone();
+        let key = self.key.clone();
         Pem { certificate, key, ca: self.trust_bundle.clone() }
     }
 
@@ -113,7 +114,8 @@ impl TlsState {
         if !self.has_certificate() {
             return Data::new();
         }
-        let (Pem { certificate, key, ca }, mode) = (self.pem(), self.node_mode().to_string());
+        let Pem { certificate, key, ca } = self.pem();
+        let mode = self.node_mode().to_string();
         [(CERTIFICATE_FILE, certificate), (KEY_FILE, key), (CA_FILE, ca), (MODE_FILE, mode)].into()
     }
 

@@ -122,7 +122,8 @@ async fn compare(
     users: &dyn Users,
     cluster: Arc<FlinCluster>,
 ) -> (Option<String>, Instant) {
-    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let namespace = cluster.namespace().unwrap_or_default();
+    let name = cluster.name_any();
     let result = timeout(TIME_MAX, delete_orphans(client, users, &namespace, &name)).await;
     let result = result.unwrap_or(Err(OrphanError::Unavailable));
     match &result {

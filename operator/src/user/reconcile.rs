@@ -111,7 +111,8 @@ impl Context {
 
     /// Deletes the user of this name from the cluster, if a FlinUser has created it.
     async fn revoke(&self, user: &FlinUser, endpoint: &ClusterEndpoint) -> Result<(), NotReady> {
-        let (name, failed) = (user.name_any(), |error| failed_call(user, &error));
+        let name = user.name_any();
+        let failed = |error| failed_call(user, &error);
         let listed = self.users.list(endpoint).await.map_err(failed)?;
         let managed_by = match listed.into_iter().find(|listed| listed.name == name) {
             Some(listed) if manager::is_operator(&listed) => listed.managed_by,
@@ -168,7 +169,8 @@ async fn next_passwords(
     stored: Option<Passwords>,
     client: &Client,
 ) -> Result<(Passwords, Option<NotReady>), SyncError> {
-    let (spec, now) = (&user.spec.password, Timestamp::now());
+    let spec = &user.spec.password;
+    let now = Timestamp::now();
     let Some(source) = &spec.secret_key_ref else {
         let new = random_password().map_err(Error::from)?;
         let mut passwords = stored.unwrap_or_else(|| Passwords::new(new.clone(), spec.generation));

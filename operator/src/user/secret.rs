@@ -87,7 +87,8 @@ pub(super) fn passwords(user: &FlinUser, secret: &Secret, now: Timestamp) -> Opt
     if !secret.owner_references().is_empty() && !is_owned_by(secret, user) {
         return None;
     }
-    let (password, spec) = (text(secret, PASSWORD_KEY)?, &user.spec.password);
+    let password = text(secret, PASSWORD_KEY)?;
+    let spec = &user.spec.password;
     let stored = text(secret, ROTATION_KEY).and_then(|json| serde_json::from_str(json).ok());
     let mut passwords =
         stored.unwrap_or_else(|| Passwords::new(password.to_owned(), spec.generation));
@@ -98,7 +99,9 @@ pub(super) fn passwords(user: &FlinUser, secret: &Secret, now: Timestamp) -> Opt
 }
 
 pub(super) fn data(user: &FlinUser, passwords: &Passwords, cluster: &Credentials) -> Data {
-    let (name, host, port) = (user.name_any(), &cluster.server_name, names::PORT_RESP);
+    let name = user.name_any();
+    let host = &cluster.server_name;
+    let port = names::PORT_RESP;
     let has_tls = cluster.is_tls_available;
     let scheme = if has_tls { "rediss" } else { "redis" };
     let encoded = utf8_percent_encode(&passwords.current, NON_ALPHANUMERIC);

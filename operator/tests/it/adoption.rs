@@ -213,7 +213,8 @@ async fn pass_gives_no_orphan_back_to_a_cluster_that_was_deleted_meanwhile() {
         test.change_spec(|spec| spec["storage"]["retain"] = json!("Delete"));
         (0..3).for_each(|ordinal| test.put_claim(ordinal));
         test.passes(2).await;
-        let (at_start_of_pass, owned) = (test.demo(), owned_objects(&test));
+        let at_start_of_pass = test.demo();
+        let owned = owned_objects(&test);
         assert!(owned.contains(&claim_path(0)) && owned.contains(&STATEFULSET.to_owned()));
 
         delete(&test);

@@ -11,7 +11,8 @@ const WRITES_MAX: usize = 16;
 async fn bootstraps_despite(fault: Fault) {
     let mut test = TestCluster::new();
     test.api.fail(Some(fault));
-    let (mut ids, mut secrets) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut secrets = Vec::new();
     for pass in 0..12 {
         if test.pass().await.is_err() {
             test.restart_operator();

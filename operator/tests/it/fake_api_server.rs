@@ -229,8 +229,10 @@ impl State {
 
     fn note_event(&mut self, event: &Value) -> Response<Body> {
         let reason = event["reason"].as_str().unwrap_or("(again)").to_owned();
-        let (type_, note) = (event["type"].as_str(), event["note"].as_str());
-        let (type_, note) = (type_.unwrap_or_default(), note.unwrap_or_default());
+        let type_ = event["type"].as_str();
+        let note = event["note"].as_str();
+        let type_ = type_.unwrap_or_default();
+        let note = note.unwrap_or_default();
         self.notes.push(format!("{type_} {reason}: {note}"));
         self.events.push(match event["related"]["name"].as_str() {
             Some(node) => format!("{reason} {node}"),

@@ -40,7 +40,8 @@ impl<K: Collection> FakeCollections<K> {
         refusal.map_or_else(
             || Ok(act()),
             |status| {
-                let (address, status) = (at.address.clone(), Box::new(status));
+                let address = at.address.clone();
+                let status = Box::new(status);
                 Err(NodeError::Call { call: "ask", address, status })
             },
         )
@@ -87,7 +88,9 @@ impl<K: Collection<Observed: Clone>> CollectionTest<K> {
     ) -> Self {
         let cluster = TestCluster::running().await;
         cluster.api.change(SERVICE, |service| service["spec"]["clusterIP"] = json!("10.96.0.7"));
-        let (found, refusal, done) = (Mutex::new(found), Mutex::default(), Mutex::default());
+        let found = Mutex::new(found);
+        let refusal = Mutex::default();
+        let done = Mutex::default();
         Self {
             cluster,
             collections: Arc::new(FakeCollections { found, refusal, done, take_effect }),

@@ -98,7 +98,8 @@ async fn cluster_that_never_formed_names_a_wrong_domain_and_takes_the_right_one(
     test.passes(1).await;
     assert_eq!(test.condition_summary("NodesBlocked"), "True NameNotResolved");
 
-    let (id, set) = (test.cluster_id(), test.field(STATEFULSET, "/metadata/uid"));
+    let id = test.cluster_id();
+    let set = test.field(STATEFULSET, "/metadata/uid");
     test.cluster_domain = "corp.example".to_owned();
     test.restart_operator();
     test.passes(3).await;

@@ -55,7 +55,8 @@ impl TestCluster {
         );
         let nodes = Arc::new(FakeNodes::default());
         let node_image = "flin-node:0.1.0".to_owned();
-        let (cluster_domain, platform) = ("cluster.local".to_owned(), Platform::default());
+        let cluster_domain = "cluster.local".to_owned();
+        let platform = Platform::default();
         let context = operator(&api, &nodes, &node_image, &cluster_domain, platform);
         Self { api, nodes, node_image, cluster_domain, platform, context }
     }
@@ -385,7 +386,8 @@ fn operator(
     };
     let nodes = Arc::clone(nodes) as Arc<dyn Nodes>;
     let metrics = Arc::new(Metrics::default());
-    let (name, failpoint) = ("operator-0".to_owned(), Failpoints::default());
+    let name = "operator-0".to_owned();
+    let failpoint = Failpoints::default();
     Arc::new(Context::new(api.client(), nodes, defaults, metrics, name, failpoint))
 }
 

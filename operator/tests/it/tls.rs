@@ -61,8 +61,8 @@ impl TestCluster {
     }
 
     fn load_node(&self, ordinal: usize, plain_peer_connections: u64) {
-        let (mode, fingerprint) =
-            (self.node_mode().parse().expect("it is a mode"), self.node_files().fingerprint());
+        let mode = self.node_mode().parse().expect("it is a mode");
+        let fingerprint = self.node_files().fingerprint();
         let loaded = LoadedTls { mode, fingerprint, plain_peer_connections };
         self.nodes
             .tls
@@ -158,7 +158,8 @@ async fn nodes_and_clients_trust_all_nodes_throughout_a_change_of_the_ca_althoug
             test.load_node(ordinal, 0);
             nodes[ordinal] = test.node_files();
             let client = Pem { ca: test.secret_text("demo-ca", "ca.crt"), ..old.clone() };
-            let (newest, oldest) = (&nodes[ordinal], &nodes[(ordinal + 1) % 3]);
+            let newest = &nodes[ordinal];
+            let oldest = &nodes[(ordinal + 1) % 3];
             assert!(trusts(newest, oldest) && trusts(oldest, newest), "{after_writes}");
             assert!(trusts(&client, oldest) && trusts(&client, newest), "{after_writes}");
         }
@@ -230,8 +231,8 @@ async fn given_certificate_reaches_the_nodes_only_if_they_can_work_with_it() {
 #[tokio::test]
 async fn changed_passwords_reach_the_pods_and_leave_that_of_the_operator() {
     let test = TestCluster::running().await;
-    let (own, pod) =
-        (test.secret_text("demo-internal", "operator-password"), test.api.get(&pod_path(2)));
+    let own = test.secret_text("demo-internal", "operator-password");
+    let pod = test.api.get(&pod_path(2));
     test.api.change(SECRET, |secret| secret["data"]["client-password"] = json!("YQ=="));
     test.passes(2).await;
     assert_eq!(test.secret_text("demo-internal", "operator-password"), own);
@@ -241,7 +242,8 @@ async fn changed_passwords_reach_the_pods_and_leave_that_of_the_operator() {
 /// Plans for every fifth day of eleven years, and returns the last state.
 fn after_eleven_years(nodes_respond: bool) -> TlsState {
     let spec = Tls { mode: TlsMode::Required, ..Tls::default() };
-    let (mut state, names) = (TlsState::default(), NAMES.map(str::to_owned));
+    let mut state = TlsState::default();
+    let names = NAMES.map(str::to_owned);
     for day in (0..11 * 365).step_by(5) {
         let now = Timestamp::now() + day * DAY;
         let input = Input {

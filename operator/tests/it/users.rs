@@ -122,7 +122,8 @@ impl TestUser {
     }
 
     fn put_user(&self, managed_by: &str) {
-        let (name, managed_by) = ("shop".to_owned(), managed_by.to_owned());
+        let name = "shop".to_owned();
+        let managed_by = managed_by.to_owned();
         self.users.state().user = Some(PutUserRequest { name, managed_by, ..Default::default() });
     }
 
@@ -144,7 +145,8 @@ impl TestUser {
 #[tokio::test]
 async fn secret_has_all_that_a_client_needs_and_follows_the_ca() {
     let test = TestUser::ready().await;
-    let (cluster, user) = (&test.cluster, test.stored());
+    let cluster = &test.cluster;
+    let user = test.stored();
     assert_eq!([user.role, user.keys.concat(), user.channels.concat()], ["write", "shop:*", "*"]);
     let url = format!("rediss://shop:{}@demo.flin.svc:6380", user.passwords.concat());
     assert_eq!(cluster.secret_text("shop", "url"), url);
@@ -378,7 +380,8 @@ async fn labels_alone_do_not_make_a_secret_ours() {
 
 #[tokio::test]
 async fn pass_leaves_the_secret_of_a_resource_that_was_deleted_meanwhile() {
-    let (test, secret) = (TestUser::ready().await, secret_path("shop"));
+    let test = TestUser::ready().await;
+    let secret = secret_path("shop");
     let api = &test.cluster.api;
     let at_start_of_pass = api.get(SHOP).expect("it is there");
 

@@ -25,7 +25,8 @@ struct HistoryLine<'a> {
 }
 
 fn main() {
-    let (seed, count) = (argument("--seed"), argument("--count"));
+    let seed = argument("--seed");
+    let count = argument("--count");
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     for id in 0..count {
         let mut prng = Prng::new(seed.wrapping_mul(1_000_003).wrapping_add(id));

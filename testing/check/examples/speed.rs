@@ -43,8 +43,10 @@ fn main() {
 
 fn measure(name: &str, workload: &Workload) {
     for corrupted in [false, true] {
-        let (mut sum, mut longest) = (Duration::ZERO, Duration::ZERO);
-        let (mut not, mut undecided) = (0, 0);
+        let mut sum = Duration::ZERO;
+        let mut longest = Duration::ZERO;
+        let mut not = 0;
+        let mut undecided = 0;
         for seed in 0..SEEDS {
             let mut prng = Prng::new(seed);
             let mut history = record(workload, &mut prng);

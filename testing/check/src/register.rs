@@ -134,7 +134,8 @@ impl<'a> Register<'a> {
                 None => deletes.push(visible),
                 Some(value) => {
                     if puts.insert(value, visible).is_some() {
-                        let (key, value) = (name.to_owned(), value.to_owned());
+                        let key = name.to_owned();
+                        let value = value.to_owned();
                         return Err(HistoryError::Ambiguous { key, value });
                     }
                 }

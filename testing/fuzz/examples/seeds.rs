@@ -133,7 +133,8 @@ fn key(key: &'static str) -> Bytes {
 }
 
 fn writes() -> Vec<Write> {
-    let (a, b) = (key("a"), key("b"));
+    let a = key("a");
+    let b = key("b");
     vec![
         Write::set("a", "1"),
         Write::Set {
@@ -169,7 +170,8 @@ fn batches() -> Vec<Vec<u8>> {
 }
 
 fn commands() -> Vec<Vec<u8>> {
-    let (a, b) = (key("a"), key("b"));
+    let a = key("a");
+    let b = key("b");
     let reads = [
         Read::Get { key: a.clone() },
         Read::GetWithTtl { key: a.clone() },
@@ -256,7 +258,9 @@ fn changes() -> Vec<Vec<u8>> {
         members: (1..4).map(member).collect(),
     };
     let state = genesis.begin().expect("a genesis within the rules");
-    let (node, group, replica) = (NodeId(4), GroupId(1), ReplicaId(4));
+    let node = NodeId(4);
+    let group = GroupId(1);
+    let replica = ReplicaId(4);
     let placed = Placement { replica, node: NodeId(1) };
     let as_of = Position { term: Term(2), index: LogIndex(30) };
     let begun = Move { group, add: Some(node), remove: Some(replica) };

@@ -51,7 +51,8 @@ fn genesis(input: &mut Input<'_>, members: usize, factors: &[u8]) -> Genesis {
         zone: (*input.choose(&ZONES)).to_owned(),
     };
     let members = (1..=members as u64).map(member).collect();
-    let (replication_factor, partitions) = (*input.choose(factors), 1 + input.below(8) as u16);
+    let replication_factor = *input.choose(factors);
+    let partitions = 1 + input.below(8) as u16;
     Genesis { cluster_id: ClusterId(7), partitions, replication_factor, members }
 }
 
@@ -144,7 +145,8 @@ impl ClusterTest {
 
     /// Begins and ends some drains. That needs level 4, and leaves all other members as they are.
     fn update_draining(&mut self, input: &mut Input<'_>) {
-        let (drain, undo) = (self.nodes(input), self.nodes(input));
+        let drain = self.nodes(input);
+        let undo = self.nodes(input);
         let mut others = self.state.members.clone();
         others.retain(|node, _| !drain.contains(node) && !undo.contains(node));
 
@@ -265,7 +267,8 @@ impl ClusterTest {
             return;
         }
         let (group, job) = *input.choose(&jobs);
-        let (undone, stale) = (job.undo && input.flag(), input.below(8) == 0);
+        let undone = job.undo && input.flag();
+        let stale = input.below(8) == 0;
         let id = if stale { job.id + 1 } else { job.id };
         let as_of = Position { term: Term(1), index: LogIndex(input.below(100) as u64) };
         assert!(self.change(Change::FinishMove { group, job: id, undone, bytes: 10, as_of }));

@@ -26,7 +26,8 @@ fn spec(json: &[u8]) {
     assert_eq!(again, spec);
     assert_eq!(serde_json::to_vec(&again).expect("a spec is JSON"), written);
     let size = Quantity::from(spec.storage.size.as_str());
-    let (replicas, replication_factor) = (spec.replicas, spec.replication_factor);
+    let replicas = spec.replicas;
+    let replication_factor = spec.replication_factor;
     let pace = spec.rebalance.bytes_per_second.as_deref().map(Quantity::from);
     let cluster = FlinCluster::new("demo", spec);
     let Ok(()) = cluster.validate_cel() else { return };

@@ -41,8 +41,10 @@ fn parsed_key(bytes: &[u8]) {
 
 /// Any two keys are ordered by partition, space, number and user key.
 fn pair_of_keys(input: &mut Input<'_>) {
-    let (one, other) = (parts(input), parts(input));
-    let (a, b) = (one.key().to_bytes(one.partition), other.key().to_bytes(other.partition));
+    let one = parts(input);
+    let other = parts(input);
+    let a = one.key().to_bytes(one.partition);
+    let b = other.key().to_bytes(other.partition);
     let place = |parts: &Parts| {
         let (space, place) = sort_key(&parts.key());
         (parts.partition, space, place)
@@ -65,7 +67,8 @@ struct Parts<'a> {
 
 fn parts<'a>(input: &mut Input<'a>) -> Parts<'a> {
     let partition = *input.choose(&[0, 1, 2, 254, 255, 256, PARTITIONS_MAX - 1]);
-    let (space, number) = (input.byte(), input.number());
+    let space = input.byte();
+    let number = input.number();
     Parts { partition: PartitionId(partition), space, number, user: input.bytes(32) }
 }
 

@@ -88,7 +88,8 @@ fn damage(disk: &MemoryDisk, input: &mut Input<'_>, flips: &mut usize) -> bool {
         return false;
     }
     let path = segment_path(*input.choose(&segments));
-    let (at, kind) = (input.word() as usize % SEGMENT_BYTES, input.below(5));
+    let at = input.word() as usize % SEGMENT_BYTES;
+    let kind = input.below(5);
     let sector = at / SECTOR_BYTES * SECTOR_BYTES;
     match kind {
         0 if *flips < FLIPS_MAX => {

@@ -30,7 +30,8 @@ fuzz_target!(|data: &[u8]| {
 
 /// An envelope with arbitrary content.
 fn raw(bytes: &[u8]) {
-    let (from, to) = (ReplicaId(1), ReplicaId(2));
+    let from = ReplicaId(1);
+    let to = ReplicaId(2);
     let message = Message { group: GROUP, from, to, bytes: Bytes::copy_from_slice(bytes) };
     let bound = bytes.len() * BYTES_PER_BYTE + BYTES_ALWAYS;
     let head = memory::within(bound, || message.snapshot_head());
@@ -43,8 +44,10 @@ fn raw(bytes: &[u8]) {
 
 /// A snapshot message with arbitrary configuration data.
 fn head(input: &mut Input<'_>) {
-    let (index, term) = (input.number(), input.number());
-    let (sent_term, data) = (input.number(), input.rest().to_vec());
+    let index = input.number();
+    let term = input.number();
+    let sent_term = input.number();
+    let data = input.rest().to_vec();
     let snapshot = Some((index, term, data));
     let kind = kind::SNAPSHOT;
     let message =

@@ -96,7 +96,9 @@ impl Partition {
 
     /// Checks every pair against the layout, and returns the records.
     fn check(&self) -> BTreeMap<Bytes, Record> {
-        let (mut records, mut hashes, mut moments) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        let mut records = BTreeMap::new();
+        let mut hashes = BTreeMap::new();
+        let mut moments = Vec::new();
         let mut extents: BTreeMap<Bytes, (u64, u64)> = BTreeMap::new();
         for (engine_key, value) in self.pairs() {
             let (group, key) = EngineKey::parse(&engine_key).expect("only keys of the layout");
@@ -199,7 +201,8 @@ impl Partition {
 }
 
 fn scan_by_hash(execute_read: &mut impl FnMut(Read) -> Reply, count: u32) -> Vec<Bytes> {
-    let (mut keys, mut position) = (Vec::new(), Some(0));
+    let mut keys = Vec::new();
+    let mut position = Some(0);
     while let Some(from) = position {
         match execute_read(Read::ScanByHash { position: from, count, pattern: None, kind: None }) {
             Reply::Keys(page) => {
@@ -215,7 +218,8 @@ fn scan_by_hash(execute_read: &mut impl FnMut(Read) -> Reply, count: u32) -> Vec
 }
 
 fn scan_in_order(execute_read: &mut impl FnMut(Read) -> Reply, limit: u32) -> Vec<(Bytes, Bytes)> {
-    let (mut pairs, mut next) = (Vec::new(), Some(Bytes::new()));
+    let mut pairs = Vec::new();
+    let mut next = Some(Bytes::new());
     while let Some(from) = next {
         match execute_read(Read::ScanRange { from: from.clone(), to: None, limit }) {
             Reply::Pairs(page) => {
@@ -231,7 +235,8 @@ fn scan_in_order(execute_read: &mut impl FnMut(Read) -> Reply, limit: u32) -> Ve
 
 /// Commands on few keys, so that they conflict; time stamps mostly increase and sometimes go back.
 fn commands(input: &mut Input<'_>) -> Vec<Command> {
-    let (mut commands, mut now) = (Vec::new(), 100_u64);
+    let mut commands = Vec::new();
+    let mut now = 100_u64;
     while !input.is_empty() && commands.len() < COMMANDS_MAX {
         now = (now + input.below(64) as u64).saturating_sub(8);
         let writes = (0..input.below(6)).map(|_| write(input)).collect();
@@ -288,9 +293,12 @@ fn collection(input: &mut Input<'_>) -> Write {
 fn single_write(input: &mut Input<'_>) -> Write {
     match input.below(16) {
         0..4 => {
-            let (key, value, expiry) = (key(input), value(input), expiry(input));
+            let key = key(input);
+            let value = value(input);
+            let expiry = expiry(input);
             let conditions = [Condition::Always, Condition::IfAbsent, Condition::IfPresent];
-            let (condition, return_old) = (*input.choose(&conditions), input.flag());
+            let condition = *input.choose(&conditions);
+            let return_old = input.flag();
             Write::Set { key, value, expiry, condition, return_old }
         }
         4 => {
@@ -323,7 +331,8 @@ fn single_write(input: &mut Input<'_>) -> Write {
         13 => Write::Persist { key: key(input) },
         14 => {
             let maybe = |input: &mut Input<'_>| input.flag().then(|| value(input));
-            let (expected, value) = (maybe(input), maybe(input));
+            let expected = maybe(input);
+            let value = maybe(input);
             Write::CompareAndSet { key: key(input), expected, value }
         }
         _ if input.flag() => Write::Flush,

@@ -77,7 +77,10 @@ impl Host {
         let state = State { index, term, configuration };
         let replica = restore(&log, &state, 1);
         let durable = state.clone();
-        let (staged, sent, term, starts) = (None, Vec::new(), Term(0), 1);
+        let staged = None;
+        let sent = Vec::new();
+        let term = Term(0);
+        let starts = 1;
         Host { disk, log, replica, state, durable, staged, sent, term, starts }
     }
 
@@ -271,7 +274,8 @@ fn any_message(input: &mut Input<'_>, status: &Status) -> RaftMessage {
     let kind = input.below(kind::COUNT + 1) as u8;
     let from = [1, 3, 4, 5, 9, 2, 0][input.below(7)];
     let to = if input.below(32) == 31 { 1 } else { OWN.0 };
-    let (last, commit) = (status.last.0, status.commit.0);
+    let last = status.last.0;
+    let commit = status.commit.0;
     let term = number(input, status.term.0.max(INITIAL_TERM.0));
     let mut message = RaftMessage {
         kind,
@@ -325,13 +329,15 @@ fn any_entries(input: &mut Input<'_>, message: &RaftMessage) -> Vec<RaftEntry> {
 fn change_data(input: &mut Input<'_>) -> Vec<u8> {
     let numbers =
         |numbers: &[u64]| numbers.iter().flat_map(|n| n.to_be_bytes()).collect::<Vec<_>>();
-    let (promoted, removed) = (1 + input.below(6) as u64, 1 + input.below(6) as u64);
+    let promoted = 1 + input.below(6) as u64;
+    let removed = 1 + input.below(6) as u64;
     let (transition, changes, envelope) = match input.below(5) {
         0 => (0, vec![(2, promoted)], [&[1, 1][..], &numbers(&[promoted, promoted])].concat()),
         1 => (0, vec![(1, removed)], [&[1, 2][..], &numbers(&[removed])].concat()),
         2 => (0, Vec::new(), vec![1, 4]),
         _ => {
-            let (add, remove) = (input.flag(), input.flag());
+            let add = input.flag();
+            let remove = input.flag();
             let promote = if add { vec![promoted] } else { Vec::new() };
             let going = if remove { vec![removed] } else { Vec::new() };
             let changes = promote.iter().map(|id| (0, *id)).chain(going.iter().map(|id| (1, *id)));
@@ -344,7 +350,8 @@ fn change_data(input: &mut Input<'_>) -> Vec<u8> {
 }
 
 fn any_change(input: &mut Input<'_>) -> ConfigurationChange {
-    let (a, b) = (1 + input.below(6) as u64, 1 + input.below(6) as u64);
+    let a = 1 + input.below(6) as u64;
+    let b = 1 + input.below(6) as u64;
     let some =
         |input: &mut Input<'_>, id| input.flag().then_some(ReplicaId(id)).into_iter().collect();
     match input.below(4) {
@@ -366,13 +373,16 @@ fn any_configuration(input: &mut Input<'_>) -> Vec<u8> {
     if voters.is_empty() {
         voters = vec![1, 2, 3];
     }
-    let (learners, outgoing, next) = (ids(input, 1), ids(input, 3), ids(input, 1));
+    let learners = ids(input, 1);
+    let outgoing = ids(input, 3);
+    let next = ids(input, 1);
     let mut nodes: Vec<usize> =
         [&voters, &learners, &outgoing, &next].into_iter().flatten().copied().collect();
     nodes.sort_unstable();
     nodes.dedup();
     let nodes: Vec<String> = nodes.iter().map(|id| format!("\"{id}\":{id}")).collect();
-    let (nodes, leave) = (nodes.join(","), input.below(16) == 15);
+    let nodes = nodes.join(",");
+    let leave = input.below(16) == 15;
     let text = format!(
         "{{\"voters\":{voters:?},\"learners\":{learners:?},\"voters_outgoing\":{outgoing:?},\
          \"learners_next\":{next:?},\"auto_leave\":{leave},\"nodes\":{{{nodes}}}}}"

@@ -46,7 +46,8 @@ fuzz_target!(|data: &[u8]| {
 /// Decodes a stream that arrives in these chunks.
 fn decode(limits: Limits, chunks: &[&[u8]]) -> (Vec<Value>, Option<ReplyError>) {
     let decoder = ReplyDecoder::new(limits);
-    let (mut input, mut values) = (BytesMut::new(), Vec::new());
+    let mut input = BytesMut::new();
+    let mut values = Vec::new();
     for chunk in chunks {
         input.extend_from_slice(chunk);
         loop {

@@ -55,7 +55,8 @@ fn continue_log(disk: &MemoryDisk, log: &dyn Log, mut held: Model) {
             continue;
         }
         let term = log.term(group, last).expect("the last entry has a term").max(Term(1));
-        let (kind, data) = (EntryKind::Command, Bytes::from_static(b"next"));
+        let kind = EntryKind::Command;
+        let data = Bytes::from_static(b"next");
         let entry = Entry { index: last.next(), term, kind, data };
         let edits = [
             LogEdit::Append { group, entries: vec![entry] },
@@ -150,8 +151,10 @@ fn operation(input: &mut Input<'_>, out: &mut Vec<u8>) {
             put(out, tag, group, &numbers);
         }
         6 => {
-            let (replica, base, more, term) =
-                (input.number(), input.number(), input.number(), input.number());
+            let replica = input.number();
+            let base = input.number();
+            let more = input.number();
+            let term = input.number();
             let last = base.saturating_add(more);
             let hard_state = [term, input.number(), base];
             put(out, 8, group, &[1, replica, base, term, last, term]);
@@ -170,11 +173,14 @@ fn put(out: &mut Vec<u8>, tag: u8, group: u16, numbers: &[u64]) {
 }
 
 fn entries(input: &mut Input<'_>, out: &mut Vec<u8>, tag: u8, group: u16) {
-    let (first, count) = (input.number(), input.below(4) as u64);
+    let first = input.number();
+    let count = input.below(4) as u64;
     let claimed = if input.below(16) == 15 { input.number() } else { count };
     put(out, tag, group, &[first, claimed]);
     for index in (0..count).map(|n| first.wrapping_add(n)) {
-        let (term, kind, data) = (input.number(), input.byte() & 1, input.bytes(40));
+        let term = input.number();
+        let kind = input.byte() & 1;
+        let data = input.bytes(40);
         let mut entry = Vec::new();
         entry.put_u64_le(term);
         entry.put_u8(kind);

@@ -77,7 +77,8 @@ impl Model {
     pub fn of(log: &dyn Log) -> Result<Model, LogError> {
         let mut model = Model::default();
         for (id, record) in log.groups() {
-            let (first, last) = (log.first_index(id), log.last_index(id));
+            let first = log.first_index(id);
+            let last = log.last_index(id);
             let entries = log.entries(id, first, last.next(), u64::MAX)?;
             assert_eq!(entries.len() as u64, last.next().0 - first.0);
             for (entry, index) in entries.iter().zip(first.0..) {
@@ -96,7 +97,8 @@ impl Model {
         match edit {
             LogEdit::Create { group, replica, index, term } => {
                 let hard_state = HardState { term: *term, vote: ReplicaId(0), commit: *index };
-                let (record, base) = (GroupRecord::Hosted(*replica), (*index, *term));
+                let record = GroupRecord::Hosted(*replica);
+                let base = (*index, *term);
                 self.0.insert(*group, Group { record, base, entries: Vec::new(), hard_state });
             }
             LogEdit::Append { group, entries } => {
@@ -154,12 +156,14 @@ fn edit(group: GroupId, present: Option<&Group>, input: &mut Input<'_>) -> LogEd
         }
     };
     let (index, term) = if input.flag() { (0, 0) } else { (5, 5) };
-    let (index, term) = (LogIndex(index), Term(term));
+    let index = LogIndex(index);
+    let term = Term(term);
     LogEdit::Create { group, replica: ReplicaId(replica + 1), index, term }
 }
 
 fn change(group: GroupId, present: &Group, replica: ReplicaId, input: &mut Input<'_>) -> LogEdit {
-    let (base, last) = (present.base.0, present.last());
+    let base = present.base.0;
+    let last = present.last();
     let span = (last.0 - base.0 + 1).min(256) as usize;
     let within = |input: &mut Input<'_>| LogIndex(last.0 - input.below(span) as u64);
     match input.below(20) {
@@ -180,7 +184,8 @@ fn change(group: GroupId, present: &Group, replica: ReplicaId, input: &mut Input
         }
         12..15 => {
             let term = Term(present.hard_state.term.0 + 1 + input.below(2) as u64);
-            let (vote, commit) = (ReplicaId(input.below(3) as u64), within(input));
+            let vote = ReplicaId(input.below(3) as u64);
+            let commit = within(input);
             LogEdit::HardState { group, state: HardState { term, vote, commit } }
         }
         15..18 => LogEdit::Compact { group, index: within(input) },

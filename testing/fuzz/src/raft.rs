@@ -108,7 +108,8 @@ impl RaftMessage {
             bytes(&mut out, 7, &inner);
         }
         if let Some((index, term, data)) = &self.snapshot {
-            let (mut inner, mut head) = (Vec::new(), Vec::new());
+            let mut inner = Vec::new();
+            let mut head = Vec::new();
             number(&mut head, 2, *index);
             number(&mut head, 3, *term);
             bytes(&mut inner, 1, data);
@@ -118,7 +119,8 @@ impl RaftMessage {
         if !self.context.is_empty() {
             bytes(&mut out, 12, &self.context);
         }
-        let (from, to) = (ReplicaId(self.from), ReplicaId(self.to));
+        let from = ReplicaId(self.from);
+        let to = ReplicaId(self.to);
         Message { group, from, to, bytes: Bytes::from(out) }
     }
 
@@ -193,7 +195,8 @@ enum Field<'a> {
 }
 
 fn take_varint(rest: &mut &[u8]) -> u64 {
-    let (mut value, mut shift) = (0, 0);
+    let mut value = 0;
+    let mut shift = 0;
     loop {
         let (byte, tail) = rest.split_first().expect("a number goes on");
         *rest = tail;

@@ -9,7 +9,8 @@ pub fn chunks(bytes: &[u8], seed: u8) -> Vec<&[u8]> {
         0 => return vec![bytes],
         seed => usize::from(seed % 64) + 1,
     };
-    let (mut chunks, mut rest) = (Vec::new(), bytes);
+    let mut chunks = Vec::new();
+    let mut rest = bytes;
     let mut state = u32::from(seed) | 0x9E37_79B9 << 8;
     while !rest.is_empty() {
         // Xorshift; any deterministic sequence would do.

@@ -389,7 +389,8 @@ mod tests {
 
     #[test]
     fn file_survives_only_if_its_bytes_and_its_name_were_synced() {
-        let (create, bytes) = (Change::Create("a".into()), write("a", b"hello"));
+        let create = Change::Create("a".into());
+        let bytes = write("a", b"hello");
         let unnamed = disk(&[create.clone(), bytes.clone(), sync("a", 2)]);
         assert_eq!(unnamed.crash_state(Persisted::Nothing), DirContents::default());
         assert_eq!(

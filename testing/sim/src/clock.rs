@@ -124,7 +124,8 @@ mod tests {
     fn wall_clock_jumps_and_monotonic_clock_does_not() {
         let time = Time::default();
         let clock = MachineClock::new(time.clone());
-        let (wall, monotonic) = (clock.now(), clock.monotonic_us());
+        let wall = clock.now();
+        let monotonic = clock.monotonic_us();
         clock.jump(-5_000_000);
         assert_eq!(clock.now().0, wall.0 - 5_000);
         assert_eq!(clock.monotonic_us(), monotonic);

@@ -245,7 +245,8 @@ impl Simulator {
 }
 
 fn has_intents(engine: &dyn Reader, partition: PartitionId) -> bool {
-    let ((from, to), mut found) = (space_range(partition, Space::Intent), false);
+    let (from, to) = space_range(partition, Space::Intent);
+    let mut found = false;
     let read = engine.scan(&from, &to, &mut |_, _| {
         found = true;
         std::ops::ControlFlow::Break(())
@@ -255,7 +256,8 @@ fn has_intents(engine: &dyn Reader, partition: PartitionId) -> bool {
 }
 
 fn has_staging_key(engine: &dyn Reader, partition: PartitionId) -> bool {
-    let ((from, to), mut found) = (space_range(partition, Space::Data), false);
+    let (from, to) = space_range(partition, Space::Data);
+    let mut found = false;
     let read = engine.scan(&from, &to, &mut |row, _| {
         found |= matches!(EngineKey::parse(row), Some((_, EngineKey::Data(key))) if Database::is_staging_key(key));
         std::ops::ControlFlow::Continue(())

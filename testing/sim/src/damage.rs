@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn end_of_the_log_is_spared_although_older_bytes_follow_it() {
-        let (disk, dir) = (MemoryDisk::new(), Path::new(LOG));
+        let disk = MemoryDisk::new();
+        let dir = Path::new(LOG);
         let options = LogOptions { segment_bytes: 64 << 10, prefill: false, ..Default::default() };
         drop(SharedLog::open(disk.clone(), dir, options).expect("a new log"));
         let segment = dir.join(&disk.list(dir).expect("it exists")[0]);

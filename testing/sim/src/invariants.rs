@@ -303,7 +303,8 @@ impl Invariants {
     fn check_sections(&mut self, group: GroupId, entry: &Entry) {
         let Ok(envelope) = Envelope::decode(entry.data.clone()) else { return };
         for section in envelope.sections {
-            let (partition, index) = (section.partition, section.index);
+            let partition = section.partition;
+            let index = section.index;
             if let Some((other, _)) = self.sections.insert((partition, index), (group, entry.index))
             {
                 self.report_violation(format!("groups {other} and {group} have both written section {index} of partition {partition}"));

@@ -252,7 +252,8 @@ impl Machine {
             found.get(group) != Some(record) || process.log.last_index(**group) < *last
         };
         let (group, (record, last)) = self.log_before_damage.iter().find(lost)?;
-        let (now, ends) = (found.get(group), process.log.last_index(*group));
+        let now = found.get(group);
+        let ends = process.log.last_index(*group);
         Some(format!(
             "group {group} was {record:?} up to index {last}, and is {now:?} up to {ends}"
         ))

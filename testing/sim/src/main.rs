@@ -158,11 +158,13 @@ fn play(options: &Play) -> Result<ExitCode> {
     let mut report = Report::new(size);
     let mut failed = Vec::new();
     let threads = options.threads.unwrap_or_else(cores).min(seeds.len()).max(1);
-    let (next, seeds) = (AtomicU64::new(0), &seeds);
+    let next = AtomicU64::new(0);
+    let seeds = &seeds;
     std::thread::scope(|scope| {
         let (done, outcomes) = mpsc::sync_channel(threads);
         for _ in 0..threads {
-            let (done, next) = (done.clone(), &next);
+            let done = done.clone();
+            let next = &next;
             scope.spawn(move || {
                 while let Some(seed) = next_seed(next, seeds) {
                     if done.send(run(&Plan::from_seed(seed, size), false)).is_err() {

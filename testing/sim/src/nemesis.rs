@@ -307,7 +307,8 @@ impl Simulator {
             Fault::BlockOutbound(_) => from == machine_id,
             // The machine at `half` reaches both sides.
             Fault::Bridge(_) => {
-                let (from, to) = (position(from), position(to));
+                let from = position(from);
+                let to = position(to);
                 from != half && to != half && (from < half) != (to < half)
             }
             _ => {

@@ -41,7 +41,8 @@ fn resets_time(entry: &Entry) -> bool {
 /// Stores the cluster state as an older node does, which drops every field that it does not know.
 pub(crate) fn drop_new_fields(engine: &dyn Engine) {
     if let Ok(Some(known)) = ClusterState::load(engine) {
-        let (key, value) = (ClusterState::key(), Bytes::from(known.to_json()));
+        let key = ClusterState::key();
+        let value = Bytes::from(known.to_json());
         let batch = WriteBatch { edits: vec![Edit::Put { key, value }] };
         // An engine that fails is compared as it is.
         let _ = engine.write(batch);

@@ -122,7 +122,8 @@ impl Operator {
     ) {
         let now_ms = endpoint.clock.monotonic_ms();
         let Ok(Some(raise)) = next_raise(&endpoint.cluster_view, state, now_ms) else { return };
-        let (level, mut prepared) = (raise.level, BTreeSet::new());
+        let level = raise.level;
+        let mut prepared = BTreeSet::new();
         for (machine_id, endpoint) in self.endpoints.all() {
             // A node may have been started with an earlier version since it reported its own.
             if endpoint.feature_level >= level && raise.members.contains(&endpoint.node) {

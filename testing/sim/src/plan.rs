@@ -159,7 +159,8 @@ impl Plan {
         }
         let step_us = (self.last_fault_us() - FIRST_FAULT_US) / (FAR_JUMPS + 1);
         for number in 1..=FAR_JUMPS {
-            let (at_us, fault) = (FIRST_FAULT_US + number * step_us, Fault::far_jump(&mut prng));
+            let at_us = FIRST_FAULT_US + number * step_us;
+            let fault = Fault::far_jump(&mut prng);
             let choice = prng.next_u64();
             self.faults.push(PlannedFault { at_us, fault, role: Role::Leader, choice });
         }
@@ -228,7 +229,8 @@ impl Plan {
 
     /// The longest delay of a packet. It may be queued behind one that waits for a sync of the log.
     fn packet_delay_max_us(&self) -> u64 {
-        let (mut delay_us, mut sync_us) = (0, self.sync_us);
+        let mut delay_us = 0;
+        let mut sync_us = self.sync_us;
         for planned in &self.faults {
             match planned.fault {
                 Fault::Delay(_) => delay_us = DELAY_US,

@@ -73,7 +73,8 @@ impl Simulator {
             machine.cached_state = None;
         }
         let Some(process) = machine.process.take() else { return };
-        let (node, id) = (process.node, process.id);
+        let node = process.node;
+        let id = process.id;
         let groups = process.log.groups().into_iter().map(|(group, _)| group);
         machine.last_indexes = groups.map(|group| (group, process.log.last_index(group))).collect();
         drop(process);
@@ -124,7 +125,8 @@ impl Simulator {
     pub(crate) fn start(&mut self, machine_id: MachineId, node: NodeId) {
         self.resume(machine_id);
         let seed = self.prng.next_u64();
-        let (genesis, log_size) = (self.genesis.clone(), self.log_size);
+        let genesis = self.genesis.clone();
+        let log_size = self.log_size;
         // The cluster reaches the level of the older version before the first node is upgraded.
         let is_too_early = self.machines[&machine_id].format < older_version::LEVEL;
         let is_older =

@@ -203,10 +203,13 @@ mod tests {
 
     #[test]
     fn tasks_run_when_their_timers_are_due() {
-        let (time, mut tasks, mut prng) = (Time::default(), Tasks::default(), Prng::new(1));
+        let time = Time::default();
+        let mut tasks = Tasks::default();
+        let mut prng = Prng::new(1);
         let seen = Rc::new(RefCell::new(Vec::new()));
         for wait_us in [30, 10, 20] {
-            let (time, seen) = (time.clone(), seen.clone());
+            let time = time.clone();
+            let seen = seen.clone();
             tasks.spawner().spawn(Owner::External, async move {
                 time.sleep(wait_us).await;
                 seen.borrow_mut().push((wait_us, time.now_us()));
@@ -224,7 +227,8 @@ mod tests {
 
     #[test]
     fn paused_tasks_continue_where_they_stopped() {
-        let (mut tasks, mut prng) = (Tasks::default(), Prng::new(1));
+        let mut tasks = Tasks::default();
+        let mut prng = Prng::new(1);
         let seen = Rc::new(RefCell::new(0));
         let owner = Owner::Process(MachineId(1));
         let count = seen.clone();
@@ -237,8 +241,10 @@ mod tests {
 
     #[test]
     fn tasks_end_with_their_owner() {
-        let (mut tasks, mut prng) = (Tasks::default(), Prng::new(1));
-        let (alive, held) = (Rc::new(()), Owner::Process(MachineId(1)));
+        let mut tasks = Tasks::default();
+        let mut prng = Prng::new(1);
+        let alive = Rc::new(());
+        let held = Owner::Process(MachineId(1));
         let inside = alive.clone();
         tasks.spawner().spawn(held, async move {
             std::future::pending::<()>().await;

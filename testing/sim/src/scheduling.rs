@@ -51,7 +51,8 @@ impl Simulator {
     }
 
     pub(crate) fn run_executor(&mut self, id: ProcessId) {
-        let (items, choice) = (1 + self.prng.below(64) as usize, self.prng.next_u64() as usize);
+        let items = 1 + self.prng.below(64) as usize;
+        let choice = self.prng.next_u64() as usize;
         let Some(process) = self.process(id) else { return };
         process.executor_scheduled = false;
         let busy = process.stepper.busy_executors();
@@ -217,7 +218,8 @@ impl Simulator {
     /// Checks the invariants on the replicas of a process and on the entries that it has committed.
     fn check_invariants(&mut self, machine_id: MachineId) {
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
-        let (disk_id, known) = (machine.disk_id, machine.feature_level);
+        let disk_id = machine.disk_id;
+        let known = machine.feature_level;
         let Some(process) = &mut machine.process else { return };
         let has_stepped = self.invariants.check_ownership(machine_id, process.stepper.ownership());
         let committed = process.stepper.take_committed();

@@ -31,7 +31,8 @@ pub(crate) fn start(
 ) -> (Arc<Services>, impl Future<Output = ()>) {
     let seed = u64::from(id.machine.0) << 48 | u64::from(id.incarnation) << 32;
     let (transactions, runner) = Transactions::without_threads(router.clone(), clock.clone(), seed);
-    let (memory, metrics) = (ClientMemory::new(u64::MAX), TransactionMetrics::default());
+    let memory = ClientMemory::new(u64::MAX);
+    let metrics = TransactionMetrics::default();
     let dependencies =
         Dependencies { router, clock, messages: published, memory, metrics, transactions };
     (Services::new(dependencies), runner)

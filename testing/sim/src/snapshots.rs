@@ -73,7 +73,8 @@ impl Simulator {
         let Some(process) = self.process(id) else { return };
         let node = process.node;
         let Some(snapshot) = process.outgoing_snapshots.get_mut(&transfer) else { return };
-        let (to, group) = (snapshot.transfer.node, snapshot.transfer.message.group);
+        let to = snapshot.transfer.node;
+        let group = snapshot.transfer.message.group;
         let Some(mut frame) = snapshot.frames.pop() else { return };
         snapshot.transfer.meter.add_taken(pair_bytes(&frame), snapshot.frames.is_empty());
         if snapshot.transfer.cancel.is_cancelled() {
@@ -102,7 +103,8 @@ impl Simulator {
     ) {
         let staged = self.stage_frame(machine_id, from, transfer, group, frame);
         let Some(process) = self.running_process(machine_id) else { return };
-        let (node, id) = (process.node, process.id);
+        let node = process.node;
+        let id = process.id;
         let payload = match staged {
             Ok(Some((identity, content))) => {
                 return self.install_snapshot(machine_id, transfer, identity, content);
@@ -142,7 +144,8 @@ impl Simulator {
             }
             let identity = read_handshake(from, Some(frame))?.identity;
             if has_no_room {
-                let (message, done) = (identity.message.clone(), oneshot::channel().0);
+                let message = identity.message.clone();
+                let done = oneshot::channel().0;
                 process.groups.tell(Input::MakeRoom { message, done });
             }
             let staging = Some(Incoming::begin(&*process.engine, identity)?);
@@ -173,7 +176,8 @@ impl Simulator {
     ) {
         let spawner = self.spawner();
         let Some(process) = self.running_process(machine_id) else { return };
-        let (node, TransferIdentity { sender, message, .. }) = (process.node, identity);
+        let node = process.node;
+        let TransferIdentity { sender, message, .. } = identity;
         let (done, decided) = oneshot::channel();
         process.groups.tell(Input::Staged { message, content, done });
         let outgoing = process.outgoing.clone();

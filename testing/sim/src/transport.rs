@@ -51,7 +51,8 @@ impl Simulator {
             Payload::Request { id, group, operations } => {
                 self.invariants.counts.forwarded +=
                     u64::from(matches!(operations, Request::Part(_)));
-                let (groups, outgoing) = (process.groups.clone(), process.outgoing.clone());
+                let groups = process.groups.clone();
+                let outgoing = process.outgoing.clone();
                 let Endpoint { services, .. } =
                     self.endpoints.get(machine_id).expect("its process runs");
                 spawner.spawn(Owner::Process(machine_id), async move {
@@ -114,7 +115,8 @@ impl Simulator {
     pub(crate) fn publish_changes(&mut self, machine_id: MachineId) {
         let Some(machine) = self.machines.get_mut(&machine_id) else { return };
         let Some(process) = &mut machine.process else { return };
-        let (node, id) = (process.node, process.id);
+        let node = process.node;
+        let id = process.id;
         let has_changed = process.states.has_changed().unwrap_or(false);
         let state = process.states.borrow_and_update().clone().filter(|_| has_changed);
         if let Some(state) = state {
@@ -135,12 +137,14 @@ impl Simulator {
     }
 
     fn publish_report(&mut self, machine_id: MachineId) {
-        let (genesis, now_us) = (self.genesis.clone(), self.time.now_us());
+        let genesis = self.genesis.clone();
+        let now_us = self.time.now_us();
         let Some(process) = self.running_process(machine_id) else { return };
         if !process.reports.has_changed().unwrap_or(false) {
             return;
         }
-        let (node, id) = (process.node, process.id);
+        let node = process.node;
+        let id = process.id;
         let report: LeaderReport = process.reports.borrow_and_update().clone();
         let receivers: Vec<NodeId> = match &process.cluster_view.topology().cluster {
             Some(state) => peers(state, node).collect(),
@@ -165,7 +169,8 @@ impl Simulator {
             return;
         }
         let Some(process) = self.process(other) else { return };
-        let (from, state) = (process.node, process.cluster_view.topology().cluster.clone());
+        let from = process.node;
+        let state = process.cluster_view.topology().cluster.clone();
         if let Some(state) = state {
             let packet = Packet { from, to, payload: Payload::State(state) };
             self.send(other, packet, self.time.now_us());

@@ -80,7 +80,8 @@ impl Target {
 
     /// Takes TLS, user and password from `url`, where it has them.
     pub(crate) fn with_url(self, url: RedisUrl) -> Target {
-        let (tls, login) = (self.tls || url.has_tls, url.user.clone().or(self.login));
+        let tls = self.tls || url.has_tls;
+        let login = url.user.clone().or(self.login);
         Target { tls, login, url: Some(url), ..self }
     }
 

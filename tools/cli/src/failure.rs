@@ -187,7 +187,8 @@ impl Failure {
 
     /// The failure that an error of connecting to `address` means.
     pub(crate) fn of_connect(error: &(dyn Error + 'static), address: &str) -> Failure {
-        let (address, reason) = (address.to_owned(), innermost(error));
+        let address = address.to_owned();
+        let reason = innermost(error);
         let causes = std::iter::successors(Some(error), |&error| error.source());
         if causes.filter_map(<dyn Error>::downcast_ref).any(is_tls) {
             let words = format!("cannot connect to {address}: {reason}\n{TLS_REMEDY}");
@@ -198,7 +199,8 @@ impl Failure {
 
     /// The failure that a status of the node at `address` means.
     pub(crate) fn of(status: &Status, address: &str) -> Failure {
-        let (address, words) = (address.to_owned(), status.message().to_owned());
+        let address = address.to_owned();
+        let words = status.message().to_owned();
         // A status with a source does not come from the node but from the connection: it failed or
         // broke.
         if let Some(reason) = status.source().map(innermost) {

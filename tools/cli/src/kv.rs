@@ -136,7 +136,8 @@ impl Set {
             (_, true) => Condition::IfPresent,
             _ => Condition::Always,
         };
-        let (key, ttl_ms) = (self.key.0.clone(), self.ttl_ms);
+        let key = self.key.0.clone();
+        let ttl_ms = self.ttl_ms;
         Ok(SetRequest { key, value, ttl_ms, condition: condition.into() })
     }
 }

@@ -98,7 +98,8 @@ struct Options {
 
 pub(crate) fn import(flin: &Target, format: Format, import: Import) -> Result<()> {
     let Import { options, follow, scan } = import;
-    let (source, target) = (options.redis()?, options.target(options.flin(flin)?));
+    let source = options.redis()?;
+    let target = options.target(options.flin(flin)?);
     let method = match (follow, scan) {
         (true, _) => Method::Follow,
         (_, true) => Method::Scan,
@@ -128,7 +129,8 @@ fn lacks_scheme(location: &str) -> bool {
 
 pub(crate) fn export(flin: &Target, format: Format, export: Export) -> Result<()> {
     let Export { options, server } = export;
-    let (source, target) = (options.flin(flin)?, options.redis()?);
+    let source = options.flin(flin)?;
+    let target = options.redis()?;
     if target.is_some() && server.is_some() {
         return Err(Failure::Invalid("--for is for files: leave it out with a URL".to_owned()));
     }
@@ -213,7 +215,8 @@ fn run(
 ) -> Result<()> {
     let monitor =
         Arc::new(Monitor::new(|notice| ProgressLine::interrupt(&format!("flin: {notice}"))));
-    let (start, shared) = (Instant::now(), Arc::clone(&monitor));
+    let start = Instant::now();
+    let shared = Arc::clone(&monitor);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let thread = runtime.spawn_blocking(move || migration(&shared));
     let result = runtime.block_on(async {
@@ -235,7 +238,8 @@ fn run(
 
 /// Shows the progress. Ctrl-C starts the cut-over if that is possible, and else aborts.
 async fn watch(monitor: &Monitor) -> Result<()> {
-    let (mut line, mut interrupts) = (ProgressLine::new(), signal(SignalKind::interrupt())?);
+    let mut line = ProgressLine::new();
+    let mut interrupts = signal(SignalKind::interrupt())?;
     let pause = Duration::from_millis(if line.is_live() { 200 } else { 2_000 });
     loop {
         let is_interrupted = tokio::time::timeout(pause, interrupts.recv()).await.is_ok();

@@ -19,7 +19,9 @@ pub(crate) fn bytes(count: u64) -> String {
 
 /// A time in its two largest units: `45 s`, `2 min 5 s`, `3 h 10 min`, `7 d 0 h`.
 pub(crate) fn seconds(count: u64) -> String {
-    let (days, hours, minutes) = (count / 86_400, count / 3_600 % 24, count / 60 % 60);
+    let days = count / 86_400;
+    let hours = count / 3_600 % 24;
+    let minutes = count / 60 % 60;
     match (days, hours, minutes, count % 60) {
         (0, 0, 0, seconds) => format!("{seconds} s"),
         (0, 0, minutes, seconds) => format!("{minutes} min {seconds} s"),

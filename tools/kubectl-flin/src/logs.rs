@@ -49,7 +49,8 @@ struct MergedLog<'a> {
 
 impl MergedLog<'_> {
     fn read(&mut self, pod: &Value, container: &str, flags: &[&str], keep: impl Fn(&str) -> bool) {
-        let (name, namespace) = (name(pod), text(pod, "/metadata/namespace"));
+        let name = name(pod);
+        let namespace = text(pod, "/metadata/namespace");
         let command = ["logs", &name, "-n", &namespace, "-c", container, "--timestamps"];
         match self.cluster.kubectl.output(&[&command, flags].concat()) {
             Ok(log) => {

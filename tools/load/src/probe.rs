@@ -71,7 +71,8 @@ impl BlockingConnection {
             None => exchange(stream, input, request),
         };
         response.map_err(|source| {
-            let (address, source) = (address.clone(), flin_tls::explain(&source).unwrap_or(source));
+            let address = address.clone();
+            let source = flin_tls::explain(&source).unwrap_or(source);
             match source.kind() {
                 io::ErrorKind::Other => LoadError::NotResp { address, message: source.to_string() },
                 _ => LoadError::Connect { address, source },

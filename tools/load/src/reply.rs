@@ -79,7 +79,8 @@ mod tests {
 
     #[test]
     fn other_protocols_are_rejected() {
-        let (http, endless) = (b"HTTP/1.1 400 Bad Request\r\n", b"$18446744073709551615\r\n");
+        let http = b"HTTP/1.1 400 Bad Request\r\n";
+        let endless = b"$18446744073709551615\r\n";
         for bytes in [&http[..], b"\0\0\x06\x04", b"$3\r\nabcdef", endless] {
             assert!(first(bytes).is_err(), "{}", bytes.escape_ascii());
         }

@@ -79,14 +79,15 @@ mod tests {
     use rand::SeedableRng as _;
 
     fn decoded(out: &[u8]) -> Vec<Vec<Bytes>> {
-        let (mut input, mut decoder) =
-            (BytesMut::from(out), RequestDecoder::new(Limits::default()));
+        let mut input = BytesMut::from(out);
+        let mut decoder = RequestDecoder::new(Limits::default());
         std::iter::from_fn(|| decoder.decode(&mut input).unwrap()).collect()
     }
 
     #[test]
     fn encoded_requests_are_decoded_by_a_server() {
-        let (mut encoder, mut out) = (Encoder::new("k:", 100), Vec::new());
+        let mut encoder = Encoder::new("k:", 100);
+        let mut out = Vec::new();
         let mut rng = SmallRng::seed_from_u64(1);
         encoder.name(42);
         encoder.get(&mut out);

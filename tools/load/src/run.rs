@@ -117,7 +117,8 @@ fn run_parallel<T: Send>(
         // Closed when the last thread has ended, even by a panic.
         let (working, done) = channel::<()>();
         let start = |worker| {
-            let (task, working) = (&task, working.clone());
+            let task = &task;
+            let working = working.clone();
             scope.spawn(move || {
                 let _working = working;
                 task(worker)

@@ -32,7 +32,8 @@ impl Socket {
         token: Token,
     ) -> io::Result<Self> {
         registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
-        let (incoming, outgoing) = (Incoming::new(), Outgoing::default());
+        let incoming = Incoming::new();
+        let outgoing = Outgoing::default();
         Ok(Socket { stream, incoming, outgoing, session: None })
     }
 

@@ -110,7 +110,8 @@ fn ranges(answer: &Value, asked: &str) -> Option<Vec<(usize, usize, String)>> {
         else {
             return None;
         };
-        let (first, last) = (usize::try_from(*first).ok()?, usize::try_from(*last).ok()?);
+        let first = usize::try_from(*first).ok()?;
+        let last = usize::try_from(*last).ok()?;
         let host = match leader.first()? {
             Value::Bulk(host) if !host.is_empty() => std::str::from_utf8(host).ok()?,
             _ => asked_host,
@@ -125,7 +126,8 @@ fn ranges(answer: &Value, asked: &str) -> Option<Vec<(usize, usize, String)>> {
 ///
 /// `current` has the server of each connection so far; the result has the new one.
 pub(crate) fn assign(current: &[usize], leaders: &[usize]) -> Vec<usize> {
-    let (share, mut extra) = (current.len() / leaders.len(), current.len() % leaders.len());
+    let share = current.len() / leaders.len();
+    let mut extra = current.len() % leaders.len();
     let mut counts: BTreeMap<usize, usize> = leaders.iter().map(|server| (*server, 0)).collect();
     let mut admit = |server: usize| {
         let Some(count) = counts.get_mut(&server) else { return false };

@@ -122,7 +122,9 @@ impl KeyVersions {
         }
 
         let mut stamp = value;
-        let (run, of_key, version) = (stamp.get_u64_le(), stamp.get_u64_le(), stamp.get_u32_le());
+        let run = stamp.get_u64_le();
+        let of_key = stamp.get_u64_le();
+        let version = stamp.get_u32_le();
         if of_key != key {
             return Err(ReadAnomaly::WrongKey(of_key));
         }
@@ -201,7 +203,8 @@ mod tests {
 
     #[test]
     fn value_of_an_earlier_run_is_allowed_until_the_key_is_written() {
-        let (earlier, versions) = (KeyVersions::new(1, 10), KeyVersions::new(2, 10));
+        let earlier = KeyVersions::new(1, 10);
+        let versions = KeyVersions::new(2, 10);
         let old = write(&earlier, 3, true);
         assert_eq!(versions.check(3, versions.min_version(3), Some(&old)), Ok(()));
         write(&versions, 3, true);

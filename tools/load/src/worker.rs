@@ -54,7 +54,9 @@ impl<'a> Worker<'a> {
 
         // Each thread starts with another server, so that all servers are used even if a thread has
         // few connections.
-        let (plan, thread, leaders) = (workload.plan, workload.thread, workload.topology.leaders());
+        let plan = workload.plan;
+        let thread = workload.thread;
+        let leaders = workload.topology.leaders();
         let own = (thread..plan.connections).step_by(plan.threads).count();
         let connections = (0..own).map(|at| {
             let server = leaders[(thread + at) % leaders.len()];
@@ -120,7 +122,8 @@ impl<'a> Worker<'a> {
     fn begin(&mut self, stage: Stage) -> u64 {
         let begin_ns = self.workload.begin(stage);
         self.published = [0; 3];
-        let (plan, connections) = (self.workload.plan, self.connections.len());
+        let plan = self.workload.plan;
+        let connections = self.connections.len();
         let share = connections as f64 / plan.connections as f64;
         let rate = plan.rate.filter(|_| stage != Stage::Fill).map(|rate| f64::from(rate) * share);
         self.schedule = rate.map(|rate| Schedule::new(begin_ns, rate));
@@ -175,7 +178,8 @@ impl<'a> Worker<'a> {
     /// Lets each connection send whose next request is due.
     fn send_due(&mut self) {
         let Some(schedule) = &mut self.schedule else { return };
-        let (now_ns, connections) = (self.workload.now_ns(), self.connections.len());
+        let now_ns = self.workload.now_ns();
+        let connections = self.connections.len();
         while schedule.next_ns() <= now_ns {
             self.connections[schedule.next_connection(connections)].send(&mut self.workload);
             schedule.advance();
@@ -210,7 +214,8 @@ impl<'a> Worker<'a> {
     fn publish_progress(&mut self) {
         let measurements = &self.workload.measurements;
         let failed = measurements.errors.values().map(|failed| failed.count).sum();
-        let (reads, writes) = (&measurements.reads, &measurements.writes);
+        let reads = &measurements.reads;
+        let writes = &measurements.writes;
         let now = [reads.answered + writes.answered, reads.slow + writes.slow, failed];
         for ((counter, now), published) in self.progress.iter().zip(now).zip(self.published) {
             counter.fetch_add(now - published, Relaxed);

@@ -82,7 +82,8 @@ impl<'a> Workload<'a> {
     /// Starts a stage and returns the current time.
     pub(crate) fn begin(&mut self, stage: Stage) -> u64 {
         let now_ns = self.now_ns();
-        let (thread, threads) = (self.thread as u64, self.plan.threads as u64);
+        let thread = self.thread as u64;
+        let threads = self.plan.threads as u64;
         (self.end_ns, self.left) = match self.plan.end_of(stage) {
             End::After(time) => (now_ns + time.as_nanos() as u64, u64::MAX),
             // The requests are dealt out to the threads in turns.
@@ -141,7 +142,8 @@ impl<'a> Workload<'a> {
     /// Records the response to a request.
     pub(crate) fn complete(&mut self, request: Request, reply: Reply<'_>, now_ns: u64) {
         self.in_flight -= 1;
-        let (latency_ns, in_time) = (now_ns - request.start_ns, now_ns <= self.end_ns);
+        let latency_ns = now_ns - request.start_ns;
+        let in_time = now_ns <= self.end_ns;
         match (request.operation, reply) {
             (Operation::ClusterSlots(server), Reply::Other(answer)) => {
                 // If the response is invalid, the topology is requested again.
@@ -239,7 +241,8 @@ impl<'a> Workload<'a> {
     }
 
     fn choose_key(&mut self, server: usize) -> Option<u64> {
-        let (plan, chooser) = (self.plan, self.chooser_index(server));
+        let plan = self.plan;
+        let chooser = self.chooser_index(server);
         while self.keys.len() <= chooser {
             let share = |first: u64| (first..plan.keys).step_by(plan.threads);
             let thread = self.thread as u64;

@@ -206,7 +206,8 @@ impl Client {
 
 /// Repeats `attempt` with growing pauses while its server is unavailable.
 pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let (start, mut pause) = (Instant::now(), PAUSE_MIN);
+    let start = Instant::now();
+    let mut pause = PAUSE_MIN;
     loop {
         match attempt() {
             Err(Error::Unavailable { .. }) if start.elapsed() < RETRY_TIME => sleep(pause),

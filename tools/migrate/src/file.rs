@@ -99,7 +99,8 @@ fn write(
 ) -> Result<Ledger> {
     let output = Uncached { file, bytes: 0 };
     let mut writer = FileWriter::new(output, target.flavor).map_err(Error::File)?;
-    let (mut ledger, mut current) = (Ledger::new(), None);
+    let mut ledger = Ledger::new();
+    let mut current = None;
     read_all(client, &mut |event| {
         if target.compare {
             ledger.record(&event);

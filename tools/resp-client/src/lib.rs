@@ -75,7 +75,8 @@ impl Connection {
         &mut self,
         requests: impl IntoIterator<Item = impl AsRef<[Bytes]>>,
     ) -> Result<Vec<Value>, Error> {
-        let (mut output, mut count) = (BytesMut::new(), 0);
+        let mut output = BytesMut::new();
+        let mut count = 0;
         for request in requests {
             encode(request.as_ref(), &mut output);
             count += 1;

@@ -82,7 +82,8 @@ pub(crate) fn run(workspace: &Workspace, step: &Step, selection: &Selection) -> 
     // same keys.
     let results: Vec<Result<Tests>> = std::thread::scope(|scope| {
         let run_all = |(kind, server)| {
-            let (scenario, data) = (&scenario, data.join(Kind::name(kind)));
+            let scenario = &scenario;
+            let data = data.join(Kind::name(kind));
             scope
                 .spawn(move || run_all(workspace, step, selection, scenario, (kind, server), &data))
         };

@@ -26,7 +26,8 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn console(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
-    let (progress, servers) = (Progress::start(workspace), &options.servers);
+    let progress = Progress::start(workspace);
+    let servers = &options.servers;
     progress.step("packages", |step| packages::ensure(step, Purpose::Console))?;
     progress.step("console bundle", |step| console::build(workspace, step))?;
     if options.bench {

@@ -172,7 +172,8 @@ fn run_target(
     seconds: u32,
     log: &Path,
 ) -> Result<FuzzStats> {
-    let (program, own) = (folder.join(target), workspace.root.join("testing/fuzz"));
+    let program = folder.join(target);
+    let own = workspace.root.join("testing/fuzz");
     let kept = workspace.cache.join("fuzz").join(target);
     std::fs::create_dir_all(&kept).with_context(|| format!("make {}", kept.display()))?;
     std::fs::remove_file(log).ok();

@@ -120,7 +120,8 @@ fn check_is_new(release: &Release, recorded: &[Release]) -> Result<()> {
 /// The version of the workspace after a release: the next minor version, unless the workspace is
 /// ahead already.
 fn next_version(released: &str, current: &str) -> Result<String> {
-    let (numbers, current_numbers) = (version_numbers(released)?, version_numbers(current)?);
+    let numbers = version_numbers(released)?;
+    let current_numbers = version_numbers(current)?;
     ensure!(
         current_numbers >= numbers,
         "this checkout is at {current}; use one that contains the release {released}"

@@ -136,7 +136,8 @@ fn available_memory_bytes() -> Result<u64> {
 fn deploy(workspace: &Workspace, progress: &Progress, profile: Profile) -> Result<()> {
     let images = make_images(workspace, progress, &PRODUCT, profile)?;
     progress.step("load images", |step| cluster::load_images(workspace, step, &images))?;
-    let (node, operator) = (NODE.image(workspace), OPERATOR.image(workspace));
+    let node = NODE.image(workspace);
+    let operator = OPERATOR.image(workspace);
     progress.step("operator", |step| {
         chart::install(workspace, step)?;
         if loaded_images::is_outdated(workspace, &operator) {
@@ -157,7 +158,8 @@ fn deploy(workspace: &Workspace, progress: &Progress, profile: Profile) -> Resul
 
 /// Writes a key as a Redis client, and reads it with `flin`, which speaks gRPC.
 fn write_and_read(workspace: &Workspace, step: &Step, profile: Profile) -> Result<()> {
-    let (key, value) = ("cargo-xtask-up", "works");
+    let key = "cargo-xtask-up";
+    let value = "works";
     let password = flincluster::client_password(workspace)?;
     let ca = ca_file(workspace);
     std::fs::write(&ca, flincluster::ca_certificates(workspace)?)?;

@@ -47,7 +47,8 @@ fn crates(tree: &str) -> Vec<Value> {
     let component = |line: &str| {
         let (package, license) = line.strip_suffix('|')?.split_once('|')?;
         let mut words = package.split(' ');
-        let (name, version) = (words.next()?, words.next()?.strip_prefix('v')?);
+        let name = words.next()?;
+        let version = words.next()?.strip_prefix('v')?;
         let mut component = json!({"type": "library", "name": name, "version": version});
         if words.next().is_none() {
             component["purl"] = package_url("cargo", name, version).into();

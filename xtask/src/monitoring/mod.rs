@@ -32,7 +32,8 @@ pub(crate) fn check(workspace: &Workspace, step: &Step, options: &ServerOptions)
 
     let rules = render(workspace, "alerts")?.pop().context("the chart has no alerts")?;
     test_alerts(workspace, &programs, &rules["spec"], &work)?;
-    let (alerts, panels) = (fields(&rules, "expr"), dashboard_queries(workspace)?);
+    let alerts = fields(&rules, "expr");
+    let panels = dashboard_queries(workspace)?;
     let prometheus = Prometheus::start(workspace, &programs, options, &work)?;
     let names: BTreeSet<_> =
         alerts.iter().chain(&panels).flat_map(|query| metric_names(query)).collect();
@@ -73,7 +74,8 @@ fn render(workspace: &Workspace, template: &str) -> Result<Vec<Value>> {
 
 fn test_alerts(workspace: &Workspace, programs: &Path, rules: &Value, work: &Path) -> Result<()> {
     let read = |file| fs::read_to_string(workspace.root.join(file)).context(file);
-    let (tests, runbooks) = (read(ALERT_TESTS)?, read(RUNBOOKS)?);
+    let tests = read(ALERT_TESTS)?;
+    let runbooks = read(RUNBOOKS)?;
     for alert in fields(rules, "alert") {
         ensure!(tests.contains(&format!("\"{alert}\"")), "{alert} has no test in {ALERT_TESTS}");
         ensure!(

@@ -86,7 +86,8 @@ pub(super) fn build(
 /// Kubernetes takes its version from the linker; kubeadm refuses to work without one.
 fn linker_flags(kubernetes: &str) -> String {
     let mut parts = kubernetes.split('.');
-    let (major, minor) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let major = parts.next().unwrap_or_default();
+    let minor = parts.next().unwrap_or_default();
     let version = format!("v{kubernetes}");
     let values = [
         ("gitVersion", version.as_str()),

@@ -52,7 +52,8 @@ impl Runner<'_> {
         let (expected, first_failures): (Vec<_>, Vec<_>) =
             report.failed.into_iter().partition(is_expected);
         let unexpected = self.rerun(suite, first_failures.clone())?;
-        let (ignored, failed) = (expected.len(), unexpected.len());
+        let ignored = expected.len();
+        let failed = unexpected.len();
         let passed = report.passed.len() + first_failures.len() - failed;
         println!("{}: {passed} passed, {ignored} failed as expected, {failed} failed", suite.name);
         let mut on_redis = Report::default();

@@ -97,7 +97,8 @@ impl Test<'_> {
         for Programs { name, processes, .. } in &mut all {
             drop(processes.remove("killed"));
             ["stopped", "leaving"].iter().try_for_each(|it| processes[it].terminate())?;
-            let (queue, slow) = (format!("{name}-jobs"), SLOW.to_string());
+            let queue = format!("{name}-jobs");
+            let slow = SLOW.to_string();
             until("the slow job", || {
                 let push =
                     ["Q.PUSH", &queue, "ID", "slow", "HEADER", "ms", "10000", "VALUES", &slow];
@@ -108,13 +109,15 @@ impl Test<'_> {
     }
 
     fn begin(&self, package: &Installed) -> Result<Programs> {
-        let (name, port) = (package.language.name(), self.server.port);
+        let name = package.language.name();
+        let port = self.server.port;
         let settings =
             ["Q.CONFIG", &format!("{name}-jobs"), "shards", "3", "retry-delay-ms", "100"];
         ensure!(ask(port, &settings)? == "OK", "the queue was not configured");
         ask(port, &["T.CREATE", &format!("{name}-events"), "4"])?;
 
-        let (output, mut processes) = (self.folder.join(name), BTreeMap::new());
+        let output = self.folder.join(name);
+        let mut processes = BTreeMap::new();
         let workers = ["worker", "stopped", "killed"].map(|it| (it, "work"));
         for (process, role) in
             workers.into_iter().chain([("consumer", "consume"), ("leaving", "consume")])
@@ -221,7 +224,8 @@ fn judge(output: &str) -> Result<()> {
     for number in (0..COUNT).chain([SLOW]) {
         let of = |event| events.get(&(event, number)).cloned().unwrap_or_default();
         let of_living = |event| of(event).iter().filter(|process| **process != "killed").count();
-        let (started, done) = (of("start"), of("done"));
+        let started = of("start");
+        let done = of("done");
         ensure!(!done.is_empty() && of_living("done") <= 1, "job {number} was done by {done:?}");
         let starts_max = if number % 50 == 7 { 2 } else { 1 };
         ensure!(of_living("start") <= starts_max, "job {number} was begun by {started:?}");

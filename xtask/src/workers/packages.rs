@@ -71,12 +71,13 @@ impl Installed {
             }
         };
 
-        let (source, cache) =
-            (workspace.root.join("clients").join(language.name()), workspace.cache.join("workers"));
+        let source = workspace.root.join("clients").join(language.name());
+        let cache = workspace.cache.join("workers");
         let prefix = format!("{}-", language.name());
         let key = Key::default().add(PYTHON_TOOLS.concat()).add_files(&source)?;
         let folder = cache.join(prefix.clone() + &key.short());
-        let (package, programs) = (folder.join("package"), folder.join("programs"));
+        let package = folder.join("package");
+        let programs = folder.join("programs");
         fill_once(&folder, || {
             run("cp").arg("-r").args([&source, &package]).quiet()?;
             run("cp").arg("-r").args([&source.join("examples"), &programs]).quiet()?;

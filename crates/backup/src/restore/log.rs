@@ -47,7 +47,8 @@ impl<'a> Log<'a> {
         time_ms: u64,
         visit: impl FnMut(&ChunkName, &Checkpoint),
     ) -> Result<Self> {
-        let (mut cut, mut has_restore) = (backup.floors.clone(), false);
+        let mut cut = backup.floors.clone();
+        let mut has_restore = false;
         let mut offset =
             backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
         let store = |partition: PartitionId, index: u64, encoded: Bytes| -> Result<()> {

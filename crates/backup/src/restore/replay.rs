@@ -52,7 +52,8 @@ impl Replay<'_> {
     /// Returns the state at the cut.
     pub fn run(&self, snapshot: &Snapshot) -> Result<PartitionState> {
         let partition = snapshot.partition;
-        let (mut touched, mut last_stamp) = (TouchedKeys::new(), Timestamp(0));
+        let mut touched = TouchedKeys::new();
+        let mut last_stamp = Timestamp(0);
         self.log.entries(partition, |entry, _| {
             if let Some(Command { stamp, writes }) = entry.command {
                 last_stamp = last_stamp.max(stamp);
@@ -61,7 +62,8 @@ impl Replay<'_> {
             Ok(())
         })?;
         let mut state = self.read_snapshot(snapshot, touched, last_stamp)?;
-        let (mut run, mut run_bytes) = (Vec::new(), 0);
+        let mut run = Vec::new();
+        let mut run_bytes = 0;
         self.log.entries(partition, |entry, bytes| {
             run.push(entry);
             run_bytes += bytes;
@@ -149,7 +151,8 @@ impl Replay<'_> {
         state: &PartitionState,
         last_stamp: Timestamp,
     ) -> Result<(Vec<Row>, Vec<Row>)> {
-        let (mut needed, mut others) = (Vec::new(), Vec::new());
+        let mut needed = Vec::new();
+        let mut others = Vec::new();
         for row in rows {
             match EngineKey::parse(&row.key).map(|(_, key)| key) {
                 Some(EngineKey::Data(key) | EngineKey::Element(key, _)) => {

@@ -71,8 +71,9 @@ impl<'a> Scratch<'a> {
         state: &mut PartitionState,
         entries: impl IntoIterator<Item = ArchivedEntry>,
     ) -> Result<()> {
-        let (mut index, term, mut batch) =
-            (state.applied, state.applied_term, WriteBatch::default());
+        let mut index = state.applied;
+        let term = state.applied_term;
+        let mut batch = WriteBatch::default();
         let mut run = Apply::begin(&self.engine, partition, state.clone());
         for ArchivedEntry { level, command, digest, .. } in entries {
             if run.is_full() {

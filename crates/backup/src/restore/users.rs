@@ -25,7 +25,8 @@ pub struct RestoredUsers {
 
 /// A user that the target refuses does not hold the keys back.
 pub(super) fn add(users: Vec<User>, target: &dyn Target) -> Result<RestoredUsers> {
-    let (names, mut restored) = (target.user_names()?, RestoredUsers::default());
+    let names = target.user_names()?;
+    let mut restored = RestoredUsers::default();
     for user in users {
         if user.name == DEFAULT_USER || names.contains(&user.name) {
             restored.existing.push(user.name);

@@ -22,7 +22,8 @@ impl<'a> Follower<'a> {
         let (partitions, phases) = self.begin(backup)?;
         self.target.adopt_key_families(&backup.key_families)?;
 
-        let (objects, progress) = (self.backups.open(backup)?, &*self.repository.progress);
+        let objects = self.backups.open(backup)?;
+        let progress = &*self.repository.progress;
         progress.begin(partitions.count);
         partitions.map(|partition| {
             let at = usize::from(partition.0);
@@ -46,7 +47,8 @@ impl<'a> Follower<'a> {
     ) -> Result<(Partitions<'a>, Vec<StandbyPhase>)> {
         let partitions = Partitions::of(self.target)?.with_id(xxh3_64(backup.id.as_bytes()).max(1));
         check_fit(backup, &partitions)?;
-        let (objects, statuses) = (self.backups.open(backup)?, partitions.inquire()?);
+        let objects = self.backups.open(backup)?;
+        let statuses = partitions.inquire()?;
         let replaced = statuses.iter().zip(&backup.snapshots).map(|(it, of)| replaced(it, of));
         let replaced = replaced.collect::<Result<Vec<_>>>()?;
         if replaced[0] != partitions.id && !statuses.iter().all(|status| status.is_empty) {
@@ -78,7 +80,8 @@ impl<'a> Follower<'a> {
 }
 
 fn check_fit(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
-    let (needed, count) = (backup.partitions(), standby.count);
+    let needed = backup.partitions();
+    let count = standby.count;
     let families = &standby.layout.key_families;
     Err(Error::Refused(if backup.cluster_id == standby.cluster_id {
         "a cluster cannot follow its own archive".into()

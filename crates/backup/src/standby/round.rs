@@ -127,7 +127,8 @@ impl<'a> Follower<'a> {
         let progress = &self.repository.progress;
         let applied = partitions.map(|partition| {
             let at = usize::from(partition.0);
-            let (until, mut index) = (cursor.cut[at], reached.map(|reached| reached.cut[at]));
+            let until = cursor.cut[at];
+            let mut index = reached.map(|reached| reached.cut[at]);
             while index < Some(until) {
                 progress.check()?;
                 let standby = partitions.step(partition, StandbyWrite::Apply { until })?;

@@ -27,7 +27,8 @@ impl UserMirror {
         let Some(wanted) = of_source.filter(|it| Some(*it) != self.mirrored.as_ref()) else {
             return Ok(());
         };
-        let (existing, mut refused) = (target.users()?.unwrap_or_default(), Vec::new());
+        let existing = target.users()?.unwrap_or_default();
+        let mut refused = Vec::new();
         let may_change = |user: &&User| {
             let is_managed = |other: &User| other.name == user.name && !other.managed_by.is_empty();
             user.name != DEFAULT_USER

@@ -136,7 +136,8 @@ mod tests {
     #[test]
     fn deleted_folder_is_gone_and_what_it_links_to_is_not() {
         let directory = tempfile::tempdir().unwrap();
-        let (root, store) = (directory.path(), Folder::new(directory.path()));
+        let root = directory.path();
+        let store = Folder::new(directory.path());
         for name in ["old/log/a", "old/b", "other/c"] {
             store.put(name, Bytes::new()).unwrap();
         }

@@ -129,7 +129,8 @@ impl Store for S3 {
     }
 
     fn list_after(&self, folder: &str, after: &str) -> Result<Vec<String>> {
-        let (path, offset) = (self.path(folder), self.path(&format!("{folder}/{after}")));
+        let path = self.path(folder);
+        let offset = self.path(&format!("{folder}/{after}"));
         let objects = self.client.list_with_offset(Some(&path), &offset);
         let names = objects.map_ok(|object| object.location.filename().unwrap_or("").to_owned());
         // Some servers ignore the offset.

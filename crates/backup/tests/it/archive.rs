@@ -21,7 +21,8 @@ fn keys_at(repository: &Repository, time_ms: u64) -> String {
 
 #[test]
 fn every_time_is_restorable_across_backups_and_archivers() {
-    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
     let mut archiver = Archiver::new(&repository, source.at(5));
     archiver.round(|_| {}).unwrap();
     source.at(10).write(Write::set("a", "1"));
@@ -43,7 +44,8 @@ fn every_time_is_restorable_across_backups_and_archivers() {
 
 #[test]
 fn gap_is_healed_by_a_full_backup_and_times_that_nothing_covers_are_refused() {
-    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();
     source.at(20).write(Write::set("a", "1"));
     source.lock().compacted = 1;
@@ -59,7 +61,8 @@ fn gap_is_healed_by_a_full_backup_and_times_that_nothing_covers_are_refused() {
 
 #[test]
 fn archive_continues_in_the_middle_of_a_round_once_the_store_has_room() {
-    let (source, store) = (Cluster::new(1), MemoryStore::default());
+    let source = Cluster::new(1);
+    let store = MemoryStore::default();
     let repository = Repository::new(store.clone());
     let append = |key: &'static str| {
         source.write(Write::Append { key: key.into(), value: vec![7; 4 << 20].into() })
@@ -89,7 +92,8 @@ fn backup_that_fills_the_store_leaves_nothing() {
 
 #[test]
 fn name_that_exists_returns_its_backup() {
-    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
     let [first, second] =
         [10, 20].map(|time| repository.create(source.at(time), Some("daily")).unwrap());
     assert_eq!((first.backup, first.existed, second.existed), (second.backup, false, true));
@@ -97,7 +101,8 @@ fn name_that_exists_returns_its_backup() {
 
 #[test]
 fn name_that_exists_with_another_key_is_refused_for_good() {
-    let (source, store) = (Cluster::new(1), MemoryStore::default());
+    let source = Cluster::new(1);
+    let store = MemoryStore::default();
     store.open(OLD_KEY).create(&source, Some("daily")).unwrap();
     for key in [NEW_KEY, None] {
         assert!(!store.open(key).create(&source, Some("daily")).unwrap_err().is_transient());
@@ -106,7 +111,8 @@ fn name_that_exists_with_another_key_is_refused_for_good() {
 
 #[test]
 fn whole_second_that_nothing_covers_restores_the_backup_made_within_it() {
-    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
     source.at(5_100).write(Write::set("a", "1"));
     repository.create(source.at(5_999), None).unwrap();
     let restore = |time| Cluster::new(1).restore_from(&repository, Until::Time(time));
@@ -119,7 +125,8 @@ fn whole_second_that_nothing_covers_restores_the_backup_made_within_it() {
 #[test]
 fn whole_second_is_exact_if_a_log_with_the_given_key_covers_it() {
     for (key, expected) in [(OLD_KEY, ""), (NEW_KEY, "a")] {
-        let (source, store) = (Cluster::new(1), MemoryStore::default());
+        let source = Cluster::new(1);
+        let store = MemoryStore::default();
         store.open(OLD_KEY).create(source.at(1_000), None).unwrap();
         source.at(5_100).write(Write::set("a", "1"));
         Archiver::new(&store.open(OLD_KEY), &source).round(no_gap).unwrap();
@@ -131,7 +138,8 @@ fn whole_second_is_exact_if_a_log_with_the_given_key_covers_it() {
 #[test]
 fn latest_is_the_newest_backup_if_a_longer_log_has_another_key() {
     for (key, expected_ms) in [(OLD_KEY, 30), (NEW_KEY, 20)] {
-        let (source, store) = (Cluster::new(1), MemoryStore::default());
+        let source = Cluster::new(1);
+        let store = MemoryStore::default();
         store.open(OLD_KEY).create(source.at(10), None).unwrap();
         Archiver::new(&store.open(OLD_KEY), source.at(30)).round(no_gap).unwrap();
         store.open(key).create(source.at(20), None).unwrap();
@@ -143,7 +151,8 @@ fn latest_is_the_newest_backup_if_a_longer_log_has_another_key() {
 #[test]
 fn archived_time_is_restorable_although_the_backup_has_a_clock_that_is_ahead() {
     for ahead_ms in [300, 3_600_000] {
-        let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+        let source = Cluster::new(1);
+        let repository = Repository::new(MemoryStore::default());
         repository.create(source.at(1_001 + ahead_ms), None).unwrap();
         let mut archiver = Archiver::new(&repository, source.at(1_001));
         let time_ms = archiver.round(|_| {}).unwrap();
@@ -154,7 +163,8 @@ fn archived_time_is_restorable_although_the_backup_has_a_clock_that_is_ahead() {
 
 #[test]
 fn backup_from_the_future_is_not_taken_for_the_newest() {
-    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(YEAR_3000_MS), Some("future")).unwrap();
     source.at(10).write(Write::set("a", "1"));
     repository.create(&source, Some("present")).unwrap();
@@ -167,7 +177,8 @@ fn backup_from_the_future_is_not_taken_for_the_newest() {
 #[test]
 fn rounds_with_a_clock_that_is_ahead_hide_no_later_writes() {
     for wrong_ms in [86_400_000, YEAR_3000_MS] {
-        let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+        let source = Cluster::new(1);
+        let repository = Repository::new(MemoryStore::default());
         repository.create(source.at(10), None).unwrap();
         let mut archiver = Archiver::new(&repository, &source);
         for (key, written_ms, round_ms) in
@@ -184,7 +195,8 @@ fn rounds_with_a_clock_that_is_ahead_hide_no_later_writes() {
 
 #[test]
 fn round_with_a_clock_that_is_behind_takes_nothing_back() {
-    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();
     let mut archiver = Archiver::new(&repository, &source);
     for (key, time_ms) in [("a", 250_000), ("b", 500_000), ("c", 750_000)] {
@@ -198,7 +210,8 @@ fn round_with_a_clock_that_is_behind_takes_nothing_back() {
 
 #[test]
 fn log_that_ends_in_the_future_is_not_taken_for_the_latest() {
-    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();
     Archiver::new(&repository, source.at(YEAR_3000_MS)).round(no_gap).unwrap();
     source.at(20).write(Write::set("a", "1"));
@@ -209,7 +222,8 @@ fn log_that_ends_in_the_future_is_not_taken_for_the_latest() {
 #[test]
 fn running_archiver_fails_at_a_backup_with_another_key_and_buries_nothing() {
     for (old, new) in [(OLD_KEY, NEW_KEY), (None, NEW_KEY), (OLD_KEY, None)] {
-        let (source, store) = (Cluster::new(1), MemoryStore::default());
+        let source = Cluster::new(1);
+        let store = MemoryStore::default();
         let repository = store.open(old);
         let mut archiver = Archiver::new(&repository, source.at(10));
         archiver.round(|_| {}).unwrap();
@@ -227,7 +241,8 @@ fn running_archiver_fails_at_a_backup_with_another_key_and_buries_nothing() {
 
 #[test]
 fn archiver_notices_another_key_that_its_own_backup_has_overtaken() {
-    let (source, store) = (Cluster::new(1), MemoryStore::default());
+    let source = Cluster::new(1);
+    let store = MemoryStore::default();
     let repository = store.open(OLD_KEY);
     let mut archiver = Archiver::new(&repository, &source);
     let meanwhile = |_: &Error| {
@@ -240,7 +255,8 @@ fn archiver_notices_another_key_that_its_own_backup_has_overtaken() {
 
 #[test]
 fn new_archiver_makes_a_backup_with_its_own_key_also_at_the_second_attempt() {
-    let (source, store) = (Cluster::new(1), MemoryStore::default());
+    let source = Cluster::new(1);
+    let store = MemoryStore::default();
     store.open(OLD_KEY).create(source.at(10), None).unwrap();
     let repository = store.open(NEW_KEY);
     let mut archiver = Archiver::new(&repository, source.at(20));

@@ -124,7 +124,8 @@ impl Cluster {
         let level = state.entry_level;
         let (group, log) = &mut state.groups[usize::from(partition.0)];
 
-        let (index, content) = (group.applied.next(), Content::Command(command.clone()));
+        let index = group.applied.next();
+        let content = Content::Command(command.clone());
         let mut run = Apply::begin(&self.engine, partition, group.clone());
         let entry = Committed { index, term: Term(0), content };
         let mut replies = run.entry(partition, level, entry).unwrap();
@@ -178,7 +179,8 @@ impl Cluster {
     pub fn assert_follower_agrees(&self) {
         let engine = MemoryEngine::new();
         for (partition, (_, log)) in (0..).map(PartitionId).zip(&self.lock().groups) {
-            let (mut state, mut entries) = (PartitionState::blank(), log.iter().peekable());
+            let mut state = PartitionState::blank();
+            let mut entries = log.iter().peekable();
             while entries.peek().is_some() {
                 let mut run = Apply::begin(&engine, partition, state.clone());
                 while let Some(entry) = entries.next_if(|_| !run.is_full()) {

@@ -12,7 +12,8 @@ const VALUE: &str = "confidential";
 
 /// A backup, and two rounds of its archive.
 fn stored(key: Option<&str>) -> MemoryStore {
-    let (source, store) = (Cluster::new(1), MemoryStore::default());
+    let source = Cluster::new(1);
+    let store = MemoryStore::default();
     for time in [10, 20, 30] {
         source.at(time).write(Write::set("a", VALUE));
         source.lock().users = Some(vec![user(&format!("user-{time}"), VALUE)]);
@@ -66,7 +67,8 @@ fn encrypted_backup_shows_no_value_and_needs_its_key() {
     let shows_value = |store: &MemoryStore| {
         store.lock().objects.values().any(|object| String::from_utf8_lossy(object).contains(VALUE))
     };
-    let (plain, encrypted) = (stored(None), stored(KEY));
+    let plain = stored(None);
+    let encrypted = stored(KEY);
     assert!(shows_value(&plain) && !shows_value(&encrypted));
     assert!(failure(&encrypted, None).to_string().contains("give its key"));
     assert!(failure(&encrypted, Some("a wrong passphrase")).to_string().contains("another key"));

@@ -17,7 +17,8 @@ fn append(key: &'static str) -> Write {
 /// One partition. Its snapshot has a key that the log does not touch. The log has a write of `a` at
 /// 20 ms, and then entry 3: a transaction at 30 ms that depends on this write.
 fn cluster_with_transaction() -> (Cluster, Repository) {
-    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
     source.write(Write::set("u", "untouched"));
     repository.create(source.at(10), None).unwrap();
     source.at(20).write(Write::set("a", "first"));

@@ -29,7 +29,8 @@ fn recorded_levels(store: &MemoryStore) -> Vec<u64> {
 
 #[test]
 fn log_with_and_without_sections_is_restored_into_another_number_of_partitions() {
-    let (source, repository) = (Cluster::new(4), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(4);
+    let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();
     for (level, text) in [(2, "bare"), (3, "section"), (2, "bare again")] {
         source.lock().entry_level = FeatureLevel(level);
@@ -42,7 +43,8 @@ fn log_with_and_without_sections_is_restored_into_another_number_of_partitions()
 
 #[test]
 fn replay_decides_as_the_cluster_did_by_marks_sizes_and_namespaces() {
-    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
     let push = |key: &'static str| {
         let write = ListWrite::Push {
             values: vec![key.repeat(900).into(); 200],
@@ -88,7 +90,8 @@ fn replay_decides_as_the_cluster_did_by_marks_sizes_and_namespaces() {
 #[test]
 fn archive_begins_a_new_backup_when_the_cluster_or_an_entry_has_a_higher_level() {
     for (before, reported, of_entries) in [(2, 3, 2), (2, 2, 3), (3, 4, 3), (3, 3, 4)] {
-        let (source, store) = (Cluster::new(2), MemoryStore::default());
+        let source = Cluster::new(2);
+        let store = MemoryStore::default();
         let repository = Repository::new(store.clone());
         source.set_levels(before, before);
         repository.create(source.at(10), None).unwrap();
@@ -124,7 +127,8 @@ impl Source for Finalizing {
 
 #[test]
 fn backup_records_the_level_of_entries_that_were_logged_while_it_was_made() {
-    let (source, store) = (Finalizing(Cluster::new(1)), MemoryStore::default());
+    let source = Finalizing(Cluster::new(1));
+    let store = MemoryStore::default();
     source.0.set_levels(2, 2);
     Repository::new(store.clone()).create(&source, None).unwrap();
     assert_eq!(recorded_levels(&store), [3]);
@@ -132,7 +136,8 @@ fn backup_records_the_level_of_entries_that_were_logged_while_it_was_made() {
 
 #[test]
 fn section_of_another_partition_is_damage() {
-    let (source, repository) = (Cluster::new(2), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(2);
+    let repository = Repository::new(MemoryStore::default());
     repository.create(source.at(10), None).unwrap();
     (0..2).for_each(|id| drop(source.at(20).write_to(PartitionId(id), Write::Flush)));
     source.lock().groups.swap(0, 1);

@@ -8,7 +8,8 @@ use crate::cluster::{Cluster, put_field};
 use crate::store::MemoryStore;
 
 fn backed_up(field: &str) -> (Cluster, Repository) {
-    let (source, repository) = (Cluster::new(1), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(1);
+    let repository = Repository::new(MemoryStore::default());
     for key in ["a", "b"] {
         source.write(put_field(key, field));
     }
@@ -69,7 +70,8 @@ fn another_backup_replaces_an_unfinished_restore() {
 
 #[test]
 fn finished_restore_is_done_again_only_after_a_flush() {
-    let (target, (_, repository)) = (Cluster::new(2), backed_up("field"));
+    let target = Cluster::new(2);
+    let (_, repository) = backed_up("field");
     let restore =
         || (target.restore_from(&repository, Until::Backup).unwrap().keys, target.existing("ab"));
     restore();
@@ -100,7 +102,8 @@ fn key_that_expired_before_the_restore_is_removed_with_its_elements() {
         condition: ExpireCondition::Always,
     });
     repository.create(source.at(10), None).unwrap();
-    let (target, sweep) = (Cluster::new(2), Write::ExpireDue { limit: 10 });
+    let target = Cluster::new(2);
+    let sweep = Write::ExpireDue { limit: 10 };
     write_to_both(target.at(100), &sweep);
     target.restore_from(&repository, Until::Backup).unwrap();
     write_to_both(&target, &sweep);

@@ -61,7 +61,8 @@ impl Fixture {
 #[test]
 fn pruning_spares_other_clusters_and_backups_that_may_be_running() {
     let fixture = Fixture::new();
-    let (store, repository) = (&fixture.store, fixture.store.open(None));
+    let store = &fixture.store;
+    let repository = fixture.store.open(None);
     let other = fixture.create(1, None).backup.cluster_id;
     fixture.source.lock().id = 1;
     let [id, ..] = [2, 3, WEEK_MS].map(|time| fixture.create(time, None).backup.cluster_id);
@@ -124,8 +125,8 @@ fn backups_with_another_key_do_not_displace_the_last_with_the_given_one() {
 
 #[test]
 fn nothing_is_deleted_if_no_backup_can_be_restored() {
-    let (damaged, locked) =
-        (Fixture::with_backups(&[KEY; 2]), Fixture::with_backups(&[OTHER_KEY; 2]));
+    let damaged = Fixture::with_backups(&[KEY; 2]);
+    let locked = Fixture::with_backups(&[OTHER_KEY; 2]);
     (1..=2).for_each(|time| damaged.damage(time, "/rows/", true));
     for Fixture { store, .. } in [damaged, locked] {
         let before = store.lock().objects.clone();
@@ -180,7 +181,8 @@ fn new_backup_stays_and_shortens_no_window_whatever_the_clocks_say() {
 #[test]
 fn backup_of_an_empty_cluster_stays_if_its_log_has_the_only_copy_of_the_data() {
     let fixture = Fixture { source: Cluster::new(1), store: MemoryStore::default() };
-    let (source, repository) = (&fixture.source, fixture.store.open(None));
+    let source = &fixture.source;
+    let repository = fixture.store.open(None);
     for (time_ms, keys) in [(10, &["a", "b"][..]), (20, &[]), (30, &[])] {
         fixture.create(time_ms, None);
         keys.iter().for_each(|key| _ = source.write(Write::set(*key, "1")));

@@ -60,7 +60,8 @@ fn archive_and_restore(source: &Cluster, repository: &Repository, time_ms: u64) 
 #[test]
 fn transaction_is_restored_if_and_only_if_both_partitions_prepared_it_by_then() {
     for early in (0..4).flat_map(|first| (0..4).map(move |second| [first, second])) {
-        let (source, repository) = (Cluster::new(2), Repository::new(MemoryStore::default()));
+        let source = Cluster::new(2);
+        let repository = Repository::new(MemoryStore::default());
         repository.create(&source, None).unwrap();
         for (number, step) in steps(&source, 1, ["a", "b"]).iter().enumerate() {
             take(source.at(if number / 2 < early[number % 2] { 10 } else { 30 }), step);
@@ -77,7 +78,8 @@ fn transaction_is_restored_if_and_only_if_both_partitions_prepared_it_by_then() 
 #[test]
 fn transaction_in_the_snapshots_is_finished_or_dropped() {
     for taken in 1..=5 {
-        let (source, repository) = (Cluster::new(2), Repository::new(MemoryStore::default()));
+        let source = Cluster::new(2);
+        let repository = Repository::new(MemoryStore::default());
         for key in ["a", "b"] {
             source.write(put_field(key, "old"));
         }
@@ -91,7 +93,8 @@ fn transaction_in_the_snapshots_is_finished_or_dropped() {
 
 #[test]
 fn transaction_is_left_out_if_one_of_its_prepares_follows_a_commit_that_is_left_out() {
-    let (source, repository) = (Cluster::new(3), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(3);
+    let repository = Repository::new(MemoryStore::default());
     repository.create(&source, None).unwrap();
     // `b`, `c` and `a` are in partitions 0, 1 and 2. Only the clock of partition 0 is beyond the
     // cut.
@@ -107,7 +110,8 @@ fn transaction_is_left_out_if_one_of_its_prepares_follows_a_commit_that_is_left_
 
 #[test]
 fn replay_validates_as_the_nodes_did_although_keys_expire_that_no_write_names() {
-    let (source, repository) = (Cluster::new(2), Repository::new(MemoryStore::default()));
+    let source = Cluster::new(2);
+    let repository = Repository::new(MemoryStore::default());
     for (key, at) in [("{b}first", 5), ("b", 6)] {
         source.write(put_field(key, "stays"));
         source.write(put_field(key, "expires"));
@@ -139,7 +143,8 @@ pub fn cluster_to_flush() -> Cluster {
 #[test]
 fn flush_is_restored_in_all_partitions_or_in_none_wherever_the_logs_are_cut() {
     for early in (0..5).flat_map(|first| (0..5).map(move |second| [first, second])) {
-        let (source, repository) = (cluster_to_flush(), Repository::new(MemoryStore::default()));
+        let source = cluster_to_flush();
+        let repository = Repository::new(MemoryStore::default());
         repository.create(&source, None).unwrap();
         for (number, step) in flush_steps(2).iter().enumerate() {
             take(source.at(if number / 2 < early[number % 2] { 10 } else { 30 }), step);
@@ -154,7 +159,8 @@ fn flush_is_restored_in_all_partitions_or_in_none_wherever_the_logs_are_cut() {
 #[test]
 fn flush_in_the_snapshots_is_finished_or_dropped() {
     for taken in 1..=7 {
-        let (source, repository) = (cluster_to_flush(), Repository::new(MemoryStore::default()));
+        let source = cluster_to_flush();
+        let repository = Repository::new(MemoryStore::default());
         flush_steps(2)[..taken].iter().for_each(|step| take(&source, step));
         repository.create(&source, None).unwrap();
         let rows = Cluster::restored(&repository, Until::Backup).rows();
@@ -165,7 +171,8 @@ fn flush_in_the_snapshots_is_finished_or_dropped() {
 #[test]
 fn flush_at_the_cut_removes_the_transaction_that_it_waits_for() {
     for prepares in 1..=2 {
-        let (source, repository) = (Cluster::new(2), Repository::new(MemoryStore::default()));
+        let source = Cluster::new(2);
+        let repository = Repository::new(MemoryStore::default());
         source.write(put_field("c", "old"));
         steps(&source, 10, ["a", "b"])[..prepares].iter().for_each(|step| take(&source, step));
         flush_steps(1)[..2].iter().for_each(|step| take(&source, step));
@@ -180,7 +187,8 @@ pub fn rename_steps(cluster: &Cluster) -> (Vec<Step>, usize) {
     let lock = |key: &'static str| TransactionWrite::Lock { keys: vec![key.into()] };
     let mut workspace = Workspace::new(Partitioner::new(2), Timestamp(0)).with_pages_of(1);
     workspace.transaction(cluster).rename(&"a".into(), &"b".into()).unwrap();
-    let (mut writes, mut copy) = (vec![lock("b"), lock("a")], workspace.paged_copy().unwrap());
+    let mut writes = vec![lock("b"), lock("a")];
+    let mut copy = workspace.paged_copy().unwrap();
     while let Some(fetch) = copy.next_fetch() {
         let page = copy.next_page(cluster.fetch(&copy.from, fetch).unwrap()).unwrap();
         writes.extend([page, Page::default()].map(TransactionWrite::Stage));
@@ -215,7 +223,8 @@ fn rename_in_pages_is_restored_whole_or_not_at_all_wherever_the_snapshots_and_th
     let cuts = [3, committed - 1, committed, steps.len()];
     let cases = [0, 3, 5, committed - 1, committed + 1].map(|taken| cuts.map(|cut| (taken, cut)));
     for (in_snapshots, cut) in cases.into_iter().flatten().filter(|(taken, cut)| taken <= cut) {
-        let (source, repository) = (source(), Repository::new(MemoryStore::default()));
+        let source = source();
+        let repository = Repository::new(MemoryStore::default());
         let expected = elements(if cut < committed { &source } else { &renamed });
         for (number, step) in steps.iter().enumerate() {
             if number == in_snapshots {

@@ -23,7 +23,8 @@ fn restore_adds_only_the_unmanaged_users_that_the_target_lacks() {
         managed,
         user("shop", "on"),
     ];
-    let (repository, target) = (backed_up(&Cluster::new(1), Some(users)), Cluster::new(1));
+    let repository = backed_up(&Cluster::new(1), Some(users));
+    let target = Cluster::new(1);
     target.put_user(&user("admin", "on")).unwrap();
     let expected = RestoredUsers {
         added: vec!["shop".into()],
@@ -37,7 +38,8 @@ fn restore_adds_only_the_unmanaged_users_that_the_target_lacks() {
 
 #[test]
 fn point_in_time_has_the_users_of_the_round_before_it_and_each_change_is_stored_once() {
-    let (source, store) = (Cluster::new(1), MemoryStore::default());
+    let source = Cluster::new(1);
+    let store = MemoryStore::default();
     let repository = Repository::new(store.clone());
     let mut archiver = Archiver::new(&repository, &source);
     for (time, names) in [(10, "a"), (20, "ab"), (30, "ab"), (40, "b"), (50, "")] {

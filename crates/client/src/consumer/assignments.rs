@@ -178,7 +178,8 @@ impl Assignments {
     fn positions(&self, of: impl Fn(&Assignment) -> bool) -> Vec<Position> {
         let chosen = self.assignments.iter().filter(|(_, assignment)| of(assignment));
         let position = |(&shard, assignment): (&u32, &Assignment)| {
-            let (generation, id) = (assignment.generation, assignment.done);
+            let generation = assignment.generation;
+            let id = assignment.done;
             Position { shard, generation, id }
         };
         chosen.map(position).collect()

@@ -87,7 +87,8 @@ impl Member {
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         commits.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let client = self.topic.client.clone();
-        let (mut places, mut pause) = (Vec::new(), Duration::ZERO);
+        let mut places = Vec::new();
+        let mut pause = Duration::ZERO;
         let mut reading = Fuse::terminated();
         loop {
             let to_read = self.assignments.to_read();
@@ -95,7 +96,8 @@ impl Member {
                 places = to_read;
                 reading = Fuse::terminated();
                 if !places.is_empty() {
-                    let (client, places) = (client.clone(), places.clone());
+                    let client = client.clone();
+                    let places = places.clone();
                     let read = async move {
                         sleep(pause).await;
                         read(&client, &places, WAIT_MAX).await

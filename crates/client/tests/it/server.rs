@@ -37,10 +37,13 @@ impl Server {
             requests: Arc::default(),
             has_left: Arc::default(),
         };
-        let (answer, handle): (Arc<Handler>, _) = (Arc::new(answer), server.clone());
+        let answer: Arc<Handler> = Arc::new(answer);
+        let handle: _ = server.clone();
         thread::spawn(move || {
             for stream in listener.incoming() {
-                let (stream, answer, handle) = (stream.unwrap(), answer.clone(), handle.clone());
+                let stream = stream.unwrap();
+                let answer = answer.clone();
+                let handle = handle.clone();
                 thread::spawn(move || handle.serve(stream, &*answer));
             }
         });

@@ -169,7 +169,8 @@ pub fn named_natural(name: &str, unit: &str, argument: &Bytes) -> Result<u32, Va
 /// The position of the setting `name` among the `known` ones.
 pub(crate) fn setting_position(name: &[u8], known: &[&str]) -> Result<usize, Value> {
     known.iter().position(|it| name.eq_ignore_ascii_case(it.as_bytes())).ok_or_else(|| {
-        let (name, known) = (String::from_utf8_lossy(name), known.join(", "));
+        let name = String::from_utf8_lossy(name);
+        let known = known.join(", ");
         Value::error(format!("ERR unknown setting '{name}', there are {known}"))
     })
 }

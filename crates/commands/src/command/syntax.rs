@@ -72,7 +72,9 @@ fn next_symbol(rest: &mut &'static str) -> Option<&'static str> {
 
 /// Takes everything up to the closing bracket or the end.
 fn group(rest: &mut &'static str) -> Argument {
-    let (mut alternatives, mut sequence, mut multiple) = (Vec::new(), Vec::new(), false);
+    let mut alternatives = Vec::new();
+    let mut sequence = Vec::new();
+    let mut multiple = false;
     while let Some(symbol) = next_symbol(rest) {
         match symbol {
             "]" | ">" => break,

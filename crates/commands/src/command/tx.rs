@@ -143,7 +143,8 @@ impl<'a, 't> Tx<'a, 't> {
     }
 
     fn on(rows: Rows<'a, 't>) -> Self {
-        let (database, outcome) = (Database::DEFAULT, Outcome::default());
+        let database = Database::DEFAULT;
+        let outcome = Outcome::default();
         Tx { rows, database, shard: None, renames_events: false, monitored_bytes: 0, outcome }
     }
 
@@ -243,7 +244,8 @@ impl<'a, 't> Tx<'a, 't> {
     /// Executes a `read` of one key. Unless the transaction has used that key, it does not conflict
     /// with later changes.
     pub(crate) fn read_committed(&mut self, read: Read) -> Result<Reply> {
-        let (key, transaction) = (&read.keys()[0], self.transaction()?);
+        let key = &read.keys()[0];
+        let transaction = self.transaction()?;
         let partition = transaction.partitioner().partition_of(key);
         let reply = match transaction.has_used(key) {
             true => transaction.read(read)?,
@@ -294,7 +296,8 @@ impl<'a, 't> Tx<'a, 't> {
             Write::Queue { ref key, write: QueueWrite::Lease { count: 1.., .. } }
                 if !self.outcome.is_transaction =>
             {
-                let (nothing, transaction) = (Reply::Array(Vec::new()), self.transaction()?);
+                let nothing = Reply::Array(Vec::new());
+                let transaction = self.transaction()?;
                 for _ in 0..LEASE_ATTEMPTS_MAX {
                     // An idle worker logs nothing.
                     let peek = Read::Await { key: key.clone(), what: WaitFor::Message, ms: 0 };

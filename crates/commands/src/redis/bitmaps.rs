@@ -35,12 +35,14 @@ const INVALID_TYPE: Value = constant(
 );
 
 fn getbit(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, field) = (args.parse()?, BitField::bit(offset(args.value()?, 1)?));
+    let key = args.parse()?;
+    let field = BitField::bit(offset(args.value()?, 1)?);
     tx.read(Read::Bitmap { key, read: BitmapRead::Fields(vec![field]) }).map(first)
 }
 
 fn setbit(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, field) = (args.parse()?, BitField::bit(offset(args.value()?, 1)?));
+    let key = args.parse()?;
+    let field = BitField::bit(offset(args.value()?, 1)?);
     let Ok(bit @ 0..=1) = args.parse::<i64>() else { return Ok(INVALID_BIT) };
     let action = BitFieldAction::Set(bit, Overflow::Wrap);
     tx.write_string(key, StringWrite::BitFields(vec![(field, action)])).map(first)
@@ -62,7 +64,8 @@ fn bitpos(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn bitfield(tx: &mut Tx, args: &mut Args, may_write: bool) -> Result {
-    let (key, actions) = (args.parse()?, actions(args)?);
+    let key = args.parse()?;
+    let actions = actions(args)?;
     if actions.iter().all(|(_, action)| *action == BitFieldAction::Get) {
         let fields = actions.into_iter().map(|(field, _)| field).collect();
         tx.read(Read::Bitmap { key, read: BitmapRead::Fields(fields) }).map(plain)
@@ -75,7 +78,8 @@ fn bitfield(tx: &mut Tx, args: &mut Args, may_write: bool) -> Result {
 
 fn bitop(tx: &mut Tx, args: &mut Args) -> Result {
     let name = args.option().unwrap_or_default();
-    let (destination, keys) = (args.parse::<Bytes>()?, args.rest());
+    let destination = args.parse::<Bytes>()?;
+    let keys = args.rest();
     let operator: fn(u8, OtherBits) -> u8 = match name.as_str() {
         "NOT" if keys.len() != 1 => {
             return Ok(constant("ERR BITOP NOT must be called with a single source key."));
@@ -150,7 +154,8 @@ fn offset(argument: &Bytes, bits: u8) -> Result<u32, Value> {
 /// `[start [end [BYTE|BIT]]]`
 fn range(arguments: &[Bytes]) -> Result<BitRange, Value> {
     let position = |index: usize| arguments.get(index).map(integer).transpose();
-    let (start, end) = (position(0)?.unwrap_or(0), position(1)?);
+    let start = position(0)?.unwrap_or(0);
+    let end = position(1)?;
     let in_bits = match arguments.get(2..).unwrap_or_default() {
         [] => false,
         [unit] if unit.eq_ignore_ascii_case(b"byte") => false,
@@ -163,12 +168,15 @@ fn range(arguments: &[Bytes]) -> Result<BitRange, Value> {
 /// `[GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW
 /// WRAP|SAT|FAIL ...]`
 fn actions(args: &mut Args) -> Result<Vec<(BitField, BitFieldAction)>, Value> {
-    let (mut actions, mut overflow) = (Vec::new(), Overflow::Wrap);
+    let mut actions = Vec::new();
+    let mut overflow = Overflow::Wrap;
     while let Some(name) = args.option() {
         match name.as_str() {
             "GET" => actions.push((field(args.value()?, args.value()?)?, BitFieldAction::Get)),
             "SET" | "INCRBY" => {
-                let (kind, at, number) = (args.value()?, args.value()?, args.value()?);
+                let kind = args.value()?;
+                let at = args.value()?;
+                let number = args.value()?;
                 let action =
                     if name == "SET" { BitFieldAction::Set } else { BitFieldAction::Increment };
                 actions.push((field(kind, at)?, action(integer(number)?, overflow)));

@@ -67,22 +67,26 @@ fn hmset(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn hsetnx(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, members) = (args.value()?, vec![args.parse()?]);
+    let key = args.value()?;
+    let members = vec![args.parse()?];
     tx.write_hash(key, MembersWrite::Put { members, if_absent: true }).map(plain)
 }
 
 fn hincrby(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, (member, by)) = (args.value()?, args.parse()?);
+    let key = args.value()?;
+    let (member, by) = args.parse()?;
     tx.write_hash(key, MembersWrite::Increment { member, by }).map(plain)
 }
 
 fn hincrbyfloat(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, (member, by)) = (args.value()?, args.parse()?);
+    let key = args.value()?;
+    let (member, by) = args.parse()?;
     tx.write_hash(key, MembersWrite::IncrementFloat { member, by }).map(plain)
 }
 
 pub(super) fn remove(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
-    let (key, write) = (args.parse()?, MembersWrite::Remove { members: args.rest().to_vec() });
+    let key = args.parse()?;
+    let write = MembersWrite::Remove { members: args.rest().to_vec() };
     tx.write(Write::Members { key, kind, write }).map(plain)
 }
 
@@ -95,7 +99,8 @@ fn hmget(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 pub(super) fn has(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result<Reply> {
-    let (key, read) = (args.parse()?, MembersRead::Has { members: args.rest().to_vec() });
+    let key = args.parse()?;
+    let read = MembersRead::Has { members: args.rest().to_vec() };
     tx.read(Read::Members { key, kind, read })
 }
 
@@ -113,7 +118,8 @@ fn all(tx: &mut Tx, args: &mut Args, part: MemberPart) -> Result {
 }
 
 pub(super) fn random(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
-    let (key, dice) = (args.parse()?, rand::random());
+    let key = args.parse()?;
+    let dice = rand::random();
     let pick = |count, part| {
         tx.read(Read::Members { key, kind, read: MembersRead::Random { count, dice, part } })
     };
@@ -128,7 +134,8 @@ pub(super) fn random(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
 }
 
 pub(super) fn scan(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
-    let (key, position) = (args.parse()?, parse_cursor(args.value()?)?);
+    let key = args.parse()?;
+    let position = parse_cursor(args.value()?)?;
     let mut options = ScanOptions { count: SCAN_COUNT, pattern: None };
     let mut part = if kind == Kind::Hash { MemberPart::Both } else { MemberPart::Member };
     while let Some(name) = args.option() {
@@ -145,7 +152,8 @@ pub(super) fn scan(tx: &mut Tx, args: &mut Args, kind: Kind) -> Result {
 }
 
 fn hexpire(tx: &mut Tx, args: &mut Args, unit: TtlUnit, time: fn(i64) -> ExpireTime) -> Result {
-    let (key, at) = (args.value()?, time(expiry_ms(args, unit)?));
+    let key = args.value()?;
+    let at = time(expiry_ms(args, unit)?);
     let condition = match () {
         () if args.flag("nx") => ExpireCondition::Nx,
         () if args.flag("xx") => ExpireCondition::Xx,
@@ -159,18 +167,21 @@ fn hexpire(tx: &mut Tx, args: &mut Args, unit: TtlUnit, time: fn(i64) -> ExpireT
 }
 
 fn httl(tx: &mut Tx, args: &mut Args, unit: TtlUnit, absolute: bool) -> Result {
-    let (key, members) = (args.value()?, fields(args)?.to_vec());
+    let key = args.value()?;
+    let members = fields(args)?.to_vec();
     let format = if unit == TtlUnit::Seconds { seconds } else { plain };
     tx.read_hash(key, MembersRead::Ttl { members, absolute }).map(format)
 }
 
 fn hpersist(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, members) = (args.value()?, fields(args)?.to_vec());
+    let key = args.value()?;
+    let members = fields(args)?.to_vec();
     tx.write_hash(key, MembersWrite::Persist { members }).map(plain)
 }
 
 fn hgetdel(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, fields) = (args.value()?, fields(args)?);
+    let key = args.value()?;
+    let fields = fields(args)?;
 
     tx.begin()?;
     let values = get(tx, key, fields, true)?;
@@ -198,7 +209,8 @@ fn hgetex(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn hsetex(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, update) = (args.value()?, Update::parse(args, true)?);
+    let key = args.value()?;
+    let update = Update::parse(args, true)?;
     let fields = Vec::from_iter(update.items.iter().step_by(2).cloned());
 
     tx.begin()?;

@@ -60,7 +60,8 @@ fn lindex(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn linsert(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, before) = (args.parse()?, args.one_of([("before", true), ("after", false)])?);
+    let key = args.parse()?;
+    let before = args.one_of([("before", true), ("after", false)])?;
     let (pivot, value) = args.parse()?;
     tx.write_list(key, ListWrite::Insert { pivot, value, before }).map(plain)
 }
@@ -75,7 +76,9 @@ fn lmove(tx: &mut Tx, args: &mut Args) -> Result {
 
 fn lpos(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, value) = args.parse()?;
-    let (mut rank, mut count, mut within) = (1, None, u64::MAX);
+    let mut rank = 1;
+    let mut count = None;
+    let mut within = u64::MAX;
     while let Some(name) = args.option() {
         match name.as_str() {
             "RANK" => rank = nonzero_rank(args.parse()?)?,
@@ -85,7 +88,8 @@ fn lpos(tx: &mut Tx, args: &mut Args) -> Result {
         }
     }
 
-    let (from, skip) = (if rank > 0 { End::Front } else { End::Back }, rank.unsigned_abs() - 1);
+    let from = if rank > 0 { End::Front } else { End::Back };
+    let skip = rank.unsigned_abs() - 1;
     let read = ListRead::Find { value, from, skip, count: count.unwrap_or(1), within };
     tx.read_list(key, read).map(if count.is_some() { plain } else { first })
 }
@@ -115,7 +119,9 @@ fn blocking_pop(tx: &mut Tx, args: &mut Args, end: End) -> Result {
 }
 
 fn blmove(tx: &mut Tx, args: &mut Args) -> Result {
-    let (seconds, key, write) = (args.last()?, args.parse()?, move_to(args)?);
+    let seconds = args.last()?;
+    let key = args.parse()?;
+    let write = move_to(args)?;
     let move_from = |key| Write::List { key, write: write.clone() };
     let sources = pops::sources(&[key], End::AWAITED, move_from);
     Ok(pops::first_within(tx, sources, seconds)?.map_or(Value::Null, |(_, value)| plain(value)))

@@ -26,7 +26,8 @@ impl Tx<'_, '_> {
 
     /// A `range` of a string, which is not empty. The result is shorter where the string ends.
     pub(super) fn string_part(&mut self, key: &Bytes, range: &Range<usize>) -> Result<Bytes> {
-        let (start, end) = (range.start as i64, range.end as i64 - 1);
+        let start = range.start as i64;
+        let end = range.end as i64 - 1;
         let reply = self.read(Read::GetRange { key: key.clone(), start, end })?;
         Ok(if let Reply::Bytes(part) = reply { part } else { Bytes::new() })
     }

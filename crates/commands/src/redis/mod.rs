@@ -88,6 +88,7 @@ fn comparable(name: &[u8]) -> Option<Name> {
     let mut lower = [0_u8; 24];
     lower.get_mut(..name.len())?.copy_from_slice(name);
     lower.make_ascii_lowercase();
-    let (head, tail) = (lower.first_chunk()?, lower.last_chunk()?);
+    let head = lower.first_chunk()?;
+    let tail = lower.last_chunk()?;
     Some((u128::from_be_bytes(*head), u64::from_be_bytes(*tail), name.len()))
 }

@@ -39,7 +39,8 @@ pub(super) fn multi_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args) -> Result {
 
 /// BLMPOP and BZMPOP
 pub(super) fn blocking_multi_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args) -> Result {
-    let (seconds, sources) = (args.value()?, counted_sources::<E>(args)?);
+    let seconds = args.value()?;
+    let sources = counted_sources::<E>(args)?;
     Ok(with_name(first_within(tx, sources, seconds)?, E::elements))
 }
 
@@ -52,7 +53,8 @@ pub(super) fn blocking_pop<E: PopEnd>(tx: &mut Tx, args: &mut Args, end: E) -> R
 /// `numkeys key [key ...] end [COUNT count]`
 fn counted_sources<E: PopEnd>(args: &mut Args) -> Result<Vec<Source>, Value> {
     let key_count = positive("numkeys", args.value()?)? as usize;
-    let (keys, end) = (args.values(key_count).ok_or(SYNTAX)?, args.one_of(E::NAMES)?);
+    let keys = args.values(key_count).ok_or(SYNTAX)?;
+    let end = args.one_of(E::NAMES)?;
     let count = if args.flag("count") { positive("count", args.value()?)? } else { 1 };
 
     args.end()?;

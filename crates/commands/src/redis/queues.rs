@@ -41,9 +41,14 @@ pub(super) const COMMANDS: &[Command] = {
 };
 
 fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, has_options) = (args.parse()?, args.rest().len() > 1);
-    let (mut delay_ms, mut ttl_ms, mut priority) = (0, None, 0);
-    let (mut deduplication, mut group, mut headers) = (None, None, Vec::new());
+    let key = args.parse()?;
+    let has_options = args.rest().len() > 1;
+    let mut delay_ms = 0;
+    let mut ttl_ms = None;
+    let mut priority = 0;
+    let mut deduplication = None;
+    let mut group = None;
+    let mut headers = Vec::new();
     while has_options && !args.flag("values") {
         match args.option().ok_or(SYNTAX)?.as_str() {
             "DELAY" => delay_ms = milliseconds("DELAY", args.value()?)?,
@@ -80,8 +85,10 @@ fn q_push(tx: &mut Tx, args: &mut Args) -> Result {
 
 /// `Q.POP` has a `visible_ms` of 0, which acknowledges the messages at once.
 fn take(tx: &mut Tx, args: &mut Args, mut visible_ms: Option<u64>) -> Result {
-    let (key, acknowledges) = (args.parse()?, visible_ms.is_some());
-    let (mut count, mut wait) = (1, Duration::ZERO);
+    let key = args.parse()?;
+    let acknowledges = visible_ms.is_some();
+    let mut count = 1;
+    let mut wait = Duration::ZERO;
     while let Some(name) = args.option() {
         match name.as_str() {
             "COUNT" => count = message_count(args)?,
@@ -102,13 +109,16 @@ fn q_ack(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn q_extend(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, visible_ms) = (args.parse()?, milliseconds("the visibility timeout", args.value()?)?);
+    let key = args.parse()?;
+    let visible_ms = milliseconds("the visibility timeout", args.value()?)?;
     settle(tx, key, args, |receipts| QueueWrite::Extend { receipts, visible_ms })
 }
 
 fn q_nack(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, has_options) = (args.parse()?, args.rest().len() > 1);
-    let (mut delay_ms, mut reason) = (0, Bytes::new());
+    let key = args.parse()?;
+    let has_options = args.rest().len() > 1;
+    let mut delay_ms = 0;
+    let mut reason = Bytes::new();
     while has_options && !args.flag("receipts") {
         match args.option().ok_or(SYNTAX)?.as_str() {
             "DELAY" => delay_ms = milliseconds("DELAY", args.value()?)?,
@@ -141,7 +151,8 @@ fn settle(
 }
 
 fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, names) = (args.parse()?, QueueSetting::ALL.map(QueueSetting::as_str));
+    let key = args.parse()?;
+    let names = QueueSetting::ALL.map(QueueSetting::as_str);
     if args.rest().is_empty() {
         let settings = on_queue(tx, key, QueueAction::Read(QueueRead::Settings))?;
         let all = settings.parse::<QueueSettings>()?.all();
@@ -159,12 +170,14 @@ fn q_config(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn q_dead(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, count) = (args.parse()?, count_or(args, 10)?);
+    let key = args.parse()?;
+    let count = count_or(args, 10)?;
     on_queue(tx, key, QueueAction::Read(QueueRead::Dead { count })).map(plain)
 }
 
 fn q_peek(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, count) = (args.parse()?, count_or(args, 1)?);
+    let key = args.parse()?;
+    let count = count_or(args, 1)?;
     on_queue(tx, key, QueueAction::Read(QueueRead::Peek { count })).map(plain)
 }
 
@@ -186,7 +199,9 @@ fn q_remove(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn q_redrive(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, mut count, mut reason) = (args.parse()?, u32::MAX, Bytes::new());
+    let key = args.parse()?;
+    let mut count = u32::MAX;
+    let mut reason = Bytes::new();
     while let Some(name) = args.option() {
         match name.as_str() {
             "COUNT" => count = message_count(args)?,

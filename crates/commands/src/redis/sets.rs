@@ -57,7 +57,8 @@ fn smembers(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn spop(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, dice) = (args.value()?, rand::random());
+    let key = args.value()?;
+    let dice = rand::random();
     match args.rest() {
         [] => tx.write_set(key, MembersWrite::Pop { count: 1, dice }).map(first),
         [count] => tx.write_set(key, MembersWrite::Pop { count: natural(count)?, dice }).map(set),
@@ -66,7 +67,9 @@ fn spop(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn smove(tx: &mut Tx, args: &mut Args) -> Result {
-    let (source, destination, member) = (args.value()?, args.value()?, args.value()?);
+    let source = args.value()?;
+    let destination = args.value()?;
+    let member = args.value()?;
 
     tx.begin()?;
     if tx.set_size(source)? == 0 {
@@ -172,7 +175,8 @@ fn difference(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
 }
 
 fn union(tx: &mut Tx, keys: &[Bytes]) -> Result<Members> {
-    let (mut members, mut bytes) = (Members::new(), 0);
+    let mut members = Members::new();
+    let mut bytes = 0;
     for key in keys {
         for member in all(tx, key)? {
             let length = member.len();

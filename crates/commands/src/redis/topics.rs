@@ -49,7 +49,8 @@ fn on_shards(tx: &mut Tx, args: &mut Args, action: TopicAction) -> Result {
 }
 
 fn t_create(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, shards) = (args.parse()?, natural_or(args.value()?, Refusal::ShardsOutOfRange)?);
+    let key = args.parse()?;
+    let shards = natural_or(args.value()?, Refusal::ShardsOutOfRange)?;
     on_topic(tx, key, TopicAction::Create { shards, limits: limits(args.rest())? })
 }
 
@@ -85,7 +86,8 @@ fn t_batch(tx: &mut Tx, args: &mut Args) -> Result {
 fn t_join(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, group, member) = args.parse()?;
     let (pairs, []) = args.rest().as_chunks::<2>() else { return Ok(SYNTAX) };
-    let (mut session_ms, mut start) = (SESSION_MS, StartPosition::After(EntryId::default()));
+    let mut session_ms = SESSION_MS;
+    let mut start = StartPosition::After(EntryId::default());
     for [name, value] in pairs {
         match &name.to_ascii_uppercase()[..] {
             b"SESSION" => session_ms = natural_or(value, Refusal::SessionOutOfRange)?.into(),

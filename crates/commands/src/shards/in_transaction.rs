@@ -53,7 +53,8 @@ impl Store for InTransaction<'_, '_, '_> {
     }
 
     fn all_done<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
-        let (mut done, mut refusal) = (Vec::with_capacity(results.len()), None);
+        let mut done = Vec::with_capacity(results.len());
+        let mut refusal = None;
         for result in results {
             match result {
                 Ok(reply) => done.push(reply),

@@ -101,9 +101,11 @@ impl<S: Store> Queues<S> {
                 self.push(queue, messages, push).await
             }
             QueueWrite::Redrive { count, reason, .. } => {
-                let (most, mut done) = (u64::from(count.min(MESSAGES_MAX)), 0_u64);
+                let most = u64::from(count.min(MESSAGES_MAX));
+                let mut done = 0_u64;
                 for shard in 0..self.store.queue_shards(queue).await? {
-                    let (count, reason) = ((most - done) as u32, reason.clone());
+                    let count = (most - done) as u32;
+                    let reason = reason.clone();
                     let redrive = QueueWrite::Redrive { count, after: 0, reason };
                     let reply = self.write_shard(queue, shard, redrive).await;
                     let reply = reply.map_err(|why| S::step_failed(why, done > 0))?;
@@ -160,7 +162,8 @@ impl<S: Store> Queues<S> {
                 _ => 1,
             };
 
-            let (any, mut parts) = (pick_shard(shards), BTreeMap::<u32, Vec<usize>>::new());
+            let any = pick_shard(shards);
+            let mut parts = BTreeMap::<u32, Vec<usize>>::new();
             for place in mem::take(&mut unsent) {
                 let shard = chosen.or(messages[place].shard(shards)).unwrap_or(any);
                 parts.entry(shard).or_default().push(place);
@@ -227,7 +230,8 @@ impl<S: Store> Queues<S> {
         let shards = self.count_shards(queue).await?;
         let ids = Vec::from_iter(BTreeSet::from_iter(ids));
         let find = |shard| self.read_shard(queue, shard, QueueRead::Existing { ids: ids.clone() });
-        let (mut writes, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut writes = Vec::new();
+        let mut seen = BTreeSet::new();
         for (shard, found) in (0..).zip(try_join_all((0..shards).map(find)).await?) {
             let ids: Vec<u64> = found.parse()?;
             if !ids.iter().all(|id| seen.insert(*id)) {
@@ -338,7 +342,9 @@ impl<S: Store> Queues<S> {
             QueueRead::Peek { count } => (count, false),
             QueueRead::Dead { count } => (count, true),
         };
-        let (mut found, mut bytes, most) = (Vec::new(), 0, count.min(MESSAGES_MAX) as usize);
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        let most = count.min(MESSAGES_MAX) as usize;
         for shard in 0..shards {
             if found.len() >= most || bytes > RUN_REPLY_BYTES {
                 break;

@@ -247,14 +247,18 @@ impl<S: Store> Topics<S> {
             part.entries.push((key, fields));
         }
 
-        let (mut places, mut writes) = (Vec::new(), Vec::new());
+        let mut places = Vec::new();
+        let mut writes = Vec::new();
         for (shard, ShardEntries { positions, entries }) in parts {
-            let (key, producer, if_present) = (to.stream(shard), producer.clone(), to.if_present);
+            let key = to.stream(shard);
+            let producer = producer.clone();
+            let if_present = to.if_present;
             places.push((key.clone(), positions));
             let write = StreamWrite::Append { entries, producer, if_present };
             writes.push(self.write_stream(key, write));
         }
-        let (replies, mut placed) = (S::all_done(join_all(writes).await)?, Vec::new());
+        let replies = S::all_done(join_all(writes).await)?;
+        let mut placed = Vec::new();
         for ((stream, places), reply) in places.into_iter().zip(replies) {
             let mut ids = reply.parse::<Option<Vec<Bytes>>>()?.unwrap_or_default().into_iter();
             for at in places {
@@ -380,7 +384,8 @@ impl<S: Store> Topics<S> {
         topic: &Bytes,
         name: Option<Bytes>,
     ) -> Result<Vec<GroupDescription>, S::Error> {
-        let (key, is_one) = (topic.clone(), name.is_some());
+        let key = topic.clone();
+        let is_one = name.is_some();
         let read = name.map_or(TopicRead::Groups, |name| TopicRead::Group { name });
         let reply = self.store.read(Read::Topic { key, read }).await?;
         Ok(if is_one { vec![reply.parse()?] } else { reply.parse()? })

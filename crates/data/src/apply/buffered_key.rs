@@ -130,7 +130,8 @@ impl KeyEntry<'_> {
 
     /// Has to precede the first element of a collection that has none.
     pub(super) fn begin_elements(&mut self) {
-        let (changes, ledger) = (&mut self.key.element_changes, &mut *self.ledger);
+        let changes = &mut self.key.element_changes;
+        let ledger = &mut *self.ledger;
         if ledger.is_kept() && ledger.is_workspace {
             changes.clear();
         } else {

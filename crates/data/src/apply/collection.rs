@@ -53,7 +53,9 @@ impl PartitionBuffer<'_> {
         kind: Kind,
         now: Timestamp,
     ) -> Result<Option<Collection<'_>>> {
-        let (reader, partition, version) = (self.reader, self.partition(), self.version_of(kind));
+        let reader = self.reader;
+        let partition = self.partition();
+        let version = self.version_of(kind);
         let entry = self.entry(key, now)?;
         let (extent, metadata) = match entry.record() {
             None => Default::default(),

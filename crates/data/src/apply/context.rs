@@ -176,7 +176,8 @@ impl ApplyContext<'_> {
     /// The [mark](crate::operation::Read::Mark) of `key`.
     pub fn mark(&mut self, key: &Bytes) -> Result<u64> {
         let mark = self.entry(key)?.record().map(Record::mark);
-        let (reader, buffered) = (self.buffer.reader, &self.buffer.ledger.removals);
+        let reader = self.buffer.reader;
+        let buffered = &self.buffer.ledger.removals;
         mark.map_or_else(|| absent_mark(reader, buffered, self.partition, key, None), Ok)
     }
 

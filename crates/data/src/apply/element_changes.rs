@@ -71,8 +71,10 @@ impl ElementChanges {
         partition: PartitionId,
         key: &'a [u8],
     ) -> MergedElements<'a> {
-        let (namespace, has_stored) = (self.namespace.as_deref().unwrap_or(key), self.has_stored());
-        let (removed, changed) = (self.removed.as_ref(), &self.changed);
+        let namespace = self.namespace.as_deref().unwrap_or(key);
+        let has_stored = self.has_stored();
+        let removed = self.removed.as_ref();
+        let changed = &self.changed;
         MergedElements { reader, partition, namespace, has_stored, removed, changed }
     }
 
@@ -122,7 +124,8 @@ impl ElementChanges {
         partition: PartitionId,
         out: &mut WriteBatch,
     ) -> Result<()> {
-        let (namespace, has_stored) = (self.namespace.as_deref().unwrap_or(key), self.has_stored());
+        let namespace = self.namespace.as_deref().unwrap_or(key);
+        let has_stored = self.has_stored();
         self.left.into_iter().try_for_each(|left| left.write(key, reader, partition, out))?;
         if self.cleared && self.stored > ELEMENTS_DELETED_MAX {
             out.edits.push(Edit::delete_range(element_range(partition, namespace)));
@@ -203,7 +206,8 @@ impl<'a> MergedElements<'a> {
                 return Ok(());
             }
             let end = || Bytes::from(element_range(self.partition, self.namespace).1);
-            let (from, to) = (self.engine_key(from), to.map_or_else(end, |to| self.engine_key(to)));
+            let from = self.engine_key(from);
+            let to = to.map_or_else(end, |to| self.engine_key(to));
             direction.scan(self.reader, &from, &to, &mut |key, value| {
                 let element = element_of(key, self.namespace);
                 if self.is_removed(element) {

@@ -27,7 +27,8 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn rename(&mut self, from: &Bytes, to: &Bytes) -> WriteResult {
-        let (now, buffer) = (self.now(), &mut self.buffer);
+        let now = self.now();
+        let buffer = &mut self.buffer;
         // A new key of a lower level would share the namespace of the renamed one.
         if !buffer.ledger.is_kept() || buffer.ledger.is_workspace {
             return Err(Refusal::NotInBatch.into());

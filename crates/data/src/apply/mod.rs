@@ -241,7 +241,8 @@ impl ApplyContext<'_> {
         let earlier = self.buffer.event_log.events.len();
         let reply = self.write(write)?;
 
-        let (log, effects) = (&mut *self.buffer.event_log, &mut self.command.effects);
+        let log = &mut *self.buffer.event_log;
+        let effects = &mut self.command.effects;
         let expirations = log.events[earlier..].iter().filter(|event| event.is_expiration());
         effects.expirations.extend(expirations.cloned());
         effects.expired_keys += mem::take(&mut log.expired_keys);

@@ -325,7 +325,8 @@ impl<'a> OpenEntry<'a> {
             let mut context = run.context(*reader, buffer, event_log);
             context.end_section(is_linked);
             let link = if is_linked { index.0 << 16 | u64::from(group.0) } else { 0 };
-            let (index, digest) = (context.state.applied, context.digest());
+            let index = context.state.applied;
+            let digest = context.digest();
             sections.push(Section { partition, index, link, digest, writes: Bytes::new() });
         }
 
@@ -341,7 +342,9 @@ impl<'a> OpenEntry<'a> {
         let mut batch = WriteBatch::default();
         let mut sections = Vec::with_capacity(envelope.sections.len());
         for run in self.apply.finish_rows(&mut batch)?.into_iter().flatten() {
-            let (partition, state, effects) = (run.partition, run.state, run.command.effects);
+            let partition = run.partition;
+            let state = run.state;
+            let effects = run.command.effects;
             sections.push(ExecutedSection { partition, state, effects });
         }
         Ok(Some(ExecutedEntry { data, batch, sections }))

@@ -37,7 +37,8 @@ pub fn replace_record(
         return Ok(Reply::Ok);
     }
 
-    let (old, mut was_alive) = (engine.get(&key)?, false);
+    let old = engine.get(&key)?;
+    let mut was_alive = false;
     if let Some(old) = &old {
         let (header, _) = RecordHeader::parse(old).ok_or_else(|| unreadable_record(partition))?;
         was_alive = header.expires.is_none_or(|expires| expires > state.last_time);

@@ -121,7 +121,8 @@ impl WriteBuffer {
     pub fn into_changes(self) -> Vec<KeyChange> {
         let mut changes = Vec::new();
         for (Name { key, .. }, BufferedKey { current, changed, element_changes, .. }) in self.keys {
-            let (clears, elements) = (element_changes.is_cleared(), element_changes.into_changed());
+            let clears = element_changes.is_cleared();
+            let elements = element_changes.into_changed();
             if changed || !elements.is_empty() {
                 changes.push(KeyChange { key, record: current, clears, elements });
             }
@@ -255,7 +256,8 @@ impl PartitionBuffer<'_> {
     /// Drops all changes of the partition, which had this `state` before them.
     pub fn reset(&mut self, state: &PartitionState) {
         self.forget_keys();
-        let (partition, generation) = (self.own.partition, self.own.generation);
+        let partition = self.own.partition;
+        let generation = self.own.generation;
         *self.own = PartitionKeys { generation, ..PartitionKeys::new(partition, state) };
         *self.ledger = Ledger::new(state.size);
     }
@@ -361,7 +363,9 @@ impl PartitionBuffer<'_> {
     }
 
     fn find(&mut self, key: &Bytes, now: Timestamp, with_value: bool) -> Result<KeyEntry<'_>> {
-        let (reader, partition, flushed) = (self.reader, self.own.partition, self.own.flushed);
+        let reader = self.reader;
+        let partition = self.own.partition;
+        let flushed = self.own.flushed;
         let position = self.position(key, |scratch| match (flushed, with_value) {
             (true, _) => Ok(BufferedKey::new(None)),
             (false, true) => load(reader, partition, key, scratch).map(BufferedKey::new),
@@ -384,7 +388,8 @@ impl PartitionBuffer<'_> {
             Database::DEFAULT => &mut self.own.default_keys,
             database => self.own.database_keys.entry(database).or_default(),
         };
-        let (name, ledger) = (&name.key, &mut *self.ledger);
+        let name = &name.key;
+        let ledger = &mut *self.ledger;
         let mut entry = KeyEntry { key: buffered, name, ledger, key_count, memory_bytes };
         if entry.record().is_some_and(|record| record.is_due(now)) {
             entry.remove();

@@ -107,7 +107,8 @@ pub(crate) fn decode_all<T: Wire>(bytes: Bytes) -> Result<Vec<T>, Malformed> {
 
 /// Decodes items whose binary forms follow each other, without a number before them.
 pub(crate) fn decode_to_end<T: Wire>(bytes: Bytes) -> Result<Vec<T>, Malformed> {
-    let (mut input, mut items) = (Decoder::new(bytes), Vec::new());
+    let mut input = Decoder::new(bytes);
+    let mut items = Vec::new();
     while !input.is_at_end() {
         items.push(input.take()?);
     }

@@ -20,7 +20,8 @@ pub(crate) fn record(log: &mut EventLog, write: &Write, reply: &Reply, is_remove
         }
         _ => {}
     }
-    let (names, keys) = (names(write, reply, is_removed), write.keys());
+    let names = names(write, reply, is_removed);
+    let keys = write.keys();
     let Some(key) = keys.first() else { return };
     names.iter().for_each(|name| log.record(key, name));
     if is_removed && !matches!(names, [] | ["del" | "evicted"]) {

@@ -42,7 +42,8 @@ pub struct GroupState {
 impl GroupState {
     /// A new group with its first members.
     pub fn initial(configuration: Configuration) -> Self {
-        let (applied, applied_term) = (INITIAL_INDEX, INITIAL_TERM);
+        let applied = INITIAL_INDEX;
+        let applied_term = INITIAL_TERM;
         GroupState { applied, applied_term, configuration, ..GroupState::default() }
     }
 
@@ -96,7 +97,8 @@ impl GroupState {
     /// As [`GroupState::load`].
     pub fn load_separate(reader: &dyn Reader) -> Result<Vec<(GroupId, GroupState)>> {
         let mut records = Vec::new();
-        let (from, (_, to)) = (group_key(GroupId(1)), group_range(GroupId(u16::MAX)));
+        let from = group_key(GroupId(1));
+        let (_, to) = group_range(GroupId(u16::MAX));
         reader.scan(&from, &to, &mut |key, record| {
             let group = key.last_chunk().map(|id| GroupId(u16::from_be_bytes(*id)));
             records.extend(group.map(|group| (group, Bytes::copy_from_slice(record))));
@@ -136,7 +138,8 @@ impl GroupState {
 
     /// The persisted form.
     pub fn encode(&self) -> Bytes {
-        let (applied, applied_term) = (self.applied, self.applied_term);
+        let applied = self.applied;
+        let applied_term = self.applied_term;
         if !self.is_separate {
             let owner = Owner::FirstGroup(self.configuration.clone());
             return PartitionState { applied, applied_term, owner, ..PartitionState::blank() }

@@ -119,7 +119,8 @@ pub fn for_each_change(
         visit(RowEdit::of(scratch, value));
     };
     visit(None, new.get());
-    let (old, new) = (expiry_row(old), expiry_row(new));
+    let old = expiry_row(old);
+    let new = expiry_row(new);
     if let Some((expires, _)) = old.filter(|old| new.is_none_or(|new| new.0 != old.0)) {
         visit(Some(expires), None);
     }

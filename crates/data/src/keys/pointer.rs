@@ -25,7 +25,8 @@ impl ValuePointer {
     pub fn of(record: &[u8]) -> Option<ValuePointer> {
         let (_, start) = RecordHeader::parse(record).filter(|it| it.0.layout == Layout::Pointer)?;
         let mut rest = record.get(start..start + POINTER_BYTES)?;
-        let (segment, offset) = (rest.get_uint(SEGMENT_BYTES), rest.get_u32());
+        let segment = rest.get_uint(SEGMENT_BYTES);
+        let offset = rest.get_u32();
         Some(ValuePointer { segment, offset, length: rest.get_u32(), checksum: rest.get_u32() })
     }
 

@@ -190,7 +190,8 @@ impl RecordHeader {
 impl Record {
     /// A string.
     pub fn string(expires: Option<Timestamp>, value: impl Into<Bytes>) -> Record {
-        let (kind, layout) = (Kind::String, Layout::Plain);
+        let kind = Kind::String;
+        let layout = Layout::Plain;
         Record { kind, expires, layout, version: None, namespace: None, value: value.into() }
     }
 
@@ -364,7 +365,8 @@ impl FieldExpiries {
     pub fn parse(metadata: &Bytes) -> Option<Self> {
         let mut input = Decoder::new(metadata.clone());
         let mut next = || input.varint().ok();
-        let (_version, count) = (next()?, next()?);
+        let _version = next()?;
+        let count = next()?;
         let mut time = || next().map(Timestamp);
         Some(FieldExpiries { count, earliest: time()?, latest: time()?, of_key: time() })
     }

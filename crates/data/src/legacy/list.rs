@@ -80,7 +80,8 @@ impl<E: ReversibleElements> Sequence for PositionalList<E> {
         if indexes.is_empty() {
             return Ok(());
         }
-        let (start, end) = (self.element(indexes.start), self.element(indexes.end));
+        let start = self.element(indexes.start);
+        let end = self.element(indexes.end);
         if indexes.start + 1 == indexes.end {
             let _ = visit(indexes.start, &self.rows.get(&start)?.ok_or_else(missing)?);
             return Ok(());

@@ -49,7 +49,8 @@ fn one(members: &dyn Elements, random: &mut Random) -> Result<Option<Bytes>> {
     } else {
         (random.below(1 << HASH_BITS), random.below(NEIGHBOURS))
     };
-    let (mut found, mut left) = (None, skipped);
+    let mut found = None;
+    let mut left = skipped;
     let mut search = |from: &[u8]| {
         members.visit(from, &mut |element, _| {
             found = Some(Bytes::copy_from_slice(element));

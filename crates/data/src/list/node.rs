@@ -60,7 +60,10 @@ pub(super) fn skip(mut leaf: &[u8], count: u64) -> Result<&[u8]> {
 pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
     let limit = bytes_max(height);
     let target = slots.len().div_ceil(slots.len().div_ceil(limit).max(1));
-    let (mut nodes, mut start, mut end, mut count) = (Vec::new(), 0, 0, 0);
+    let mut nodes = Vec::new();
+    let mut start = 0;
+    let mut end = 0;
+    let mut count = 0;
     while end < slots.len() {
         let (next, values) = match height {
             0 => (slots.len() - skip(&slots[end..], 1)?.len(), 1),

@@ -34,7 +34,9 @@ fn reply_to(list: &dyn Sequence, read: &ListRead) -> Result<Reply> {
             values.map_or(Refusal::ReplyTooLarge.into(), Reply::of)
         }
         ListRead::Find { value, from, skip, count, within } => {
-            let (wanted, mut seen, mut found) = (*skip..skip.saturating_add(*count), 0, Vec::new());
+            let wanted = *skip..skip.saturating_add(*count);
+            let mut seen = 0;
+            let mut found = Vec::new();
             list.find(value, list.at_end(*from, *within), *from, &mut |index| {
                 found.extend(wanted.contains(&seen).then(|| Reply::of_count(index)));
                 seen += 1;

@@ -48,8 +48,8 @@ pub(crate) trait Sequence {
         let from_front = |index: i64| {
             if index < 0 { index.saturating_add(count).max(-1) } else { index.min(count) }
         };
-        let (start, end) =
-            (from_front(start).max(0), from_front(stop).saturating_add(1).min(count));
+        let start = from_front(start).max(0);
+        let end = from_front(stop).saturating_add(1).min(count);
         start.unsigned_abs()..end.max(start).unsigned_abs()
     }
 
@@ -62,7 +62,8 @@ pub(crate) trait Sequence {
     /// The values at `indexes` from one end on, and no further one once they have more than
     /// `bytes_max` bytes.
     fn values_from(&self, indexes: Range<u64>, from: End, bytes_max: usize) -> Result<Vec<Bytes>> {
-        let (mut values, mut bytes) = (Vec::new(), 0);
+        let mut values = Vec::new();
+        let mut bytes = 0;
         self.visit_from(indexes, from, &mut |_, value| {
             bytes += value.len();
             values.push(Bytes::copy_from_slice(value));

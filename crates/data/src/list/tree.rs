@@ -36,9 +36,12 @@ pub(super) struct ListTree<E> {
 
 impl<E: Elements> ListTree<E> {
     pub fn open(metadata: Bytes, rows: E) -> Result<Self> {
-        let (is_new, mut input) = (metadata.is_empty(), Decoder::new(metadata));
+        let is_new = metadata.is_empty();
+        let mut input = Decoder::new(metadata);
         let mut number = || if is_new { Ok(0) } else { input.varint().map_err(|_| corrupt()) };
-        let (length, last_id, height) = (number()?, number()?, number()? as u8);
+        let length = number()?;
+        let last_id = number()?;
+        let height = number()? as u8;
         Ok(ListTree { rows, length, last_id, height, root: input.rest(), spare: Vec::new() })
     }
 
@@ -146,7 +149,9 @@ impl ListTree<Collection<'_>> {
             return Ok([before, new, skip(rest, old.end - old.start)?].concat());
         };
         // The children at `changed` give way to nodes with the slots of `middle`.
-        let (mut changed, mut middle, mut start) = (0..0, Vec::new(), 0);
+        let mut changed = 0..0;
+        let mut middle = Vec::new();
+        let mut start = 0;
         for child in children(node) {
             let end = start + child.count;
             // New values go into the first branch that they border on, and between two leaves if
@@ -159,8 +164,8 @@ impl ListTree<Collection<'_>> {
             } else if !gets_new && old.start <= start && end <= old.end {
                 self.drop_subtree(child, below)?;
             } else {
-                let (own, node) =
-                    (old.start.max(start) - start..old.end.min(end) - start, self.take(child)?);
+                let own = old.start.max(start) - start..old.end.min(end) - start;
+                let node = self.take(child)?;
                 middle.extend(self.replace_in(&node, below, own, std::mem::take(&mut new))?);
             }
             (changed.end, start) = (changed.end + CHILD_BYTES, end);

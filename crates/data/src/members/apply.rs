@@ -142,7 +142,9 @@ fn pop_rows(collection: &mut Collection<'_>, draws: Draws) -> WriteResult {
         true => draws.of_rows(collection)?,
         false => Vec::from_iter(legacy::random::distinct(collection, draws.count, draws.seed)?),
     };
-    let (mut chosen, mut popped, mut long_bytes) = (Vec::new(), Vec::new(), 0);
+    let mut chosen = Vec::new();
+    let mut popped = Vec::new();
+    let mut long_bytes = 0;
     for element in elements {
         let stored = collection.get(&element)?.unwrap_or_default();
         let member = decode(&element, &stored).0.into_owned();

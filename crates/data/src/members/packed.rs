@@ -49,7 +49,8 @@ impl Packed {
 
     /// Returns whether the member is new.
     pub fn put(&mut self, member: &[u8], value: &[u8]) -> bool {
-        let (old, end) = (self.find(member), self.bytes.len());
+        let old = self.find(member);
+        let end = self.bytes.len();
         let place = old.clone().unwrap_or(end..end);
         let mut bytes = Vec::with_capacity(end + member.len() + value.len() + 8);
         bytes.extend_from_slice(&self.bytes[..place.start]);
@@ -84,7 +85,8 @@ impl Packed {
         let mut rest = &self.bytes[..];
         iter::from_fn(move || {
             let start = self.bytes.len() - rest.len();
-            let (member, value) = (split_bytes(&mut rest)?, split_bytes(&mut rest)?);
+            let member = split_bytes(&mut rest)?;
+            let value = split_bytes(&mut rest)?;
             Some((start..self.bytes.len() - rest.len(), member, value))
         })
     }

@@ -47,7 +47,8 @@ impl Random {
 impl Draws {
     /// Random items of `all`.
     pub fn among<T: Clone>(self, mut all: Vec<T>) -> Vec<T> {
-        let (mut random, mut chosen) = (Random(self.seed), Vec::new());
+        let mut random = Random(self.seed);
+        let mut chosen = Vec::new();
         while (chosen.len() as u64) < self.count && !all.is_empty() {
             let index = random.below(all.len() as u64) as usize;
             chosen.push(if self.may_repeat { all[index].clone() } else { all.swap_remove(index) });
@@ -69,8 +70,11 @@ impl Draws {
     fn sample(self, members: &dyn Elements) -> Result<Option<Vec<Bytes>>> {
         let ranges = members.extent().count / RANGE_MEMBERS;
         let mut first = None;
-        let (mut random, mut slots, mut misses) = (Random(!self.seed), RANGE_SLOTS, 0);
-        let (mut chosen, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut random = Random(!self.seed);
+        let mut slots = RANGE_SLOTS;
+        let mut misses = 0;
+        let mut chosen = Vec::new();
+        let mut seen = BTreeSet::new();
         while (chosen.len() as u64) < self.count {
             let low = first.unwrap_or(0);
             let start = |range: u64| {
@@ -106,7 +110,8 @@ fn first_hash(members: &dyn Elements) -> Result<u64> {
 
 /// The elements with `from <= hash < to`.
 fn elements(members: &dyn Elements, from: u64, to: u64) -> Result<Vec<Bytes>> {
-    let (start, end) = (start_of_hash(from), start_of_hash(to));
+    let start = start_of_hash(from);
+    let end = start_of_hash(to);
     let range = (&start[..], (to < 1 << HASH_BITS).then_some(&end[..]));
     map_range(members, range, usize::MAX, |element, _| Bytes::copy_from_slice(element))
 }

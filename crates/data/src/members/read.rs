@@ -187,7 +187,8 @@ impl Replies {
 
 /// An array of every member.
 pub(super) fn all(members: &dyn Elements, part: MemberPart) -> Result<Reply> {
-    let (mut replies, mut fits) = (Replies::default(), true);
+    let mut replies = Replies::default();
+    let mut fits = true;
     members.visit(&[], &mut |element, value| {
         fits = replies.push_part(element, value, part);
         continue_if(fits)

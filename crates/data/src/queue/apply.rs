@@ -67,7 +67,8 @@ fn update<T>(
     budget: usize,
     change: impl FnOnce(&mut Queue<'_>, &mut UniqueIds<'_>) -> Result<T>,
 ) -> Result<Option<(T, usize)>> {
-    let (now, allows_format_4) = (context.now().0, context.allows_format_4());
+    let now = context.now().0;
+    let allows_format_4 = context.allows_format_4();
     let Some((elements, mut ids)) = context.collection_with_ids(key, Kind::Queue)? else {
         return Ok(None);
     };
@@ -124,7 +125,8 @@ impl Queue<'_> {
     }
 
     fn set_status(&mut self, id: u64, old: Option<Status>, new: Status) {
-        let (element, value) = (status(id), new.encode());
+        let element = status(id);
+        let value = new.encode();
         match old {
             None => self.elements.insert_new(element, value),
             Some(old) => self.elements.replace(element, old.encode().len(), value),
@@ -358,7 +360,8 @@ impl Queue<'_> {
 
     fn lease(&mut self, count: u32, visible_ms: Option<u64>) -> Result<Reply> {
         let visible_ms = visible_ms.unwrap_or(self.state.settings.get(QueueSetting::VisibilityMs));
-        let (mut leased, mut bytes) = (Vec::new(), 0);
+        let mut leased = Vec::new();
+        let mut bytes = 0;
         self.refill_head()?;
         for (rank, id) in next_ready(&self.elements, &self.state, count)? {
             // Messages that do not fit into the reply stay ready.

@@ -190,7 +190,8 @@ pub(super) fn next_ready(
     state: &QueueState,
     count: u32,
 ) -> Result<Vec<(usize, u64)>> {
-    let (mut found, count) = (Vec::new(), count.min(MESSAGES_MAX) as usize);
+    let mut found = Vec::new();
+    let count = count.min(MESSAGES_MAX) as usize;
     for (rank, ready) in state.ready.iter().enumerate() {
         let head = ready.head.iter().take(count - found.len());
         found.extend(head.map(|id| (rank, *id)));
@@ -212,7 +213,8 @@ pub(super) fn first_behind_head(
     if count == 0 {
         return Ok(Vec::new());
     }
-    let (from, to) = (ready(rank, state.ready[rank].first), [b'R', rank as u8 + 1]);
+    let from = ready(rank, state.ready[rank].first);
+    let to = [b'R', rank as u8 + 1];
     map_range(queue, (&from, Some(&to)), count, |element, _| id_of(element))
 }
 

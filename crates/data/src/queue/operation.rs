@@ -144,7 +144,8 @@ impl FromStr for Receipt {
 
     fn from_str(text: &str) -> Result<Self, Refusal> {
         let (id, delivery) = text.split_once('-').ok_or(Refusal::MalformedReceipt)?;
-        let (id, delivery) = (id.parse(), delivery.parse());
+        let id = id.parse();
+        let delivery = delivery.parse();
         let (Ok(id), Ok(delivery)) = (id, delivery) else { return Err(Refusal::MalformedReceipt) };
         Ok(Receipt { id, delivery })
     }

@@ -67,7 +67,8 @@ fn messages(
     queue: &dyn Elements,
     messages: impl IntoIterator<Item = (u64, Option<Bytes>)>,
 ) -> Result<Reply> {
-    let (mut replies, mut bytes) = (Vec::new(), 0);
+    let mut replies = Vec::new();
+    let mut bytes = 0;
     for (id, note) in messages {
         if bytes > RUN_REPLY_BYTES {
             break;
@@ -91,11 +92,13 @@ fn lengths(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<Reply> 
 /// How many leases and how many delays have ended by `now`, although their timers have not fired
 /// yet.
 fn ended_waits(queue: &dyn Elements, state: &QueueState, now: u64) -> Result<(u64, u64)> {
-    let (mut leases, mut delays) = (0, 0);
+    let mut leases = 0;
+    let mut delays = 0;
     if now < state.next_timer {
         return Ok((leases, delays));
     }
-    let (from, mut examined) = (timer(state.timers_done_until, &Timer::EndWait(0)), 0);
+    let from = timer(state.timers_done_until, &Timer::EndWait(0));
+    let mut examined = 0;
     queue.visit_prefix(b"T", &from, &mut |element, message_state| match parse_timer(element) {
         Some((time, timer)) if time <= now && examined < DUE_COUNTED_MAX => {
             // Timers of all kinds count: every message of an idle queue may have expired.

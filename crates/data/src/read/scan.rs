@@ -80,7 +80,9 @@ impl PartitionView<'_> {
     /// See [`DatabaseRead::Statistics`]. The first keys in hash order are a random sample.
     fn statistics(&self, database: Database) -> Result<[u64; 3]> {
         let keys = self.state.keys_in(database);
-        let (mut sampled, mut expiring, mut ttl_ms) = (0, 0, 0_u64);
+        let mut sampled = 0;
+        let mut expiring = 0;
+        let mut ttl_ms = 0_u64;
         if keys > 0 {
             let (from, to) = hash_range(self.partition, database, 0);
             self.reader.scan(&from, &to, &mut |_, header| {
@@ -136,9 +138,12 @@ impl PartitionView<'_> {
     }
 
     pub(super) fn scan_range(&self, from: &[u8], to: Option<&[u8]>, limit: u32) -> ReadResult {
-        let (mut found, mut next) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut next = None;
         let limit = limit.clamp(1, SCAN_COUNT_MAX) as usize;
-        let (mut examined, mut bytes, mut result) = (0, 0, Ok(()));
+        let mut examined = 0;
+        let mut bytes = 0;
+        let mut result = Ok(());
         self.scan_default_database(from, to, &mut |engine_key, record| {
             let key = user_key_of_data(engine_key);
             if found.len() >= limit || bytes >= PAGE_BYTES_MAX || examined >= SCAN_COUNT_MAX {
@@ -175,7 +180,8 @@ impl PartitionView<'_> {
         let data = |key: &[u8]| EngineKey::Data(key).to_bytes(self.partition);
         let to = to.map_or_else(|| space_range(self.partition, Space::Data).1.into(), data);
         let gaps = Database::prefixed_ranges().map(|gap| gap.map(|key| data(&key)));
-        let (mut from, mut flow) = (data(from), ControlFlow::Continue(()));
+        let mut from = data(from);
+        let mut flow = ControlFlow::Continue(());
         for [start, end] in gaps.into_iter().chain([[to.clone(), to.clone()]]) {
             let until = start.min(to.clone());
             if from < until && flow.is_continue() {

@@ -119,7 +119,8 @@ impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
         let (start, end) = space_range(self.partition, Space::Data);
         let mut next = Some(start);
         while let Some(from) = next.take() {
-            let (mut aside, mut bytes) = (Vec::new(), 0);
+            let mut aside = Vec::new();
+            let mut bytes = 0;
             self.scan((from, end.clone()), |pages, key, value| {
                 if bytes >= PAGE_BYTES_MAX {
                     next = Some(key.to_vec());
@@ -138,7 +139,8 @@ impl<T: FnMut(Bytes) -> Result<(), E>, E> Pages<'_, T, E> {
     }
 
     fn add_collection(&mut self, engine_key: &[u8], record: &Bytes) -> engine::Result<()> {
-        let (partition, key) = (self.partition, user_key_of_data(engine_key));
+        let partition = self.partition;
+        let key = user_key_of_data(engine_key);
         let record = Record::read(record, partition)?;
         let namespace = record.namespace.as_deref().unwrap_or(key);
         self.scan(element_range(partition, namespace), |pages, element, value| {

@@ -41,7 +41,8 @@ pub(crate) fn apply(
 }
 
 fn add(set: &mut Set<'_>, members: &[(Bytes, Score)], condition: AddCondition) -> Result<Reply> {
-    let (mut added, mut updated) = (0, 0);
+    let mut added = 0;
+    let mut updated = 0;
     for (member, score) in members {
         let member = Member::new(member);
         let old = set.score(&member)?;

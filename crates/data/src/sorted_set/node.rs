@@ -50,7 +50,8 @@ impl Node {
         slots.extend_from_slice(stored);
 
         let fixed_bytes = SCORE_BYTES + if height == 0 { 0 } else { 2 * NUMBER_BYTES };
-        let (mut offsets, mut offset) = (Vec::with_capacity(slots.len() / 16 + 1), 0);
+        let mut offsets = Vec::with_capacity(slots.len() / 16 + 1);
+        let mut offset = 0;
         while let Some(first) = slots.get(offset + SCORE_BYTES) {
             offsets.push(offset);
             offset += fixed_bytes + MemberKey::size_bytes(*first);
@@ -146,7 +147,8 @@ impl Node {
 
     /// Inserts a slot with `entry`, and in a branch with the `numbers` of its child.
     pub fn insert(&mut self, slot: usize, entry: Entry<'_>, numbers: &[u8]) {
-        let (start, end) = (self.offset(slot), self.slots.len());
+        let start = self.offset(slot);
+        let end = self.slots.len();
         let length = entry.size_bytes() + numbers.len();
         self.slots.resize(end + length, 0);
         self.slots.copy_within(start..end, start + length);
@@ -192,10 +194,12 @@ mod tests {
 
     #[test]
     fn branch_reads_back_and_is_corrupt_if_it_ends_within_a_slot() {
-        let (mut branch, mut ends) = (Node::empty(1), Vec::new());
+        let mut branch = Node::empty(1);
+        let mut ends = Vec::new();
         let ids = [(1 << 48) - 1, 0, 7];
         for (slot, member) in [&b""[..], &[255; 128], &[b'x'; 129]].into_iter().enumerate() {
-            let (mut leaf, key) = (Node::empty(0), MemberKey::encode(member));
+            let mut leaf = Node::empty(0);
+            let key = MemberKey::encode(member);
             leaf.insert(0, Entry { score: Score(-1), key: MemberKey(&key) }, &[]);
             branch.insert_child(slot, ids[slot], &leaf);
             ends.push(branch.encode(&[]).len());

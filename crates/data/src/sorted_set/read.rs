@@ -60,7 +60,8 @@ pub(super) fn window(
     limit: u64,
 ) -> Range<u64> {
     let count = ranks.end - ranks.start;
-    let (near, far) = (offset.min(count), offset.saturating_add(limit).min(count));
+    let near = offset.min(count);
+    let far = offset.saturating_add(limit).min(count);
     match direction {
         Direction::Ascending => ranks.start + near..ranks.start + far,
         Direction::Descending => ranks.end - far..ranks.end - near,
@@ -73,7 +74,8 @@ pub(super) fn members_at(
     ranges: impl IntoIterator<Item = Range<u64>>,
     direction: Direction,
 ) -> Result<Reply> {
-    let (mut replies, mut bytes) = (Vec::new(), 0);
+    let mut replies = Vec::new();
+    let mut bytes = 0;
     for ranks in ranges {
         set.tree.visit(ranks, direction, &mut |entry| {
             bytes += entry.key.member_bytes() + SCORE_BYTES;
@@ -101,7 +103,9 @@ fn rank(set: &Set<'_>, member: &Member<'_>, direction: Direction) -> Result<Repl
 }
 
 fn random(set: &Set<'_>, count: i64, seed: u64) -> Result<Reply> {
-    let (size, draws, may_repeat) = (set.tree.count(), count.unsigned_abs(), count < 0);
+    let size = set.tree.count();
+    let draws = count.unsigned_abs();
+    let may_repeat = count < 0;
     if size == 0 || (!may_repeat && draws >= size) {
         return members_at(set, std::iter::once(0..size), Direction::Descending);
     }
@@ -124,7 +128,8 @@ fn random(set: &Set<'_>, count: i64, seed: u64) -> Result<Reply> {
 
 fn scan(set: &Set<'_>, position: u64, count: u32, pattern: Option<&[u8]>) -> Result<Reply> {
     let page = page_of_entries(set, position, count)?;
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut bytes = 0;
     for entry in &page.keys {
         let entry = Entry::parse(entry).ok_or_else(corrupt)?;
         let member = set.member(entry.key)?;
@@ -143,7 +148,8 @@ fn scan(set: &Set<'_>, position: u64, count: u32, pattern: Option<&[u8]>) -> Res
 fn page_of_entries(set: &Set<'_>, position: u64, count: u32) -> Result<KeyPage> {
     let Some(mut page) = PageBuilder::new(position, count) else { return Ok(KeyPage::default()) };
     if set.tree.count() <= ONE_PAGE_MEMBERS_MAX || set.tree.inline_leaf().is_some() {
-        let (mut all, mut bytes) = (KeyPage::default(), 0);
+        let mut all = KeyPage::default();
+        let mut bytes = 0;
         set.tree.visit(0..set.tree.count(), Direction::Ascending, &mut |entry| {
             bytes += entry.key.member_bytes();
             all.keys.push(Bytes::copy_from_slice(&entry.encode()));

@@ -123,7 +123,8 @@ impl<E: Elements> SortedSet<E> {
 impl SortedSet<Collection<'_>> {
     /// Gives a new `score` to a member that has the score `old`, or is absent.
     pub fn put(&mut self, member: &Member<'_>, old: Option<Score>, score: Score) -> Result<()> {
-        let (key, had_index) = (member.key(), self.has_index());
+        let key = member.key();
+        let had_index = self.has_index();
         if let Some(old) = old {
             self.tree.remove(self.rank(member, old)?)?;
         } else if key.is_long() {

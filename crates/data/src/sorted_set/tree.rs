@@ -47,7 +47,8 @@ impl<E: Elements> Tree<E> {
             let mut input = Decoder::new(metadata);
             (input.varint().map_err(|_| corrupt())?, Node::decode(&input.rest())?)
         };
-        let (root, cache) = (Rc::new(root), RefCell::default());
+        let root = Rc::new(root);
+        let cache = RefCell::default();
         Ok(Tree { elements, root, last_id, cache, is_changed: false })
     }
 
@@ -62,7 +63,8 @@ impl<E: Elements> Tree<E> {
 
     /// The rank of the first entry that is not `is_before`.
     pub fn partition_point(&self, is_before: impl Fn(Entry<'_>) -> Result<bool>) -> Result<u64> {
-        let (mut node, mut rank) = (self.root.clone(), 0);
+        let mut node = self.root.clone();
+        let mut rank = 0;
         loop {
             let slot = node.partition_point(&is_before)?;
             if node.is_leaf() || slot == 0 {
@@ -80,7 +82,8 @@ impl<E: Elements> Tree<E> {
         direction: Direction,
         visit: VisitEntry<'_>,
     ) -> Result<()> {
-        let (mut leaf, mut leaf_ranks) = (self.root.clone(), 0..0);
+        let mut leaf = self.root.clone();
+        let mut leaf_ranks = 0..0;
         for rank in direction.order(&mut ranks) {
             if !leaf_ranks.contains(&rank) {
                 (leaf, leaf_ranks) = self.leaf(rank)?;
@@ -94,7 +97,8 @@ impl<E: Elements> Tree<E> {
 
     /// The leaf that has `rank`, and all of its ranks.
     fn leaf(&self, rank: u64) -> Result<(Rc<Node>, Range<u64>)> {
-        let (mut node, mut first) = (self.root.clone(), 0);
+        let mut node = self.root.clone();
+        let mut first = 0;
         while !node.is_leaf() {
             let (slot, within) = node.locate(rank - first);
             (node, first) = (self.child(&node, slot)?, rank - within);
@@ -164,7 +168,8 @@ impl Tree<Collection<'_>> {
         let mut root = Rc::unwrap_or_clone(std::mem::take(&mut self.root));
         let result = self.edit_below(&mut root, rank, edit)?;
         if root.is_overfull() {
-            let (mut parent, id) = (Node::empty(root.height + 1), self.new_id());
+            let mut parent = Node::empty(root.height + 1);
+            let id = self.new_id();
             self.attach(&mut parent, 0, id, root);
             root = parent;
         } else if !root.is_leaf() && root.slot_count() == 1 {

@@ -81,7 +81,8 @@ fn begin(context: &mut ApplyContext<'_>, id: u64) -> Role {
 
     // As after a recovery, the cluster's own archive cannot be continued.
     context.state.applied_term = Term(context.state.applied_term.0 + 1);
-    let (log, source) = (StagedLog::default(), PartitionState::blank().encode());
+    let log = StagedLog::default();
+    let source = PartitionState::blank().encode();
     Role::Standby(Box::new(Standby { id, phase: Loading, round: 0, log, source }))
 }
 

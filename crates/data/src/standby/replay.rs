@@ -98,9 +98,11 @@ fn as_source(
 ) -> Result<()> {
     let source = source_of(context, standby)?;
     let state = mem::replace(context.state, source);
-    let (command, event_log) = (mem::take(context.command), mem::take(context.buffer.event_log));
+    let command = mem::take(context.command);
+    let event_log = mem::take(context.buffer.event_log);
 
-    let (level, digest) = (context.buffer.ledger.level, command.replies);
+    let level = context.buffer.ledger.level;
+    let digest = command.replies;
     let mut replay =
         Replay { context, level, digest, records: 0, value_bytes: 0, has_diverged: false };
     work(&mut replay)?;

@@ -39,7 +39,9 @@ impl StagedLog {
 
     /// Reads as few rows as have the whole next entry.
     pub(super) fn window(&self, context: &ApplyContext<'_>) -> Result<Window> {
-        let (mut bytes, mut ends, mut end) = (Vec::new(), Vec::new(), self.first_row);
+        let mut bytes = Vec::new();
+        let mut ends = Vec::new();
+        let mut end = self.first_row;
         let skipped = (self.applied - self.first_row) as usize;
         while end < self.end && bytes.get(skipped..).and_then(entry_bytes).is_none() {
             let row = context.buffer.reader.get(&row_key(context.partition, end))?;

@@ -260,7 +260,10 @@ pub(super) fn batches(
     from: EntryId,
     limit: ReadLimit,
 ) -> Result<Vec<Reply>> {
-    let (mut found, mut count, mut bytes, mut failed) = (Vec::new(), 0, 0, None);
+    let mut found = Vec::new();
+    let mut count = 0;
+    let mut bytes = 0;
+    let mut failed = None;
     stream.visit_prefix(b"E", &entry(from), &mut |element, value| {
         bytes += value.len();
         let last = id_of(element);
@@ -298,7 +301,9 @@ pub(super) struct EntryCollector {
 
 impl EntryCollector {
     pub fn new(range: (EntryId, EntryId), limit: ReadLimit) -> Self {
-        let (entries, bytes, failed) = (Vec::new(), 0, None);
+        let entries = Vec::new();
+        let bytes = 0;
+        let failed = None;
         EntryCollector { entries, bytes, range, descending: false, limit, failed }
     }
 
@@ -322,7 +327,8 @@ impl EntryCollector {
     }
 
     fn add_batch(&mut self, mut entries: Vec<(EntryId, Entry)>) {
-        let (before, count) = (self.entries.len(), entries.len());
+        let before = self.entries.len();
+        let count = entries.len();
         if self.descending {
             entries.reverse();
         }

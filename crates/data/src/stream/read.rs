@@ -178,7 +178,8 @@ impl<'a> Stream<'a> {
 
     fn info(&self) -> Result<Reply> {
         let state = self.state;
-        let (all, one) = ((state.first, EntryId::MAX), ReadLimit { entries: 1, bytes: 0 });
+        let all = (state.first, EntryId::MAX);
+        let one = ReadLimit { entries: 1, bytes: 0 };
         let oldest = entries(&self.elements, &state, all, one)?.0.pop();
         let newest = self.entries_descending(all, one)?.0.pop();
         let first_id = oldest.as_ref().map_or(EntryId::default(), |(id, _)| *id);
@@ -212,7 +213,8 @@ impl<'a> Stream<'a> {
         }
 
         // Deleted entries have left gaps in the numbers.
-        let (mut entries, mut elements) = (0, 0);
+        let mut entries = 0;
+        let mut elements = 0;
         visit_ids(&self.elements, next.first, &mut |ids, _| {
             let is_past_gaps = ids.first > state.deleted;
             entries += if is_past_gaps { state.added - (ids.number - 1) } else { ids.count() };
@@ -251,7 +253,8 @@ impl<'a> Stream<'a> {
         if count == 0 {
             return Ok(Reply::Array(vec![Reply::Int(0), Reply::Nil, Reply::Nil, Reply::Nil]));
         }
-        let (from, to) = (pending(group, first_pending), pending(group, EntryId::MAX));
+        let from = pending(group, first_pending);
+        let to = pending(group, EntryId::MAX);
         let mut last = EntryId::default();
         self.elements.visit_back(&from, &successor(&to), &mut |element, _| {
             last = id_of(element);
@@ -278,7 +281,8 @@ impl<'a> Stream<'a> {
         matches: impl Fn(&Pending) -> bool,
         count: usize,
     ) -> Result<Vec<(EntryId, Pending)>> {
-        let (mut found, mut page_size) = (Vec::new(), 1);
+        let mut found = Vec::new();
+        let mut page_size = 1;
         loop {
             // Pages grow, so that a short range reads little.
             page_size = PENDING_PAGE.min(page_size * 4);

@@ -93,7 +93,8 @@ pub(crate) fn get_del(context: &mut ApplyContext<'_>, key: &Bytes) -> WriteResul
 }
 
 pub(crate) fn get_ex(context: &mut ApplyContext<'_>, key: &Bytes, expiry: Expiry) -> WriteResult {
-    let (now, value) = (context.now(), whole_value(context, key)?.unwrap_or_default());
+    let now = context.now();
+    let value = whole_value(context, key)?.unwrap_or_default();
     let mut entry = context.entry(key)?;
     let Some(record) = entry.record().cloned() else { return Ok(Reply::Nil) };
     let expires = resolve_expiry(expiry, record.expires, now)?;

@@ -145,7 +145,8 @@ impl Wire for BitField {
 impl BitRange {
     /// The number of ones.
     pub(super) fn count(self, bitmap: &StringValue<'_>) -> engine::Result<usize> {
-        let (positions, mut ones) = (self.positions(bitmap), 0);
+        let positions = self.positions(bitmap);
+        let mut ones = 0;
         if positions.is_empty() || (self.start < 0 && self.end.is_some_and(|end| end < self.start))
         {
             return Ok(0);
@@ -168,7 +169,8 @@ impl BitRange {
         }
         let skipped = if bit { 0 } else { u8::MAX };
         // `next` follows the bits that were searched. Unless a part begins there, it is a zero.
-        let (mut next, mut found) = (positions.start, None);
+        let mut next = positions.start;
+        let mut found = None;
         bitmap.visit(bytes_of(&positions), &mut |offset, part| {
             if !bit && offset * 8 > next {
                 return ControlFlow::Break(());

@@ -67,7 +67,8 @@ impl StringValue<'_> {
     /// Visits the stored parts of `range` in ascending order. Between them are zeros.
     pub(super) fn visit(&self, range: Range<usize>, visit: VisitPart<'_>) -> Result<()> {
         let mut visit = |offset: usize, stored: &[u8]| {
-            let (start, end) = (range.start.max(offset), range.end.min(offset + stored.len()));
+            let start = range.start.max(offset);
+            let end = range.end.min(offset + stored.len());
             if start < end {
                 visit(start, &stored[start - offset..end - offset])
             } else {
@@ -83,7 +84,8 @@ impl StringValue<'_> {
                 _ = visit(numbers.start * CHUNK_BYTES, &chunk);
             }
             StringValue::Chunked { chunks, .. } => {
-                let (from, to) = (element(numbers.start), element(numbers.end));
+                let from = element(numbers.start);
+                let to = element(numbers.end);
                 chunks.visit_range(&from, Some(&to), &mut |element, chunk| {
                     let number =
                         element.iter().fold(0, |high, byte| high << 8 | usize::from(*byte));
@@ -110,7 +112,8 @@ impl ChunkedString<'_> {
     /// Overwrites a part, which lies within the length.
     pub fn write(&mut self, mut offset: usize, mut rest: &[u8]) -> Result<()> {
         while !rest.is_empty() {
-            let (element, start) = (element(offset / CHUNK_BYTES), offset % CHUNK_BYTES);
+            let element = element(offset / CHUNK_BYTES);
+            let start = offset % CHUNK_BYTES;
             let (part, after) = rest.split_at(rest.len().min(CHUNK_BYTES - start));
             let old = self.chunks.get(&element)?;
             let mut chunk = old.as_deref().unwrap_or_default().to_vec();

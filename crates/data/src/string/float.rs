@@ -44,7 +44,8 @@ impl LongDouble {
             return Err(Refusal::FloatOverflow);
         }
         let bits = sum.abs().to_bits();
-        let (exponent, significand) = ((bits >> 64) as u32, bits as u64);
+        let exponent = (bits >> 64) as u32;
+        let significand = bits as u64;
         let digits = match exponent.checked_sub(INTEGER_EXPONENT) {
             Some(shift) => shifted_left(significand, shift),
             None => shifted_right(significand, INTEGER_EXPONENT - exponent),
@@ -77,7 +78,8 @@ fn shifted_left(significand: u64, shift: u32) -> String {
 /// The digits of `significand / 2^shift`, rounded half to even. `shift` is positive.
 fn shifted_right(significand: u64, shift: u32) -> String {
     const SCALE: u128 = 10_u128.pow(DECIMALS as u32);
-    let (scaled, shift) = (u128::from(significand) * SCALE, shift.min(127));
+    let scaled = u128::from(significand) * SCALE;
+    let shift = shift.min(127);
     let odd = (scaled >> shift) & 1;
     let rounded = (scaled + (1 << (shift - 1)) - 1 + odd) >> shift;
     let digits = format!("{}.{:0DECIMALS$}", rounded / SCALE, rounded % SCALE);

@@ -133,7 +133,8 @@ fn encode_dense(registers: &[u8]) -> Vec<u8> {
 }
 
 fn decode_sparse(body: &[u8]) -> Option<Vec<u8>> {
-    let (mut registers, mut bytes) = (Vec::with_capacity(REGISTERS), body.iter().copied());
+    let mut registers = Vec::with_capacity(REGISTERS);
+    let mut bytes = body.iter().copied();
     while registers.len() <= REGISTERS
         && let Some(byte) = bytes.next()
     {

@@ -112,7 +112,8 @@ fn substring(length: usize, start: i64, end: i64) -> Range<usize> {
     }
     let from_front =
         |index: i64| if index < 0 { index.saturating_add(length).max(0) } else { index };
-    let (start, end) = (from_front(start), from_front(end).min(length - 1));
+    let start = from_front(start);
+    let end = from_front(end).min(length - 1);
     if start > end {
         return 0..0;
     }

@@ -154,7 +154,8 @@ fn change_fields(entry: &mut KeyEntry<'_>, actions: Actions<'_>) -> WriteResult 
 
 fn add_hashes(entry: &mut KeyEntry<'_>, old: Option<Bytes>, hashes: &[u64]) -> WriteResult {
     let old = old.as_deref().map(HyperLogLog::decode).transpose()?;
-    let (mut is_changed, mut sketch) = (old.is_none(), old.unwrap_or_default());
+    let mut is_changed = old.is_none();
+    let mut sketch = old.unwrap_or_default();
     hashes.iter().for_each(|hash| is_changed |= sketch.add(*hash));
     if is_changed {
         entry.set_string(sketch.encode());

@@ -12,7 +12,8 @@ const VISITED_KEYS_MAX: usize = 1_000;
 /// Fires about `limit` timers of the partition. Returns a time before which no other one is due.
 pub(crate) fn fire_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Result<Timestamp> {
     let now = context.now();
-    let (mut has_fired, mut next) = (false, now.plus_ms(1));
+    let mut has_fired = false;
+    let mut next = now.plus_ms(1);
     // One more than can be done, to learn where to go on.
     for (first, key) in context.buffer.due_timers(context.state, limit + 1)? {
         let mut remaining = Some(first);

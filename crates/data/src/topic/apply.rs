@@ -13,7 +13,8 @@ use crate::topic::group::{Group, TopicState};
 use crate::topic::operation::{TopicGroupWrite, TopicWrite};
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, key: &Bytes, write: TopicWrite) -> WriteResult {
-    let (now_ms, log_index) = (context.now().0, context.buffer.log_index());
+    let now_ms = context.now().0;
+    let log_index = context.buffer.log_index();
     let refuses_going_back = context.allows_format_4();
     let (mut topic, mut ids) =
         context.collection_with_ids(key, Kind::Topic)?.ok_or(Refusal::WrongType)?;

@@ -167,7 +167,8 @@ impl Group {
     /// How many shards a member has beyond its share.
     fn surplus(&self, member: usize) -> usize {
         let counts = self.shard_counts();
-        let (share, rest) = (self.shards.len() / counts.len(), self.shards.len() % counts.len());
+        let share = self.shards.len() / counts.len();
+        let rest = self.shards.len() % counts.len();
         // If the shards cannot be divided equally, the members that have the most keep one more.
         let before =
             |other: &usize| (Reverse(counts[*other]), *other) < (Reverse(counts[member]), member);

@@ -18,8 +18,8 @@ pub(crate) fn apply(
     write: TransactionWrite,
 ) -> Result<Reply> {
     let index = context.buffer.log_index();
-    let (is_writable, is_closed) =
-        (context.state.is_writable(), context.state.role.refusal().is_some());
+    let is_writable = context.state.is_writable();
+    let is_closed = context.state.role.refusal().is_some();
     let table = &mut context.state.transactions;
     let phase = table.entries.get(&id).map(|entry| entry.phase);
     let was_staging = table.last_page(id).is_some();

@@ -63,7 +63,8 @@ impl Rows {
             Reply::Bytes(record) => Some(Record::parse(&record)?),
             _ => None,
         };
-        let (applied, time) = (LogIndex(applied.unsigned_abs()), Timestamp(time.unsigned_abs()));
+        let applied = LogIndex(applied.unsigned_abs());
+        let time = Timestamp(time.unsigned_abs());
         Some(Rows { applied, index_offset: offset.unsigned_abs(), time, record, page, absent_mark })
     }
 }

@@ -66,7 +66,8 @@ impl OpenEntry<'_> {
         admission: &mut dyn Admission,
         body: impl FnOnce(&mut Transaction<'_>) -> Result<(), Abort>,
     ) -> engine::Result<Result<(), Abort>> {
-        let (savepoint, now) = (self.savepoint(), self.now(partition));
+        let savepoint = self.savepoint();
+        let now = self.now(partition);
         let mut scope = InEntry {
             entry: self,
             admission,
@@ -175,7 +176,8 @@ impl Scope for InEntry<'_, '_> {
         self.note_used(partition, if let Write::Delete { keys } = &write { keys } else { keys });
 
         let log = self.entry.event_log();
-        let (earlier, is_enabled) = (log.events.len(), log.is_enabled || call.event_log.is_enabled);
+        let earlier = log.events.len();
+        let is_enabled = log.is_enabled || call.event_log.is_enabled;
         let was_enabled = mem::replace(&mut log.is_enabled, is_enabled);
         let result = self.entry.write(partition, write);
         let log = self.entry.event_log();

@@ -31,7 +31,8 @@ impl Intents {
         if changes.is_empty() {
             return 0;
         }
-        let (bytes, mut rows) = (codec::encode(changes), 0);
+        let bytes = codec::encode(changes);
+        let mut rows = 0;
         for row in bytes.chunks(ROW_BYTES_MAX) {
             self.changed.insert(self.key(id, rows), Some(bytes.slice_ref(row)));
             rows += 1;

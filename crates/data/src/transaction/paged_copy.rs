@@ -82,7 +82,8 @@ impl PagedCopy {
 
     /// What to fetch of the source next; `None` after the last page.
     pub fn next_fetch(&self) -> Option<Fetch> {
-        let (from, limit) = (self.next.clone()?, self.page_elements);
+        let from = self.next.clone()?;
+        let limit = self.page_elements;
         Some(Fetch::Range { from, to: None, direction: Direction::Ascending, limit })
     }
 

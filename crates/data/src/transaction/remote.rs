@@ -187,7 +187,8 @@ impl<'a> RemoteReader<'a> {
 
     /// A block, if it has come with its neighbours.
     fn read_ahead(&self, engine_key: &[u8]) -> engine::Result<Option<Bytes>> {
-        let (mut ahead, prefix) = (self.ahead.borrow_mut(), &engine_key[..engine_key.len() - 1]);
+        let mut ahead = self.ahead.borrow_mut();
+        let prefix = &engine_key[..engine_key.len() - 1];
         ahead.lookups += 1;
         if ahead.lookups > SINGLE_LOOKUPS_MAX
             && ahead.prefixes.insert(prefix.to_vec())
@@ -218,7 +219,8 @@ impl<'a> RemoteReader<'a> {
         };
         let is_bounded = *to < element_range(partition, key).1[..];
         let mut to = is_bounded.then(|| Bytes::copy_from_slice(element_of(to, key)));
-        let (mut from, mut limit) = (Bytes::copy_from_slice(first), PAGE_ELEMENTS);
+        let mut from = Bytes::copy_from_slice(first);
+        let mut limit = PAGE_ELEMENTS;
         loop {
             let page = self
                 .page(key, Fetch::Range { from: from.clone(), to: to.clone(), direction, limit })?;

@@ -129,7 +129,9 @@ impl Participation {
     /// A transaction without locks and changes.
     pub(crate) fn new(phase: Phase, participants: Vec<PartitionId>, since: LogIndex) -> Self {
         let (locked, changed) = Default::default();
-        let (intent_rows, flush, last_page) = (0, None, None);
+        let intent_rows = 0;
+        let flush = None;
+        let last_page = None;
         Participation { phase, participants, since, locked, changed, intent_rows, flush, last_page }
     }
 

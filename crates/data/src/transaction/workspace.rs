@@ -155,7 +155,8 @@ impl Workspace {
         let with_messages = self.shares.iter().filter(|(_, share)| has_messages(share));
         let with_messages = with_messages.map(|(partition, _)| *partition).collect();
 
-        let (copy, mut results) = (self.paged_copy, Vec::new());
+        let copy = self.paged_copy;
+        let mut results = Vec::new();
         let copied_to = copy.as_ref().map(|copy| self.partitioner.partition_of(&copy.to));
         let participants: Vec<PartitionId> = self.shares.keys().copied().collect();
         let prepare = |(partition, Share { read_set, buffered, watched, ids_given, grows })| {
@@ -386,11 +387,14 @@ impl Workspace {
 
         // The earliest entry that can hold its `Prepare`: ids made of it are greater than all that
         // these keys have.
-        let (index, time) = (share.read_set.indexes.1.next(), share.read_set.time);
-        let (level, mut state) = (share.read_set.level.max(self.level), PartitionState::blank());
+        let index = share.read_set.indexes.1.next();
+        let time = share.read_set.time;
+        let level = share.read_set.level.max(self.level);
+        let mut state = PartitionState::blank();
         state.restore.index_offset = share.read_set.index_offset;
         let reader = RemoteReader::new(source, &mut share.read_set);
-        let (mut run, mut events) = (PartitionRun::new(partition, state), EventLog::default());
+        let mut run = PartitionRun::new(partition, state);
+        let mut events = EventLog::default();
         let mut context = run.context(&reader, &mut share.buffered, &mut events);
         context.begin_command(level, index, time);
         context.command.ids_given = share.ids_given;

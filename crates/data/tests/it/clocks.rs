@@ -66,7 +66,8 @@ fn lease_ends_that_is_shorter_than_the_difference_of_the_clocks() {
 }
 
 fn set_for(key: &'static str, ms: i64) -> Write {
-    let (expiry, condition) = (Expiry::In(ms), Condition::Always);
+    let expiry = Expiry::In(ms);
+    let condition = Condition::Always;
     Write::Set { key: key.into(), value: "v".into(), expiry, condition, return_old: false }
 }
 

@@ -49,7 +49,8 @@ impl Metered {
             writes: vec![write],
         });
         let entry = Committed { index: state.applied.next(), term: Term(6), content };
-        let (mut apply, mut batch) = (Apply::begin(self, PARTITION, state), WriteBatch::default());
+        let mut apply = Apply::begin(self, PARTITION, state);
+        let mut batch = WriteBatch::default();
         let replies =
             apply.entry(PARTITION, FeatureLevel::THIRD, entry).expect("the store does not fail");
         assert!(!matches!(replies[0], Reply::Refused(_)), "{replies:?}");
@@ -214,7 +215,8 @@ fn set_bit(offset: u32) -> Write {
 
 #[test]
 fn change_in_a_long_string_touches_one_chunk() {
-    let (mut engine, key) = (Metered::default(), || Bytes::from("k"));
+    let mut engine = Metered::default();
+    let key = || Bytes::from("k");
     engine.cost(Write::set("k", vec![7; 1 << 20]));
     engine.cost(set_bit(0));
     engine.assert_at_most(8, set_bit(800_000));
@@ -226,7 +228,8 @@ fn change_in_a_long_string_touches_one_chunk() {
 
 #[test]
 fn longest_bitmap_takes_one_chunk_and_is_read_in_parts_only() {
-    let (mut partition, key) = (Partition::of_format_3(), || Bytes::from("k"));
+    let mut partition = Partition::of_format_3();
+    let key = || Bytes::from("k");
     partition.write(1, set_bit(u32::MAX));
     assert!(partition.state.data_bytes().unwrap() < 5_000);
     assert_eq!(partition.read(1, &Read::Get { key: key() }), Refusal::ReplyTooLarge.into());
@@ -253,7 +256,8 @@ fn acknowledged_entries_of_a_stream_do_not_add_up() {
 
 #[test]
 fn scan_of_a_sorted_set_does_not_pass_the_members_that_came_and_went() {
-    let (mut engine, key) = (Metered::default(), || Bytes::from("k"));
+    let mut engine = Metered::default();
+    let key = || Bytes::from("k");
     let members = names(0..5_000).into_iter().map(|name| (name, Score::default())).collect();
     let write = SortedSetWrite::Add { members, condition: AddCondition::default() };
     engine.cost(Write::SortedSet { key: key(), write });
@@ -265,9 +269,11 @@ fn scan_of_a_sorted_set_does_not_pass_the_members_that_came_and_went() {
 
 #[test]
 fn length_of_an_idle_queue_does_not_pass_all_its_expired_messages() {
-    let (mut engine, key) = (Metered::default(), || Bytes::from("k"));
+    let mut engine = Metered::default();
+    let key = || Bytes::from("k");
     for _ in 0..12 {
-        let (messages, ttl_ms) = (vec![Message::default(); 1_000], Some(10));
+        let messages = vec![Message::default(); 1_000];
+        let ttl_ms = Some(10);
         let write =
             QueueWrite::Push { messages, priority: 0, delay_ms: 0, ttl_ms, to_shard: false };
         engine.cost(Write::Queue { key: key(), write });

@@ -38,13 +38,15 @@ fn increment(key: &'static str) -> Write {
 }
 
 fn set_expiring(key: &'static str, ms: i64) -> Write {
-    let (expiry, condition) = (Expiry::In(ms), Condition::Always);
+    let expiry = Expiry::In(ms);
+    let condition = Condition::Always;
     Write::Set { key: key.into(), value: "1".into(), expiry, condition, return_old: false }
 }
 
 /// Lets a leader execute an entry, and returns its content.
 fn lead(leader: &mut Partition, stamp: Timestamp, fill: impl FnOnce(&mut OpenEntry<'_>)) -> Bytes {
-    let (reader, state) = (MeteredReader::new(&leader.store), &leader.state);
+    let reader = MeteredReader::new(&leader.store);
+    let state = &leader.state;
     let before = |partition| (partition == PARTITION).then_some(state);
     let mut entry = OpenEntry::new(&reader, &before, leader.level.max(LEVEL), stamp);
     entry.require(PARTITION);
@@ -95,7 +97,8 @@ fn follow(follower: &mut Partition, entries: &[Bytes]) -> Vec<bool> {
         apply.section(&sections[0], level, stamp, writes).expect("the store does not fail");
         sections[0].digest == apply.digest(PARTITION)
     });
-    let (agrees, mut batch) = (agrees.collect(), Default::default());
+    let agrees = agrees.collect();
+    let mut batch = Default::default();
     apply.finish(&mut batch, |_, after| follower.state = after).expect("the store does not fail");
     follower.store.write(batch);
     agrees
@@ -186,7 +189,8 @@ fn section_is_read_although_another_is_damaged() {
 
 #[test]
 fn steps_of_a_hand_over_are_read_back() {
-    let (id, partitions) = (HandoverId(300), [0, 9, PARTITIONS_MAX - 1].map(PartitionId));
+    let id = HandoverId(300);
+    let partitions = [0, 9, PARTITIONS_MAX - 1].map(PartitionId);
     for step in [
         HandoverStep::Freeze { id, target: GroupId(2_000), partitions: partitions.into() },
         HandoverStep::TakeOver {
@@ -228,7 +232,8 @@ fn follower_with_other_rows_has_another_digest() {
         ("the number of keys", Write::Flush, Write::set("other", "1")),
     ] {
         let command = |write| Command { stamp: Timestamp(1), writes: vec![write] };
-        let (mut leader, mut follower) = (Partition::default(), Partition::default());
+        let mut leader = Partition::default();
+        let mut follower = Partition::default();
         lead_command(&mut leader, command(one()));
         lead_command(&mut follower, command(on_follower));
         let entry = lead_command(&mut leader, command(write));

@@ -108,7 +108,8 @@ impl Model {
 
     fn compare(&self, partition: &mut Partition, now: u64) {
         let ttl = |at: Option<&Option<i64>>| Reply::Int(at.map_or(-2, |at| at.unwrap_or(-1)));
-        let (members, count) = (fields(0..FIELDS), self.fields.len());
+        let members = fields(0..FIELDS);
+        let count = self.fields.len();
         let ttls = members.iter().map(|member| ttl(self.fields.get(member))).collect();
         for (read, expected) in [
             (read(MembersRead::Ttl { members, absolute: true }), Reply::Array(ttls)),

@@ -93,7 +93,8 @@ impl Jobs {
     }
 
     fn list(&self, state: MessageState) -> Vec<MessageDescription> {
-        let (mut all, mut next) = (Vec::new(), Some(MessagePosition::default()));
+        let mut all = Vec::new();
+        let mut next = Some(MessagePosition::default());
         while let Some(from) = next {
             let list = Inspection::List { state, from, count: 3, reason: Bytes::new() };
             let page: MessagePage = self.read(QueueRead::Inspect(list)).parse().expect("its reply");

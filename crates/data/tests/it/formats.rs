@@ -59,7 +59,8 @@ impl Generator {
     }
 
     fn members(&mut self) -> Vec<Bytes> {
-        let (first, count) = (self.below(30), self.one_of(&[1, 3, 60, 130, 200]));
+        let first = self.below(30);
+        let count = self.one_of(&[1, 3, 60, 130, 200]);
         (first..first + count).map(|number| number.to_string().into()).collect()
     }
 
@@ -121,8 +122,11 @@ impl Generator {
     }
 
     fn list(&mut self, key: Bytes) -> Write {
-        let (value, end, count) = (self.value(), self.end(), self.one_of(&[1, 2, 20, 500]));
-        let (start, stop) = (self.index(500), self.index(500));
+        let value = self.value();
+        let end = self.end();
+        let count = self.one_of(&[1, 2, 20, 500]);
+        let start = self.index(500);
+        let stop = self.index(500);
         let write = match self.below(12) {
             0 => ListWrite::Pop { count, end },
             1 => ListWrite::Move { from: end, to: self.key(), into: self.end() },
@@ -157,7 +161,8 @@ impl Generator {
         // Near the border between two chunks.
         let bit = ((self.below(14) << 15) + self.below(100)).saturating_sub(70);
         let field = BitField::new(self.one_of(&[1, 13, 64]), true).expect("valid").at(bit as u32);
-        let (start, end) = (self.index(60_000), self.index(60_000));
+        let start = self.index(60_000);
+        let end = self.index(60_000);
         let range = BitRange { start, end: self.flag().then_some(end), in_bits: self.flag() };
         match self.below(16) {
             0 => Write::Append { key, value: self.value() },
@@ -256,10 +261,11 @@ fn content(partition: &mut Partition, kind: Kind) -> Vec<Reply> {
 fn compare(kind: Kind, seed: u64) {
     let mut generator = Generator { random: seed, kind };
     // The two replicas cut their log into other runs.
-    let (mut old, mut replicas) =
-        (Partition::default(), [Partition::default(), Partition::default()]);
+    let mut old = Partition::default();
+    let mut replicas = [Partition::default(), Partition::default()];
     for round in 0..40 {
-        let (stamp, way) = (Timestamp(NOW + round), generator.below(12));
+        let stamp = Timestamp(NOW + round);
+        let way = generator.below(12);
         let mut writes: Vec<_> = (0..6).map(|_| generator.write()).collect();
         writes.retain(|write| !matches!(write, Write::Rename { key, to } if key == to));
         let tick =

@@ -23,7 +23,8 @@ fn write_queue(partition: &mut Partition, key: &Bytes, write: QueueWrite) -> Rep
 
 fn push(partition: &mut Partition, key: &Bytes, payloads: Vec<Bytes>) {
     let messages = payloads.into_iter().map(|payload| Message { payload, ..Message::default() });
-    let (messages, ttl_ms) = (messages.collect(), None);
+    let messages = messages.collect();
+    let ttl_ms = None;
     let push = QueueWrite::Push { messages, priority: 0, delay_ms: 0, ttl_ms, to_shard: false };
     write_queue(partition, key, push);
 }
@@ -109,7 +110,9 @@ fn catalog_finds_the_queues_of_all_databases_in_short_pages() {
     let queue = |number: i64| Database::new(number % 2).unwrap().key(&format!("q{number}").into());
     let queues: BTreeSet<_> = (0..120).map(queue).collect();
     queues.iter().for_each(|key| push(&mut partition, key, vec!["a".into(), "b".into()]));
-    let (mut from, mut examined, mut found) = (Some(Bytes::new()), 0, Vec::new());
+    let mut from = Some(Bytes::new());
+    let mut examined = 0;
+    let mut found = Vec::new();
     while let Some(position) = from.take() {
         let page =
             read(&mut partition, 1, Read::Database(DatabaseRead::Catalog { from: position }));
@@ -130,7 +133,8 @@ fn catalog_finds_the_queues_of_all_databases_in_short_pages() {
 
 #[test]
 fn dead_messages_are_counted_and_listed_by_reason_without_their_large_payloads() {
-    let (mut partition, key) = (Partition::default(), Bytes::from_static(b"jobs"));
+    let mut partition = Partition::default();
+    let key = Bytes::from_static(b"jobs");
     let settings = vec![(QueueSetting::MaxDeliveries, 1)];
     write_queue(&mut partition, &key, QueueWrite::Configure { settings });
     let large = Bytes::from(vec![b'x'; 1 << 20]);
@@ -152,7 +156,8 @@ fn dead_messages_are_counted_and_listed_by_reason_without_their_large_payloads()
         inspect(Inspection::Reasons { containing: "time".into() }),
         [Reply::Int(1), Reply::Int(2), Reply::Array(vec![timeouts])]
     );
-    let (state, from) = (MessageState::Dead, MessagePosition::default());
+    let state = MessageState::Dead;
+    let from = MessagePosition::default();
     let page = inspect(Inspection::List { state, from, count: 10, reason: "time".into() });
     let messages: Vec<_> = items(&page[1]).iter().map(items).collect();
     let payloads: Vec<_> = messages.iter().map(|message| message[8].clone()).collect();
@@ -164,7 +169,8 @@ fn dead_messages_are_counted_and_listed_by_reason_without_their_large_payloads()
 
 #[test]
 fn lag_has_the_time_of_the_first_unread_entry() {
-    let (mut partition, key) = (Partition::default(), Bytes::from_static(b"events"));
+    let mut partition = Partition::default();
+    let key = Bytes::from_static(b"events");
     for ms in [10, 500, 900] {
         let entries = vec![(Bytes::new(), vec!["f".into(), "v".into()])];
         let write = StreamWrite::Append { entries, producer: None, if_present: false };

@@ -44,7 +44,9 @@ fn a_stream_keeps_its_limits() {
     partition.write(1, group(ConsumerGroupWrite::Create { since, create: false }));
     for _ in 0..30 {
         partition.write(1, add(1));
-        let (consumer, count, acknowledged) = (vec![b'c'; 2_000].into(), 1, false);
+        let consumer = vec![b'c'; 2_000].into();
+        let count = 1;
+        let acknowledged = false;
         partition.write(1, group(ConsumerGroupWrite::Deliver { consumer, count, acknowledged }));
     }
     assert_eq!(ask(&mut partition, 1, StreamRead::Length), Reply::Int(*length));

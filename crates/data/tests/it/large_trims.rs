@@ -13,7 +13,8 @@ use crate::partition::{PARTITION, Partition};
 use crate::transactions::{COMMIT, NOW, run, step};
 
 fn add(count: usize) -> Vec<Write> {
-    let (id, fields) = (NewEntryId::Now, vec!["field".into(), "value".into()]);
+    let id = NewEntryId::Now;
+    let fields = vec!["field".into(), "value".into()];
     let write = StreamWrite::Add { id, fields, trim: None, if_present: false };
     vec![Write::Stream { key: "k".into(), write }; count]
 }
@@ -51,8 +52,8 @@ fn large_trims_in_one_run_leave_the_rows_of_small_ones() {
 #[test]
 fn large_trim_takes_few_edits() {
     let partition = with_entries(5_000);
-    let (index, content) =
-        (partition.state.applied.next(), Content::Command(command(vec![trim(1)])));
+    let index = partition.state.applied.next();
+    let content = Content::Command(command(vec![trim(1)]));
     let mut apply = Apply::begin(&partition.store, PARTITION, partition.state.clone());
     apply.entry(PARTITION, partition.level, Committed { index, term: Term(6), content }).unwrap();
     let mut batch = WriteBatch::default();

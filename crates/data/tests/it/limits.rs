@@ -112,7 +112,8 @@ fn a_run_says_when_it_is_full() {
 /// Repeats an `operation` in the time slice of a bulk script until the transaction is declined.
 /// Checks that it leaves nothing, and returns how many operations it has done.
 fn operations_until_declined(operation: impl Fn(u32) -> Write) -> u32 {
-    let (mut leader, mut done) = (Replica::new(), 0);
+    let mut leader = Replica::new();
+    let mut done = 0;
     let entry = leader.lead(1, |entry| {
         let ran = entry.run(
             &Partitioner::new(1),

@@ -32,7 +32,8 @@ pub fn put(names: &[Bytes]) -> Write {
 
 #[test]
 fn small_hash_comes_in_one_page_in_the_order_of_insertion() {
-    let (mut partition, keys) = (Partition::of_format_3(), names(0..128));
+    let mut partition = Partition::of_format_3();
+    let keys = names(0..128);
     partition.write(1, put(&keys));
     partition.write(1, put(&keys[5..9]));
     let scan = MembersRead::Scan { position: 0, count: 1, pattern: None, part: MemberPart::Member };

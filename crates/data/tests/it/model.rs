@@ -419,7 +419,8 @@ fn ask_members(there: &BTreeMap<(u64, Bytes), Bytes>, read: &MembersRead) -> Rep
 fn span(length: usize, start: i64, stop: i64) -> std::ops::Range<usize> {
     let length = length as i128;
     let from_front = |at: i64| if at < 0 { i128::from(at) + length } else { i128::from(at) };
-    let (start, end) = (from_front(start).max(0), (from_front(stop) + 1).min(length));
+    let start = from_front(start).max(0);
+    let end = (from_front(stop) + 1).min(length);
     if start < end { start as usize..end as usize } else { 0..0 }
 }
 

@@ -127,7 +127,8 @@ fn execute(entry: &mut OpenEntry<'_>, request: &Request) {
 
 /// Lets a new leader execute the requests that it `keeps`, and returns it with its log.
 fn lead(entries: &[Vec<Request>], keeps: fn(&&Request) -> bool) -> (Replica, Vec<Bytes>) {
-    let (mut leader, mut log) = (Replica::new(), Vec::new());
+    let mut leader = Replica::new();
+    let mut log = Vec::new();
     for (requests, stamp) in entries.iter().zip((100..).step_by(20)) {
         log.push(leader.lead(stamp, |entry| {
             requests.iter().filter(keeps).for_each(|request| execute(entry, request));

@@ -234,7 +234,8 @@ fn value_that_expires_before_the_commit_leaves_nothing() {
 #[test]
 fn staged_pages_are_neither_counted_nor_evicted() {
     let mut partition = with_list();
-    let (bytes, (pages, _)) = (partition.state.data_bytes(), begin(&mut partition, 1));
+    let bytes = partition.state.data_bytes();
+    let (pages, _) = begin(&mut partition, 1);
     stage(&mut partition, &pages);
     let mut keys = keys(&partition);
     keys.retain(|key| Database::is_staging_key(key));
@@ -249,7 +250,8 @@ fn flush_during_the_copy_is_not_undone_by_it() {
     let mut partition = with_list();
     let (pages, mut prepare) = begin(&mut partition, 1);
     stage(&mut partition, &pages);
-    let (participants, read_index) = (vec![PARTITION], partition.state.applied);
+    let participants = vec![PARTITION];
+    let read_index = partition.state.applied;
     let flush = PrepareFlush { participants, read_index, database: None };
     step(&mut partition, 2, TransactionWrite::PrepareFlush(flush.into()));
     assert_eq!(step(&mut partition, 2, COMMIT), Status::Committed);
@@ -262,7 +264,8 @@ fn flush_during_the_copy_is_not_undone_by_it() {
 
 #[test]
 fn pages_of_two_versions_are_not_mixed() {
-    let (mut partition, mut workspace) = (with_list(), workspace());
+    let mut partition = with_list();
+    let mut workspace = workspace();
     workspace.transaction(&partition).copy(&"k".into(), &"target".into()).expect("it runs");
     let mut copy = workspace.paged_copy().expect("the value is large");
     assert!(matches!(next_page(&partition, &mut copy), Some(Ok(_))));
@@ -273,7 +276,8 @@ fn pages_of_two_versions_are_not_mixed() {
 #[test]
 fn transaction_may_change_the_value_before_or_after_it_renames_it() {
     for pushed in ["k", "target"] {
-        let (mut partition, mut workspace) = (with_list(), workspace());
+        let mut partition = with_list();
+        let mut workspace = workspace();
         let mut transaction = workspace.transaction(&partition);
         for key in ["k", "target"] {
             if key == pushed {
@@ -329,7 +333,8 @@ fn computed_value_in_pages_equals_the_same_in_one_prepare() {
 
 #[test]
 fn large_value_that_is_deleted_again_needs_no_pages() {
-    let (partition, mut workspace) = (with_list(), workspace());
+    let partition = with_list();
+    let mut workspace = workspace();
     let mut transaction = workspace.transaction(&partition);
     transaction.write(push("new", 20)).unwrap();
     assert!(transaction.has_paged_copy());

@@ -158,7 +158,9 @@ impl Partition {
 
     /// The records by user key, after a check that indexes and count agree with them exactly.
     pub fn records(&self) -> BTreeMap<Vec<u8>, Record> {
-        let (mut records, mut hashes, mut expiries) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut records = BTreeMap::new();
+        let mut hashes = Vec::new();
+        let mut expiries = Vec::new();
         let mut field_expiries = BTreeMap::new();
         let mut extents: BTreeMap<Vec<u8>, (u64, u64)> = BTreeMap::new();
         for (engine_key, value) in &self.store.0 {

@@ -38,8 +38,11 @@ pub fn acknowledge(ms: impl IntoIterator<Item = u64>) -> Write {
 
 /// What consumers send to find the pending entries, from the first one on.
 pub fn searches() -> [Write; 4] {
-    let (consumer, from, count) = (|| "c".into(), id(0), 1_000);
-    let (name, to) = ("g".into(), EntryId::MAX);
+    let consumer = || "c".into();
+    let from = id(0);
+    let count = 1_000;
+    let name = "g".into();
+    let to = EntryId::MAX;
     let read =
         StreamRead::PendingRange { group: name, consumer: None, from, to, count, idle_ms: 0 };
     [
@@ -62,13 +65,15 @@ pub fn searches() -> [Write; 4] {
 
 #[test]
 fn entries_that_become_pending_again_are_found_however_old_they_are() {
-    let (mut old, mut new) = (Partition::default(), Partition::default());
+    let mut old = Partition::default();
+    let mut new = Partition::default();
     for round in 0..240_u64 {
         // An embedded database may restore such a group, and writes it with entries of the first
         // level.
         new.level =
             if (20..200).contains(&round) { FeatureLevel::THIRD } else { FeatureLevel::FIRST };
-        let (last, dice) = (5 * round + 5, xxh3_64(&round.to_be_bytes()));
+        let last = 5 * round + 5;
+        let dice = xxh3_64(&round.to_be_bytes());
         let mut writes = vec![create()];
         writes.extend((last - 4..=last).map(add).chain([deliver()]));
         writes.push(match dice % 30 {

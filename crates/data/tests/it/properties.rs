@@ -24,7 +24,8 @@ fn comparable(write: &Write, reply: &Reply) -> Reply {
 }
 
 fn page_through(partition: &mut Partition, now: u64, count: u32) -> Vec<Bytes> {
-    let (mut position, mut keys) = (0, Vec::new());
+    let mut position = 0;
+    let mut keys = Vec::new();
     loop {
         let read = Read::ScanByHash { position, count, pattern: None, kind: None };
         let Reply::Keys(page) = partition.read(now, &read) else { panic!("no page") };

@@ -80,7 +80,9 @@ fn a_queue_does_not_leave_its_other_shards_behind() {
     let queue = |write| Write::Queue { key: "jobs".into(), write };
     let spread = || QueueWrite::Configure { settings: vec![(QueueSetting::Shards, 2)] };
     let expire = || {
-        let (key, at, condition) = ("jobs".into(), ExpireTime::In(5), ExpireCondition::Always);
+        let key = "jobs".into();
+        let at = ExpireTime::In(5);
+        let condition = ExpireCondition::Always;
         Write::Expire { key, at, condition }
     };
     let settings = vec![(QueueSetting::MaxLength, 5)];

@@ -168,7 +168,8 @@ impl Model {
             }),
             QueueWrite::Redrive { count, after, reason } => {
                 let words = std::str::from_utf8(reason).expect("words");
-                let (mut dead, mut last) = (Vec::new(), 0);
+                let mut dead = Vec::new();
+                let mut last = 0;
                 let mut all = self.messages.iter().filter_map(|held| match &held.place {
                     Place::Dead(reason) if held.id > *after => Some((held.id, *reason)),
                     _ => None,
@@ -385,7 +386,8 @@ fn ids(reply: &Reply) -> Vec<u64> {
 /// The ids of all messages in a state, from pages of three.
 fn list(partition: &mut Partition, now: u64, state: MessageState) -> Vec<u64> {
     let number = |reply: &Reply| reply.to_integer().expect("a number").unsigned_abs();
-    let (mut ids, mut from) = (Vec::new(), MessagePosition::default());
+    let mut ids = Vec::new();
+    let mut from = MessagePosition::default();
     loop {
         let list = Inspection::List { state, from, count: 3, reason: Bytes::new() };
         let read = Read::Queue { key: "jobs".into(), read: QueueRead::Inspect(list) };

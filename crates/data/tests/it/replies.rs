@@ -61,7 +61,8 @@ fn partition() -> Partition {
 
 /// Operations whose replies are deep, each with the number of arrays inside each other.
 fn deep() -> Vec<(Write, usize)> {
-    let (claim, consumer) = (Claim::default(), Bytes::from("two"));
+    let claim = Claim::default();
+    let consumer = Bytes::from("two");
     let read = |read| Write::Ask(Read::Stream { key: "events".into(), read });
     let about_topic = |read| Write::Ask(Read::Topic { key: "orders".into(), read });
     let from = EntryId::default();

@@ -28,7 +28,9 @@ fn assert_form<T: ReplyForm + Debug + PartialEq>(result: T, fields: Vec<Reply>) 
 
 #[test]
 fn results_of_queues_keep_their_form() {
-    let (note, payload, headers) = (Some("note".into()), "body".into(), vec!["header".into()]);
+    let note = Some("note".into());
+    let payload = "body".into();
+    let headers = vec!["header".into()];
     assert_form(
         QueueMessage { id: 1, note, payload, deliveries: 2, headers },
         vec![Int(1), text("note"), text("body"), Int(2), Array(vec![text("header")])],
@@ -104,7 +106,8 @@ fn results_of_topics_keep_their_form() {
 
 #[test]
 fn browsed_row_may_lack_its_value() {
-    let (kind, name) = (Some(Kind::Hash), Bytes::from("key"));
+    let kind = Some(Kind::Hash);
+    let name = Bytes::from("key");
     let row = || BrowseRow { name: name.clone(), kind, expires_ms: 1, bytes: 2, value: None };
     let mut fields = vec![text("key"), Type(kind), Int(1), Int(2)];
     assert_eq!(Array(fields.clone()).parse::<BrowseRow>(), Ok(row()));

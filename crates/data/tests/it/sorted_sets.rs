@@ -81,7 +81,8 @@ fn apply_to_model(model: &mut BTreeMap<Bytes, Score>, write: SortedSetWrite) {
 }
 
 fn scan(partition: &mut Partition) -> Members {
-    let (mut found, mut position) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut position = 0;
     loop {
         let page = read(partition, SortedSetRead::Scan { position, count: 50, pattern: None });
         let [next, members] = page.into_parts().expect("a valid reply");
@@ -152,8 +153,8 @@ fn ranks_counts_and_ranges_take_a_few_point_reads() {
             },
             SortedSetRead::ascending(SortedRange::Rank(9_000, 9_009)),
         ] {
-            let (reader, read) =
-                (PointReads(&partition.store, Cell::new(0)), Read::SortedSet { key: KEY, read });
+            let reader = PointReads(&partition.store, Cell::new(0));
+            let read = Read::SortedSet { key: KEY, read };
             read_partition(&reader, PARTITION, &partition.state, Timestamp(1), &read)
                 .expect("a valid reply");
             assert!(reader.1.get() <= reads_max, "{} reads for {read:?}", reader.1.get());

@@ -106,7 +106,8 @@ impl Model {
                 }
                 // Without compaction keys mean nothing.
                 let mut add = |(_, fields): &(Bytes, Vec<Bytes>)| {
-                    let (id, fields) = (NewEntryId::Now, fields.clone());
+                    let id = NewEntryId::Now;
+                    let fields = fields.clone();
                     self.change(&StreamWrite::Add { id, fields, trim: None, if_present: false })
                 };
                 Reply::Array(entries.iter().map(&mut add).collect())
@@ -154,7 +155,8 @@ impl Model {
             self.is_there = true;
             return Reply::Ok;
         }
-        let (now, entries) = (self.now, &self.entries);
+        let now = self.now;
+        let entries = &self.entries;
         let Some(there) = self.groups.get_mut(group) else {
             return match write {
                 ConsumerGroupWrite::Acknowledge { .. } => Reply::Int(0),
@@ -183,7 +185,8 @@ impl Model {
                     delivered_ms: now,
                     deliveries,
                 };
-                let (mut idle, mut rows) = (Vec::from_iter(&mut there.pending), Vec::new());
+                let mut idle = Vec::from_iter(&mut there.pending);
+                let mut rows = Vec::new();
                 idle.retain(|(id, old)| {
                     entries.contains_key(id) && now - old.delivered_ms >= *idle_ms
                 });
@@ -263,7 +266,9 @@ impl Model {
                 Reply::Array(claimed.collect())
             }
             ConsumerGroupWrite::ClaimAll { consumer, from, count, claim } => {
-                let (mut claimed, mut gone, mut next) = (vec![], vec![], EntryId::default());
+                let mut claimed = vec![];
+                let mut gone = vec![];
+                let mut next = EntryId::default();
                 let ids: Vec<_> = there.pending.range(from..).map(|(id, _)| *id).collect();
                 for (look, id) in ids.into_iter().enumerate() {
                     if claimed.len() + gone.len() >= *count as usize || look == *count as usize * 10

@@ -67,7 +67,8 @@ impl World {
                 panic!("{row:?}")
             };
             let number = |reply: &Reply| if let Reply::Int(n) = reply { *n as u64 } else { 0 };
-            let (shard, generation) = (number(shard) as u32, number(generation));
+            let shard = number(shard) as u32;
+            let generation = number(generation);
             assert_eq!(*stream, format!("orders[{shard}]"));
             let committed = EntryId::parse(position, 0).expect("an id").ms;
             let read = before.get(&shard).filter(|share| share.generation == generation);
@@ -215,7 +216,8 @@ fn what_cannot_be_is_refused() {
     assert_eq!(create(0), Refusal::ShardsOutOfRange.into());
     assert_eq!(create(257), Refusal::ShardsOutOfRange.into());
 
-    let (key, write) = (Bytes::from("a{b}"), TopicWrite::Create { shards: 2 });
+    let key = Bytes::from("a{b}");
+    let write = TopicWrite::Create { shards: 2 };
     let reply = world.partition.write(0, Write::Topic { key, write });
     assert_eq!(reply, Refusal::TagWithShards.into());
 
@@ -238,8 +240,8 @@ fn what_cannot_be_is_refused() {
     assert_eq!(world.done, BTreeMap::new());
     assert_eq!(world.change(TopicGroupWrite::Delete), Reply::Int(0));
 
-    let (key, write) =
-        (Bytes::from("other"), TopicWrite::Group { name: "g".into(), write: seek() });
+    let key = Bytes::from("other");
+    let write = TopicWrite::Group { name: "g".into(), write: seek() };
     assert_eq!(world.partition.write(0, Write::Topic { key, write }), Refusal::NoTopic.into());
     let shards = |key: &'static str| Read::Topic { key: key.into(), read: TopicRead::Shards };
     world.partition.write(0, Write::set("word", "value"));
@@ -279,7 +281,8 @@ fn a_group_begins_in_each_shard_where_it_is_told() {
     let begins = world.members["ada"].values().map(|share| share.committed);
     assert_eq!(begins.collect::<Vec<_>>(), [5, 7, 0]);
 
-    let (member, start) = (Bytes::from(vec![b'm'; 257]), None);
+    let member = Bytes::from(vec![b'm'; 257]);
+    let start = None;
     let long = TopicGroupWrite::Join { member, session_ms: SESSION_MS, start };
     assert_eq!(world.change(long), Refusal::NameTooLong.into());
     let mut seek = |group: u64| {

@@ -146,7 +146,8 @@ fn outcome_that_was_dropped_is_not_taken_for_an_abort() {
 
 #[test]
 fn locked_key_keeps_its_elements_although_it_expires() {
-    let (mut partition, key) = (Partition::default(), Bytes::from("list"));
+    let mut partition = Partition::default();
+    let key = Bytes::from("list");
     partition.write(NOW, push("a"));
     partition.write(
         NOW,

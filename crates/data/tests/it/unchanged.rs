@@ -57,7 +57,8 @@ fn stream(write: StreamWrite) -> Write {
 }
 
 fn add_entry() -> Write {
-    let (id, fields) = (NewEntryId::In(5), names(2).collect());
+    let id = NewEntryId::In(5);
+    let fields = names(2).collect();
     stream(StreamWrite::Add { id, fields, trim: None, if_present: false })
 }
 
@@ -88,7 +89,8 @@ fn without_change() -> Vec<(Write, Write)> {
 
     // Small collections are in their records, and large ones in rows.
     for count in [3, 1_000] {
-        let (pivot, value) = ("x".into(), "y".into());
+        let pivot = "x".into();
+        let value = "y".into();
         let range = SortedRange::Rank(2_000, 3_000);
         pairs.extend([
             (put(Kind::Set, count, false), put(Kind::Set, 2, false)),
@@ -109,8 +111,10 @@ fn without_change() -> Vec<(Write, Write)> {
 /// Lets a leader execute each of `writes` in an entry, and a follower apply them. Returns whether
 /// the last one has changed the mark of the key, and its reply.
 fn lead(writes: &[Write]) -> (bool, Reply) {
-    let (mut leader, mut follower) = (Replica::new(), Replica::new());
-    let (mut has_changed, mut reply) = (false, Reply::Nil);
+    let mut leader = Replica::new();
+    let mut follower = Replica::new();
+    let mut has_changed = false;
+    let mut reply = Reply::Nil;
     for (write, stamp) in writes.iter().zip((NOW..).step_by(10)) {
         let mark = leader.read(&Read::Mark { key: KEY });
         let entry = leader.lead(stamp, |entry| {
@@ -150,7 +154,8 @@ fn write_without_a_change_is_no_change_of_an_optimistic_transaction() {
 
 #[test]
 fn what_redis_counts_as_a_change_gives_a_new_mark() {
-    let (at, condition) = (ExpireTime::In(1), ExpireCondition::Always);
+    let at = ExpireTime::In(1);
+    let condition = ExpireCondition::Always;
     for writes in [
         vec![set_bit(9, 0)],
         vec![set_bit(9, 1), set_bit(9, 0)],

@@ -36,7 +36,8 @@ fn watch(partition: &mut Partition, now: u64) -> u64 {
 
 /// Whether EXEC runs after `during`. Each write comes 10 ms after the one before.
 fn runs(before: &[Write], during: &[Write]) -> bool {
-    let (mut partition, mut times) = (Partition::of_format_3(), (NOW..).step_by(10));
+    let mut partition = Partition::of_format_3();
+    let mut times = (NOW..).step_by(10);
     let mut now = || times.next().expect("endless");
     // The last write moves the time on, and leaves expired records where they are.
     let idle = [delete("absent")];
@@ -89,7 +90,8 @@ fn other_keys_and_removing_what_had_expired_before_do_not_abort() {
 fn key_that_came_and_went_in_a_transaction_fails_only_prepares_that_watch_it() {
     let mut partition = Partition::of_format_3();
     step(&mut partition, 0, COMMIT);
-    let (mark, get) = (Read::Mark { key: "k".into() }, Read::Get { key: "k".into() });
+    let mark = Read::Mark { key: "k".into() };
+    let get = Read::Get { key: "k".into() };
     for (nonce, read, status) in
         [(1, &mark, Status::Aborted), (2, &mark, Status::Aborted), (3, &get, Status::Committed)]
     {
@@ -137,7 +139,8 @@ fn push_in_a_transaction_is_aborted_if_its_queue_came_and_went_with_the_same_ids
 
 #[test]
 fn push_in_a_transaction_does_not_watch_its_other_absent_keys() {
-    let (messages, to_shard) = (vec![Message::default()], false);
+    let messages = vec![Message::default()];
+    let to_shard = false;
     let write = QueueWrite::Push { messages, priority: 0, delay_ms: 0, ttl_ms: None, to_shard };
     let mut partition = Partition::of_format_3();
     step(&mut partition, 0, COMMIT);

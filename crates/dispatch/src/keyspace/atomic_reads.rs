@@ -41,7 +41,8 @@ impl Keyspace<'_> {
             let before = Vec::from_iter(partitions.iter().map(|it| count(it).load(Acquire)));
             let batches = partitions.iter().zip(&reads).map(batch).collect();
             let results = self.services.router.run_all(batches).await;
-            let (mut after, mut replies) = (Vec::new(), Vec::new());
+            let mut after = Vec::new();
+            let mut replies = Vec::new();
             for (partition, result) in partitions.iter().zip(results) {
                 let found = checked(result, 2, false)?;
                 let commits = found[0].to_integer()?;

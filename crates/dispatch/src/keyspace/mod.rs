@@ -167,7 +167,8 @@ impl<'a> Keyspace<'a> {
         conditions: Vec<(Read, Reply)>,
         writes: Vec<Write>,
     ) -> Result<Option<Vec<Reply>>> {
-        let (count, has_conditions) = (writes.len(), !conditions.is_empty());
+        let count = writes.len();
+        let has_conditions = !conditions.is_empty();
         let request = TypedRequest { conditions, operations: Operations::Writes(writes) };
         let mut result = self.run_typed(vec![request]).await?.remove(0);
 
@@ -224,8 +225,8 @@ impl<'a> Keyspace<'a> {
 
     /// Returns the answers in the order of the requests.
     async fn run_part(&self, contents: Vec<Content>) -> Vec<Answer> {
-        let (topology, Route { forward, stale_reads }) =
-            (self.services.router.topology(), self.route);
+        let topology = self.services.router.topology();
+        let Route { forward, stale_reads } = self.route;
         let request = |(place, content)| {
             PartRequest::new(place, content, Protocol::Resp2, stale_reads, &topology)
         };
@@ -265,7 +266,8 @@ fn only(mut replies: Vec<Reply>) -> Result<Reply> {
 /// was done already.
 pub fn all_writes<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
     let total = results.len();
-    let (mut done, mut errors) = (Vec::with_capacity(total), Vec::new());
+    let mut done = Vec::with_capacity(total);
+    let mut errors = Vec::new();
     for result in results {
         match result {
             Ok(reply) => done.push(reply),

@@ -40,7 +40,8 @@ impl Keyspace<'_> {
         gone: impl Future<Output = ()>,
     ) -> Result<Reply> {
         let deadline = Deadline::after(&self.services.clock, wait);
-        let (queues, mut gone) = (self.queues(), pin!(gone));
+        let queues = self.queues();
+        let mut gone = pin!(gone);
         let mut shards = self.queue_shards(queue).await?;
         if shards == 1 {
             if gone.as_mut().now_or_never().is_some() {
@@ -55,7 +56,8 @@ impl Keyspace<'_> {
         // A busy queue has messages in every shard. Each request starts at another one, so that
         // none is starved.
         let first = pick_shard(shards);
-        let (mut among, mut slice) = (first..first + 1, Duration::ZERO);
+        let mut among = first..first + 1;
+        let mut slice = Duration::ZERO;
         // A shard that reports a message may only have to notice that a lease has expired.
         let mut false_alarms_left = shards;
         loop {

@@ -59,7 +59,8 @@ impl Keyspace<'_> {
     ) -> Result<Option<usize>> {
         let ms = u32::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
         let look = |(position, (key, what)): (usize, (Bytes, WaitFor))| async move {
-            let (partition, step) = (self.partition_of(&key), WaiterStep::Wait { ms });
+            let partition = self.partition_of(&key);
+            let step = WaiterStep::Wait { ms };
             let read = match waiter {
                 Some(id) => Read::Waiter(Box::new(WaiterRequest { key, id, what, step })),
                 None => Read::Await { key, what, ms },

@@ -95,7 +95,8 @@ impl Part {
 
     /// Finishes at least one request.
     async fn advance(&mut self, reservation: &MemoryReservation) {
-        let (services, earlier) = (self.submission.services.clone(), self.finished.len());
+        let services = self.submission.services.clone();
+        let earlier = self.finished.len();
         let mut search = LeaderSearch::new(&services.router, self.may_forward(&self.requests[0]));
         while self.finished.len() == earlier {
             self.locate(services.router.topology());
@@ -109,7 +110,8 @@ impl Part {
                 }
             };
 
-            let (location, seen) = (self.requests[0].location, self.topology.clone());
+            let location = self.requests[0].location;
+            let seen = self.topology.clone();
             let partition = location.partition.unwrap_or_default();
             if let Err(error) = Box::pin(search.pause(partition, &seen, &reason)).await {
                 // The next requests of the group would only wait as long again.
@@ -131,7 +133,8 @@ impl Part {
     /// Makes one attempt for the first requests, at the best place for them.
     async fn step(&mut self) -> Result<(), StepError> {
         let count = self.step_len();
-        let (location, stale_reads) = (self.requests[0].location, self.requests[0].stale_reads);
+        let location = self.requests[0].location;
+        let stale_reads = self.requests[0].stale_reads;
         let may_forward = self.may_forward(&self.requests[0]);
         let failed = |error| StepError::Failed { count, error };
         self.topology.serving.clone().map_err(|why| failed(RequestError::TryLater(why)))?;

@@ -81,7 +81,8 @@ impl Part {
         count: usize,
         run: Run,
     ) -> Result<(usize, bool), StepError> {
-        let (services, partition) = (self.submission.services.clone(), self.partition(0));
+        let services = self.submission.services.clone();
+        let partition = self.partition(0);
         let attempt = services.router.send_job(leader, partition, run, self.only_reads(count));
         let mut replies = StepError::of(attempt.await, count)?;
         let is_handed_back = replies.pop_if(|last| *last == Reply::Nil).is_some();
@@ -142,8 +143,8 @@ impl Part {
 
     /// Runs requests of another node until it is time to reply.
     async fn serve(&mut self) -> Result<(), RequestError> {
-        let (services, received_us) =
-            (self.submission.services.clone(), self.submission.received_us);
+        let services = self.submission.services.clone();
+        let received_us = self.submission.received_us;
         while !self.requests.is_empty() && !self.submission.is_handed_back() {
             self.locate(services.router.topology());
             let partition = self.requests[0].location.partition;

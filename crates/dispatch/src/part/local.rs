@@ -70,7 +70,8 @@ impl Part {
         count: usize,
         route: Route,
     ) -> Result<JobProgress, StepError> {
-        let (services, topology) = (self.submission.services.clone(), self.topology.clone());
+        let services = self.submission.services.clone();
+        let topology = self.topology.clone();
         let attempt = services.router.read_here(&topology, self, count, route).await;
         StepError::of(attempt, count).inspect(|progress| self.finish_first(progress.done))
     }
@@ -153,7 +154,8 @@ impl WorkspaceJob for Part {
 
         // What takes long commits by itself, and the others return to the executor.
         let count = if scheduling == Scheduling::Alone { 1 } else { self.requests.len() };
-        let (mut done, mut reply_bytes) = (0, 0);
+        let mut done = 0;
+        let mut reply_bytes = 0;
         let result = self.requests.iter_mut().take(count).try_for_each(|request| {
             // All replies have to fit into one message.
             if submission.is_forwarded() && reply_bytes >= STEP_BYTES_MAX {

@@ -188,7 +188,8 @@ impl Part {
             self.submission.services.metrics.count_failure(error);
         }
 
-        let (slot, is_write) = (request.location.slot, !request.only_reads);
+        let slot = request.location.slot;
+        let is_write = !request.only_reads;
         let mode = if self.may_forward(request) { Mode::Proxy } else { Mode::Redirect };
         let topology = &self.topology;
         match (&request.content, error) {

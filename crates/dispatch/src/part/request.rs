@@ -227,7 +227,8 @@ impl PartRequest {
         let kind = &|| self.content.kind(partitioner);
         let environment = RunEnvironment { submission, scheduling, allows_bulk, kind };
         let mut tx = Tx::new(transaction, &environment);
-        let (result, outcome) = (self.run_commands(&mut tx, &environment), tx.outcome);
+        let result = self.run_commands(&mut tx, &environment);
+        let outcome = tx.outcome;
 
         let is_declined = matches!(
             result,

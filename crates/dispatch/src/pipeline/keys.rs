@@ -20,7 +20,8 @@ impl Pipeline {
     /// The keys of its plain writes, once for each write; and the keys that its other requests may
     /// change.
     pub fn written_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
-        let (mut plain, mut others) = (Vec::new(), Vec::new());
+        let mut plain = Vec::new();
+        let mut others = Vec::new();
         for request in self.requests.iter().filter(|request| !request.only_reads) {
             match self.plain_operations(request) {
                 Some(operations) => plain.extend(operations.iter().flat_map(written_by)),
@@ -65,7 +66,8 @@ impl Pipeline {
     /// Lets blocked clients take what the connection's last transactions have pushed, before this
     /// pipeline can (ADR 38). `remembered` has the hashes of their keys.
     pub async fn yield_to_waiters(&mut self, remembered: &mut BTreeSet<u64>) {
-        let (router, mut yields) = (&self.services.router, Vec::new());
+        let router = &self.services.router;
+        let mut yields = Vec::new();
         let id = WaiterId { since: Timestamp(0), node: self.topology.node, sequence: 0 };
         let remembers = !remembered.is_empty();
         for request in self.requests.iter().filter(|request| remembers && may_pop(request)) {
@@ -73,7 +75,8 @@ impl Pipeline {
                 if let Some(partition) = request.location.partition
                     && remembered.remove(&hash_of(key))
                 {
-                    let (key, step) = (key.clone(), WaiterStep::Yield);
+                    let key = key.clone();
+                    let step = WaiterStep::Yield;
                     let request = WaiterRequest { key, id, what: WaitFor::Value, step };
                     yields.push(router.read(partition, vec![Read::Waiter(request.into())]));
                 }

@@ -116,7 +116,8 @@ impl Pipeline {
     /// Appends a reply that is known already. `position` is that of its command in the command
     /// table.
     pub fn push_reply(&mut self, position: Option<usize>, protocol: Protocol, value: Value) {
-        let (watched, answer) = (Vec::new(), Answer::Value(value));
+        let watched = Vec::new();
+        let answer = Answer::Value(value);
         self.replies.push(PipelineReply { command: position, watched, protocol, answer });
     }
 
@@ -234,7 +235,8 @@ fn may_be_procedure(call: &Call, request: &PartRequest) -> bool {
 
 /// Whether `call` is executed partition by partition, if it has an operation for each.
 fn is_split(call: &Call, request: &PartRequest) -> bool {
-    let (location, is_atomic) = (request.location, call.command.scope != Scope::PartitionEach);
+    let location = request.location;
+    let is_atomic = call.command.scope != Scope::PartitionEach;
     location.spans_partitions
         && match location.group {
             None => !is_atomic || request.only_reads,

@@ -66,9 +66,11 @@ impl Pipeline {
     /// topic itself, and that one may also change the shards. So two such requests never run
     /// together. On port 6384 too, a chosen shard is reached by forwarding.
     pub(super) async fn take_together(&mut self) -> (VecDeque<PartRequest>, Mode) {
-        let (mut counts, mut named, mut placed) =
-            (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
-        let (mut together, mut mode) = (VecDeque::with_capacity(self.requests.len()), None);
+        let mut counts = BTreeMap::new();
+        let mut named = BTreeSet::new();
+        let mut placed = BTreeSet::new();
+        let mut together = VecDeque::with_capacity(self.requests.len());
+        let mut mode = None;
         while let Some(request) = self.requests.front() {
             let unplaced = self.unplaced.front().filter(|(place, _)| *place == request.place);
             let own_mode = if unplaced.is_some() { Mode::Proxy } else { self.mode };

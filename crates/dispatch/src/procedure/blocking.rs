@@ -99,7 +99,8 @@ impl Run<'_> {
     fn new_waiter(&self, sources: &[Source]) -> Option<WaiterId> {
         static SEQUENCE: AtomicU64 = AtomicU64::new(0);
         let is_taker = sources.iter().any(takes);
-        let (since, node) = (self.clock().now(), self.context.topology.node);
+        let since = self.clock().now();
+        let node = self.context.topology.node;
         let several = sources.iter().any(takes_several);
         is_taker
             .then(|| WaiterId::new(since, node, SEQUENCE.fetch_add(1, Ordering::Relaxed), several))
@@ -161,7 +162,8 @@ impl Run<'_> {
         let try_source =
             |(position, source)| async move { (position, self.try_source(source).await) };
         let mut replies: FuturesUnordered<_> = sources.iter().enumerate().map(try_source).collect();
-        let (mut found, mut unreachable): (Found, _) = (None, None);
+        let mut found: Found = None;
+        let mut unreachable: _ = None;
         loop {
             // What was taken has to be delivered, however long that takes.
             let next = match is_taker || found.is_none() {
@@ -237,7 +239,8 @@ impl Run<'_> {
     }
 
     async fn has_something(&self, source: &Source) -> Result<bool, KeyError> {
-        let (key, what) = (source.key.clone(), source.awaited.clone());
+        let key = source.key.clone();
+        let what = source.awaited.clone();
         let wait_ms = match self.time_until_claim(source).await {
             Ok(Some(Duration::ZERO)) => return Ok(true),
             Ok(_) => self.keyspace.read(Read::Await { key, what, ms: 0 }).await,

@@ -116,7 +116,8 @@ impl Transactions {
         let (transactions, runner, mut waiting) =
             Self::new(Coordinator::new(requests, clock, seed).without_blocking());
         let work = async move {
-            let (mut batch, mut alone) = (Vec::new(), Vec::new());
+            let mut batch = Vec::new();
+            let mut alone = Vec::new();
             while waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
                 runner.run(mem::take(&mut batch), Scheduling::Batched, |job| alone.push(job)).await;
                 for job in alone.drain(..) {

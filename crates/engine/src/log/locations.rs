@@ -181,7 +181,8 @@ mod tests {
     #[test]
     fn compaction_drops_entries_from_the_front() {
         for base in 10..=16 {
-            let (mut locations, mut dropped) = (six_entries(), Vec::new());
+            let mut locations = six_entries();
+            let mut dropped = Vec::new();
             locations.compact(LogIndex(base), |location| dropped.push(u64::from(location.offset)));
             let all = [None, None, Some(13), None, Some(15), Some(16)];
             assert_eq!(offsets(&locations), all[base as usize - 10..], "up to {base}");
@@ -194,7 +195,8 @@ mod tests {
     #[test]
     fn truncation_drops_entries_from_the_back() {
         for first in 11..=17 {
-            let (mut locations, mut dropped) = (six_entries(), Vec::new());
+            let mut locations = six_entries();
+            let mut dropped = Vec::new();
             locations
                 .truncate(LogIndex(first), |location| dropped.push(u64::from(location.offset)));
             let all = [None, None, Some(13), None, Some(15), Some(16)];

@@ -79,15 +79,18 @@ impl Change {
                 };
                 for pair in entries.windows(2) {
                     if pair[1].index != pair[0].index.next() || pair[1].term < pair[0].term {
-                        let (a, b) = (&pair[0], &pair[1]);
+                        let a = &pair[0];
+                        let b = &pair[1];
                         return Err(format!(
                             "append to group {group}: entry {} of term {} follows {} of term {}",
                             b.index, b.term, a.index, a.term
                         ));
                     }
                 }
-                let (first_term, last_term) = (first.term, last.term);
-                let (first, last) = (first.index, last.index);
+                let first_term = first.term;
+                let last_term = last.term;
+                let first = first.index;
+                let last = last.index;
                 (group, Change::Append { first, first_term, last, last_term })
             }
         })

@@ -140,8 +140,10 @@ pub(super) fn decode_entry(
     bytes: &Bytes,
 ) -> Result<Entry, &'static str> {
     let mut header = bytes.get(..ENTRY_HEADER_BYTES).ok_or(TRUNCATED)?;
-    let (crc, term) = (header.get_u32_le(), Term(header.get_u64_le()));
-    let (kind, length) = (header.get_u8(), header.get_u32_le() as usize);
+    let crc = header.get_u32_le();
+    let term = Term(header.get_u64_le());
+    let kind = header.get_u8();
+    let length = header.get_u32_le() as usize;
 
     let whole = bytes.get(4..ENTRY_HEADER_BYTES + length).ok_or(TRUNCATED)?;
     if crc != entry_checksum(group, index, whole) {
@@ -259,8 +261,10 @@ impl Decoder<'_> {
         for _ in 0..count {
             let offset = u32::try_from(self.offset()).ok()?;
             let mut header = self.rest.split_off(..ENTRY_HEADER_BYTES)?;
-            let (_crc, term) = (header.get_u32_le(), Term(header.get_u64_le()));
-            let (_kind, length) = (header.get_u8(), header.get_u32_le());
+            let _crc = header.get_u32_le();
+            let term = Term(header.get_u64_le());
+            let _kind = header.get_u8();
+            let length = header.get_u32_le();
             self.rest = self.rest.get(length as usize..)?;
             entries.push(EntryHeader { term, offset, length });
         }
@@ -281,7 +285,8 @@ mod tests {
     fn every_edit_reads_back() {
         let group = GroupId(7);
         let replica = ReplicaId(9);
-        let (index, term) = (LogIndex(5), Term(6));
+        let index = LogIndex(5);
+        let term = Term(6);
         let state = HardState { term, vote: replica, commit: index };
         let edits = [
             LogEdit::Create { group, replica, index, term },

@@ -60,7 +60,8 @@ fn run_length<F>(sources: &[EntrySource<F>]) -> usize {
     let mut count = 1;
     for next in &sources[1..] {
         let EntrySource::Stored(_, location, _) = next else { break };
-        let (from, to) = (u64::from(location.offset), location.end());
+        let from = u64::from(location.offset);
+        let to = location.end();
         // Offsets of different segments, or of an entry that was moved, may be anywhere.
         if location.segment != start.segment || from < end {
             break;

@@ -149,7 +149,8 @@ impl<F> Index<F> {
         }
 
         // Finds the shortest prefix of the sealed segments of which at most half is live.
-        let (mut bytes, mut live_bytes) = (0, 0);
+        let mut bytes = 0;
+        let mut live_bytes = 0;
         for (sequence, usage) in self.segments.range(..newest) {
             bytes += usage.segment.length;
             live_bytes += usage.live_bytes;

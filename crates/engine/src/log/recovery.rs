@@ -336,7 +336,8 @@ mod tests {
 
     fn appended(index: u64) -> Vec<u8> {
         let data = bytes::Bytes::from_static(b"data");
-        let (index, kind) = (LogIndex(index), EntryKind::Command);
+        let index = LogIndex(index);
+        let kind = EntryKind::Command;
         let entries = vec![Entry { index, term: Term(5), kind, data }];
         edit(&LogEdit::Append { group: GROUP, entries })
     }
@@ -389,7 +390,9 @@ mod tests {
     #[test]
     fn entries_whose_terms_fall_or_whose_indexes_end_are_refused() {
         let entry = |index, term| {
-            let (index, term, kind) = (LogIndex(index), Term(term), EntryKind::Command);
+            let index = LogIndex(index);
+            let term = Term(term);
+            let kind = EntryKind::Command;
             Entry { index, term, kind, data: bytes::Bytes::new() }
         };
         let falling = LogEdit::Append { group: GROUP, entries: vec![entry(6, 9), entry(7, 8)] };

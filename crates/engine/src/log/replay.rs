@@ -63,7 +63,8 @@ impl<F> Replay<'_, F> {
                     return Err(format!("an append of no entries to group {group}"));
                 };
                 let last = LogIndex(first.0.saturating_add(entries.len() as u64 - 1));
-                let (first_term, last_term) = (head.term, tail.term);
+                let first_term = head.term;
+                let last_term = tail.term;
                 self.change(group, Change::Append { first, first_term, last, last_term })?;
                 for entry in &entries {
                     self.index.push(group, self.location(entry), None);

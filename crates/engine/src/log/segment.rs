@@ -33,7 +33,8 @@ pub(super) enum Prefetch {
 impl<F> Segment<F> {
     pub fn new(sequence: u64, path: PathBuf, file: F, length: u64, synced: u32) -> Self {
         let prefetch = AtomicU8::new(Prefetch::NotRequested as u8);
-        let (synced, is_kept) = (AtomicU32::new(synced), AtomicBool::new(false));
+        let synced = AtomicU32::new(synced);
+        let is_kept = AtomicBool::new(false);
         Segment { sequence, path, file, length, synced, prefetch, is_kept }
     }
 

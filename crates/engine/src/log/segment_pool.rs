@@ -353,7 +353,8 @@ impl<D: Disk> Shared<D> {
     fn recycle_or_remove(&self, dropped: Vec<Arc<Segment<D::File>>>) -> io::Result<()> {
         let mut recycled = Vec::new();
         for segment in dropped {
-            let (path, length) = (segment.path.clone(), segment.length);
+            let path = segment.path.clone();
+            let length = segment.length;
             // A reader may still hold the segment; its file must not be overwritten then.
             match Arc::into_inner(segment) {
                 Some(segment)
@@ -420,7 +421,8 @@ mod tests {
 
     /// How many of the segments with these lengths are due, where the pool has room for two.
     fn due(lengths: &[u64], closed: bool) -> usize {
-        let (disk, dir) = (MemoryDisk::new(), Path::new("/log"));
+        let disk = MemoryDisk::new();
+        let dir = Path::new("/log");
         disk.create_dir(dir).expect("a directory");
         let options = LogOptions { segment_bytes: USUAL, prefill: false, ..LogOptions::default() };
         let pool = SegmentPool::open(&disk, dir, &options, Sizing::Fixed, &[], true).expect("open");

@@ -170,7 +170,8 @@ impl<D: Disk> SharedLog<D> {
         let is_mapped = writer.is_rarely_synced && length <= MAPPED_WRITE_BYTES_MAX;
         let mask = if is_mapped { MAPPED_BLOCK_BYTES as u64 } else { PAGE_BYTES } - 1;
         let page_end = |at: u64| ((at + mask) & !mask).min(active.length);
-        let (start, end) = (u64::from(offset), u64::from(offset) + length as u64);
+        let start = u64::from(offset);
+        let end = u64::from(offset) + length as u64;
         if end > page_end(start) {
             writer.record.bytes.resize((page_end(end) - start) as usize, 0);
         }

@@ -123,7 +123,8 @@ impl BlobGc {
             && let Some(newest_file) = file_numbers(db).max()
         {
             let mut state = self.state.lock().expect(POISONED);
-            let (files, passes_left) = (usize::MAX, FUTILE_PASSES_MAX);
+            let files = usize::MAX;
+            let passes_left = FUTILE_PASSES_MAX;
             state.uncounted = Some(UncountedGarbage { newest_file, files, passes_left });
             // Without the marker only space is lost, and only by a restart.
             let _ = fs::write(&self.marker, []);

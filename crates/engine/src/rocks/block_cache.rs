@@ -32,7 +32,8 @@ pub(super) struct BlockCache {
 
 impl BlockCache {
     pub(super) fn new(own_bytes: usize) -> Self {
-        let (filling, mut bypassing) = (ReadOptions::default(), ReadOptions::default());
+        let filling = ReadOptions::default();
+        let mut bypassing = ReadOptions::default();
         bypassing.fill_cache(false);
         let cache = Cache::new_lru_cache(own_bytes);
         BlockCache { cache, own_bytes, lookups: AtomicUsize::new(0), filling, bypassing }

@@ -60,7 +60,8 @@ pub(super) fn ingest(db: &DB, files: &[PathBuf], level: Level) -> io::Result<()>
         ffi::rocksdb_ingestexternalfileoptions_set_snapshot_consistency(options, 0);
         let is_strict = (level == Level::Last).into();
         ffi::rocksdb_ingestexternalfileoptions_set_fail_if_not_bottommost_level(options, is_strict);
-        let (db, count) = (db.as_raw_ptr(), paths.len());
+        let db = db.as_raw_ptr();
+        let count = paths.len();
         ffi::rocksdb_ingest_external_file(db, paths.as_ptr(), count, options, &raw mut error);
         ffi::rocksdb_ingestexternalfileoptions_destroy(options);
         take_error(error)

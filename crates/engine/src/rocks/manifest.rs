@@ -86,7 +86,8 @@ pub(super) fn truncate_torn_end(db: &Path) -> io::Result<()> {
     let Ok(manifest) = fs::read(&path) else { return Ok(()) };
     let Some(damage) = find_damage(&manifest) else { return Ok(()) };
     if damage.edits_before < FIRST_EDITS || damage.edits_after > UNSYNCED_EDITS_MAX {
-        let (path, offset) = (path.display(), damage.offset);
+        let path = path.display();
+        let offset = damage.offset;
         let what = format!("{path} is damaged at byte {offset}, and not by a power failure");
         return Err(io::Error::new(ErrorKind::InvalidData, what));
     }
@@ -108,7 +109,9 @@ struct Damage {
 }
 
 fn find_damage(manifest: &[u8]) -> Option<Damage> {
-    let (mut offset, mut at, mut edits_before) = (0, 0, 0);
+    let mut offset = 0;
+    let mut at = 0;
+    let mut edits_before = 0;
     while let Some((kind, end)) = read_fragment(manifest, at) {
         at = end;
         if [FULL, LAST].contains(&kind) {
@@ -218,7 +221,8 @@ mod tests {
             find_damage(&whole[..whole.len() - 1]).expect("the last edit is incomplete");
         assert!(last >= lengths[1], "{last} is in the last of {lengths:?}");
         for at in last + 1..whole.len() {
-            let (mut without_end, mut without_begin) = (whole.clone(), whole.clone());
+            let mut without_end = whole.clone();
+            let mut without_begin = whole.clone();
             without_end[at..].fill(0);
             without_begin[last..at].fill(0);
             for torn in [&whole[..at], &without_end, &without_begin] {

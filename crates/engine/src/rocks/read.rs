@@ -55,7 +55,8 @@ impl<'a> RocksReader<'a> {
         bytes_max: usize,
         visit: Visit<'_>,
     ) -> Result<Option<Vec<u8>>> {
-        let (mut bytes, mut rest) = (0, None);
+        let mut bytes = 0;
+        let mut rest = None;
         self.visit(options, range, Direction::Ascending, &mut |key, value| {
             if bytes >= bytes_max {
                 rest = Some(key.to_vec());
@@ -80,7 +81,8 @@ impl<'a> RocksReader<'a> {
         }
         options.set_iterate_lower_bound(from);
         options.set_iterate_upper_bound(to);
-        let (tombstones, mut rows) = (TombstoneCount::begin(), 0);
+        let tombstones = TombstoneCount::begin();
+        let mut rows = 0;
         let mut cursor = self.snapshot.raw_iterator_opt(options);
         match direction {
             Direction::Ascending => cursor.seek_to_first(),
@@ -128,7 +130,8 @@ impl Reader for RocksReader<'_> {
 pub(super) fn scrub(db: &DB, from: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>> {
     let mut options = ReadOptions::default();
     options.fill_cache(false);
-    let (mut cursor, mut bytes) = (db.raw_iterator_opt(options), 0);
+    let mut cursor = db.raw_iterator_opt(options);
+    let mut bytes = 0;
     cursor.seek(from);
     while let Some((key, value)) = cursor.item() {
         if bytes >= bytes_max {

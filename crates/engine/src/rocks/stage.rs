@@ -252,8 +252,8 @@ fn decode_finished(bytes: &[u8]) -> Option<u32> {
 /// Each key follows its length and the number of further ranges. The last key has neither, so that
 /// one range has the form that 0.2.0 reads.
 fn encode_ranges(ranges: &[KeyRange]) -> Vec<u8> {
-    let (mut bytes, mut keys) =
-        (Vec::new(), Vec::from_iter(ranges.iter().flat_map(|(from, to)| [from, to])));
+    let mut bytes = Vec::new();
+    let mut keys = Vec::from_iter(ranges.iter().flat_map(|(from, to)| [from, to]));
     let last = keys.pop();
     for key in keys {
         bytes.put_u32_le(key.len() as u32);
@@ -265,9 +265,11 @@ fn encode_ranges(ranges: &[KeyRange]) -> Vec<u8> {
 }
 
 fn decode_ranges(bytes: &[u8]) -> Option<Vec<KeyRange>> {
-    let (mut bytes, mut keys) = (verify(bytes)?, Vec::new());
+    let mut bytes = verify(bytes)?;
+    let mut keys = Vec::new();
     loop {
-        let (length, further) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u32_le().ok()?);
+        let length = bytes.try_get_u32_le().ok()?;
+        let further = bytes.try_get_u32_le().ok()?;
         keys.push(bytes.split_off(..length as usize)?.to_vec());
         if keys.len() as u64 > 2 * u64::from(further) {
             keys.push(bytes.to_vec());

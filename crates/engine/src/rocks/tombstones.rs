@@ -86,7 +86,9 @@ impl TombstoneCompactor {
             return;
         }
 
-        let (db, allowance, (from, to)) = (self.db.clone(), self.allowance.clone(), range());
+        let db = self.db.clone();
+        let allowance = self.allowance.clone();
+        let (from, to) = range();
         let compact = move || {
             let begun = Instant::now();
             db.compact_range_opt(Some(from), Some(to), &compact_options(true));
@@ -132,7 +134,8 @@ mod tests {
         engine.write(WriteBatch { edits }).expect("write");
 
         let passed_by_a_scan = || {
-            let (count, mut rows) = (TombstoneCount::begin(), 0);
+            let count = TombstoneCount::begin();
+            let mut rows = 0;
             let visit = &mut |_: &[u8], _: &[u8]| {
                 rows += 1;
                 ControlFlow::Continue(())

@@ -74,7 +74,8 @@ impl Drop for Truncator {
 }
 
 fn run(dir: &Path, has_room: &AtomicBool, stopped: &Receiver<()>) {
-    let (mut tables, mut next_scan) = (OpenTables::default(), Instant::now());
+    let mut tables = OpenTables::default();
+    let mut next_scan = Instant::now();
     loop {
         if Instant::now() >= next_scan {
             // A table that is not open here is freed when RocksDB deletes it.
@@ -162,7 +163,8 @@ mod tests {
 
     #[test]
     fn deleted_table_is_truncated_step_by_step() {
-        let (dir, mut tables) = (tempfile::tempdir().expect("a directory"), OpenTables::default());
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut tables = OpenTables::default();
         let (path, file) = create(dir.path(), 7);
         tables.scan(dir.path()).unwrap();
         fs::rename(&path, path.with_extension("sst.trash")).unwrap();
@@ -177,7 +179,8 @@ mod tests {
 
     #[test]
     fn table_that_has_any_name_keeps_its_length() {
-        let (dir, mut tables) = (tempfile::tempdir().expect("a directory"), OpenTables::default());
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut tables = OpenTables::default();
         let [live, renamed, linked, replaced] = [1, 2, 3, 4].map(|it| create(dir.path(), it));
         tables.scan(dir.path()).unwrap();
         fs::rename(&renamed.0, dir.path().join(".nfs0001")).unwrap();
@@ -195,7 +198,8 @@ mod tests {
 
     #[test]
     fn only_the_newest_tables_stay_open() {
-        let (dir, mut tables) = (tempfile::tempdir().expect("a directory"), OpenTables::default());
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut tables = OpenTables::default();
         for numbers in [1..=40, 41..=45] {
             numbers.for_each(|number| drop(create(dir.path(), number)));
             tables.scan(dir.path()).unwrap();

@@ -108,7 +108,8 @@ impl DirtyRows {
         direction: Direction,
         as_of: Sequence,
     ) -> impl Iterator<Item = (Bytes, Option<Bytes>)> + 'a {
-        let (mut last, mut is_complete) = (None::<Bytes>, false);
+        let mut last = None::<Bytes>;
+        let mut is_complete = false;
         let next_page = move || {
             if is_complete {
                 return None;
@@ -197,7 +198,8 @@ impl Content {
     pub(super) fn index_record(&mut self, position: u32, replaced: IndexEntry) {
         let History { newest, indexed, is_hashed, .. } = &mut self.histories[position as usize];
         indexed.get_or_insert(replaced);
-        let (key, entry) = (newest.row.key(), indexes::entry_of(newest.row.value()));
+        let key = newest.row.key();
+        let entry = indexes::entry_of(newest.row.value());
         if entry == replaced {
             return;
         }

@@ -43,7 +43,8 @@ impl<'a> DrainedRows<'a> {
         };
         let mut scratch = Vec::new();
         for (position, history) in content.histories().iter().enumerate() {
-            let (key, value) = (history.last().key(), history.last().value());
+            let key = history.last().key();
+            let value = history.last().value();
             // Such a key needs no tombstone.
             let is_absent_below = || {
                 history.indexed == Some(IndexEntry::default())
@@ -85,7 +86,8 @@ impl<'a> DrainedRows<'a> {
         if self.content.lacks_hash_index && !Space::Expiry.has(key) {
             return;
         }
-        let (start, value_length) = (self.index_bytes.len(), value.map(|value| value.len() as u8));
+        let start = self.index_bytes.len();
+        let value_length = value.map(|value| value.len() as u8);
         self.index_rows
             .push((head_of(key), IndexRow { start, key_length: key.len(), value_length }));
         self.index_bytes.extend_from_slice(key);

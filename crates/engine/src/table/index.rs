@@ -233,7 +233,8 @@ impl Index {
             return;
         }
         let version = Version { row: Row::new(key, value, &mut Vec::new()), since };
-        let (mut shard, bytes) = (self.shard(hash), version.row.size_bytes());
+        let mut shard = self.shard(hash);
+        let bytes = version.row.size_bytes();
         let fits = version.row.is_small() && bytes <= self.shard_bytes_max;
         if !fits || self.epoch() != epoch {
             return;
@@ -289,7 +290,8 @@ impl Index {
     }
 
     fn shard_limit_bytes(&self) -> usize {
-        let (own, reserved) = (self.shard_own_bytes(), self.reserved_bytes.load(Ordering::Relaxed));
+        let own = self.shard_own_bytes();
+        let reserved = self.reserved_bytes.load(Ordering::Relaxed);
         own - reserved.min(own / 2)
     }
 

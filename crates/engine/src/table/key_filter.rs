@@ -88,7 +88,8 @@ impl KeyFilter {
         let mut scan = lock(&self.scan);
         let Some((from, mut count)) = scan.take() else { return false };
         let count_max = self.words.len() * KEYS_PER_WORD_MAX / 2;
-        let (end, mut rest) = (count_max.min(count + STEP_KEYS), None);
+        let end = count_max.min(count + STEP_KEYS);
+        let mut rest = None;
         let scanned = engine.scan(&from, &self.records.1, &mut |key, value| {
             if count >= end {
                 rest = Some(key.to_vec());

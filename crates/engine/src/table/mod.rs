@@ -271,9 +271,11 @@ impl<E: Engine> Table<E> {
     fn snapshot<T>(&self, with_view: impl FnOnce(&E, ReadView<'_>) -> T, read: ReadView<'_>) -> T {
         let Shared { engine, index, last_uses, .. } = &*self.shared;
         let locked = self.shared.dirty();
-        let (active, sealed) = (locked.active.clone(), locked.sealed.clone());
+        let active = locked.active.clone();
+        let sealed = locked.sealed.clone();
         let state = locked.state.clone().map(|(_, state)| state);
-        let (mut as_of, epoch) = (self.shared.published(), index.epoch());
+        let mut as_of = self.shared.published();
+        let epoch = index.epoch();
         if is_active(Bug::PublishPartOfBatch) {
             as_of.0 = as_of.0.saturating_sub(2);
         }
@@ -282,8 +284,10 @@ impl<E: Engine> Table<E> {
         let mut locked = Some(locked);
         with_view(engine, &mut |engine| {
             drop(locked.take());
-            let (active, sealed) = (&*active, sealed.as_deref());
-            let (last_uses, state) = (last_uses.get(), state.as_ref());
+            let active = &*active;
+            let sealed = sealed.as_deref();
+            let last_uses = last_uses.get();
+            let state = state.as_ref();
             read(&Snapshot { index, last_uses, active, sealed, state, engine, as_of, epoch })
         })
     }
@@ -369,7 +373,8 @@ impl<E: Engine> Engine for Table<E> {
     }
 
     fn allows_blind_write(&self, key: &[u8]) -> bool {
-        let (shared, hash) = (&*self.shared, self.shared.index.hash(key));
+        let shared = &*self.shared;
+        let hash = self.shared.index.hash(key);
         // In this order, because a row is in the filter before it leaves the index.
         !shared.index.has(hash, key) && !shared.lacks(hash) && {
             let _no_reset = shared.dirty();

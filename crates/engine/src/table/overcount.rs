@@ -43,7 +43,8 @@ fn overcount(view: &dyn Reader, partition: PartitionId) -> Result<u64> {
         return Ok(stored);
     }
 
-    let ((from, to), mut records) = (space_range(partition, Space::Data), 0);
+    let (from, to) = space_range(partition, Space::Data);
+    let mut records = 0;
     view.scan(&from, &to, &mut |_, _| {
         records += 1;
         ControlFlow::Continue(())
@@ -77,7 +78,8 @@ impl<E: Engine> Table<E> {
     pub fn recount(&self, partition: PartitionId) -> Result<()> {
         let shared = &*self.shared;
         self.drain()?;
-        let (drains, mut found) = (shared.drains(), 0_u64);
+        let drains = shared.drains();
+        let mut found = 0_u64;
         if stored(&shared.engine)? != UNKNOWN {
             return Ok(());
         }

@@ -151,7 +151,8 @@ impl<E: Engine> Shared<E> {
     /// Reads a key that [`Shared::find`] has not found.
     pub(super) fn load(&self, hash: KeyHash, key: &[u8]) -> Result<Option<Bytes>> {
         let dirty = self.dirty();
-        let (as_of, epoch) = (self.published(), self.index.epoch());
+        let as_of = self.published();
+        let epoch = self.index.epoch();
         // A tombstone stays until the rows that it hides have left the index.
         if let Some(Slot { version, .. }) = self.index.read(hash, key) {
             let hides = |rows: &Arc<DirtyRows>| rows.read().hides_version(&version, as_of);
@@ -196,7 +197,8 @@ impl<E: Engine> Shared<E> {
     /// keeps an older one out.
     pub(super) fn preload(&self, keys: &[(KeyHash, &[u8])]) -> Result<()> {
         let dirty = self.dirty();
-        let (as_of, epoch) = (self.published(), self.index.epoch());
+        let as_of = self.published();
+        let epoch = self.index.epoch();
         if dirty.newest_first().any(|rows| rows.read().hides_records()) {
             return Ok(());
         }

@@ -240,7 +240,8 @@ fn cache_has_the_current_record_after_a_read_or_write() {
 
 #[test]
 fn released_record_leaves_a_full_cache_with_its_drain_and_evicts_no_other() {
-    let (engine, mut names) = (table_with_room(), (0..).map(|number: u32| number.to_string()));
+    let engine = table_with_room();
+    let mut names = (0..).map(|number: u32| number.to_string());
     let mut add = |count, is_released: bool| {
         let keys = Vec::from_iter(names.by_ref().take(count).map(|name| {
             write(&engine, vec![put(&name, "1")]);
@@ -394,8 +395,10 @@ fn record_that_is_loaded_while_it_changes_is_not_cached() {
     for (edit, is_drained) in [(put("a", "new"), false), (put("a", "new"), true), (deleted, false)]
     {
         let engine = table_with_room();
-        let (index, old) = (&engine.shared.index, Bytes::from("old"));
-        let (as_of, epoch) = (engine.shared.published(), index.epoch());
+        let index = &engine.shared.index;
+        let old = Bytes::from("old");
+        let as_of = engine.shared.published();
+        let epoch = index.epoch();
         write(&engine, vec![edit]);
         if is_drained {
             engine.flush().unwrap();

@@ -146,7 +146,8 @@ fn identity_with_any_flipped_bit_is_refused_or_still_right() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut data = DataDir::open(dir.path()).expect("open");
     data.write_identity(CLUSTER, NodeId(7), FeatureLevel::FIRST).expect("write the identity");
-    let (right, file) = (data.identity(), dir.path().join("identity"));
+    let right = data.identity();
+    let file = dir.path().join("identity");
     drop(data);
 
     let text = fs::read(&file).expect("read");

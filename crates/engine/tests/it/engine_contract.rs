@@ -347,7 +347,8 @@ mod rocks {
                 .collect::<Vec<_>>()
         };
         for _ in 0..40 {
-            let (before, free) = (blob_files(), full + FREE_BYTES - engine.size_bytes());
+            let before = blob_files();
+            let free = full + FREE_BYTES - engine.size_bytes();
             engine.set_free_space(free);
             engine.reclaim(b"", b"~");
             let new = blob_files().into_iter().filter(|file| !before.contains(file));

@@ -69,7 +69,8 @@ fn is_padding(disk: &MemoryDisk, byte: usize) -> bool {
     let mut at = 64;
     loop {
         let length = u32::from_le_bytes(bytes[at + 8..at + 12].try_into().expect("four")) as usize;
-        let (end, next) = (at + 16 + length, (at + 16 + length).next_multiple_of(8));
+        let end = at + 16 + length;
+        let next = (at + 16 + length).next_multiple_of(8);
         if length == 0 || byte < next {
             return length != 0 && byte >= end;
         }

@@ -57,7 +57,8 @@ fn log_stays_within_its_budget() {
 
 #[test]
 fn dropped_quarter_of_the_log_is_written_again_without_new_files() {
-    let (disk, budget_bytes) = (MemoryDisk::new(), 32 * 4_096);
+    let disk = MemoryDisk::new();
+    let budget_bytes = 32 * 4_096;
     let options = LogOptions { budget_bytes, ..small_options() };
     let log = SharedLog::open(disk.clone(), &log_dir(), options.clone()).expect("open");
     log.write(&[create(1)]).expect("write");

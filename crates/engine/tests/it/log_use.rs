@@ -131,7 +131,8 @@ fn error_names_invalid_options() {
 
 #[test]
 fn first_write_to_a_page_covers_all_of_it() {
-    let (disk, path) = (MemoryDisk::new(), log_dir().join("0000000000000001.log"));
+    let disk = MemoryDisk::new();
+    let path = log_dir().join("0000000000000001.log");
     let options = LogOptions { segment_bytes: 16 << 10, prefill: false, ..LogOptions::default() };
     let log = SharedLog::open(disk.clone(), &log_dir(), options).expect("open");
     // As a recycled file has.

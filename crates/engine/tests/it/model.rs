@@ -89,7 +89,8 @@ impl Model {
             for entry in &entries {
                 assert_eq!(log.term(id, entry.index)?, entry.term);
             }
-            let (base_term, hard_state) = (log.term(id, base)?, log.hard_state(id));
+            let base_term = log.term(id, base)?;
+            let hard_state = log.hard_state(id);
             model.0.insert(id, Group { record, base, base_term, entries, hard_state });
         }
         Ok(model)
@@ -188,7 +189,8 @@ impl Random {
     }
 
     fn change(&mut self, group: GroupId, present: &Group) -> LogEdit {
-        let (base, last) = (present.base, present.last());
+        let base = present.base;
+        let last = present.last();
         let within = |random: &mut Self| LogIndex(base.0 + random.below(last.0 - base.0 + 1));
         match self.below(20) {
             0..12 => {
@@ -206,7 +208,8 @@ impl Random {
             12..15 => {
                 let old = present.hard_state;
                 let term = Term(old.term.0 + 1 + self.below(2));
-                let (vote, commit) = (ReplicaId(self.below(3)), within(self));
+                let vote = ReplicaId(self.below(3));
+                let commit = within(self);
                 LogEdit::HardState { group, state: HardState { term, vote, commit } }
             }
             15..18 => LogEdit::Compact { group, index: within(self) },

@@ -50,7 +50,8 @@ fn main() -> Result<()> {
     println!("| {name}, keys/s | Flin | RocksDB alone | Flin to RocksDB |");
     println!("|---|---:|---:|---:|");
     for (name, flin) in &figures[0] {
-        let (flin, baseline) = (median(flin), median(&figures[1][name]));
+        let flin = median(flin);
+        let baseline = median(&figures[1][name]);
         println!("| {name} | {flin:.0} | {baseline:.0} | {:.2}x |", flin / baseline);
     }
     Ok(())

@@ -102,7 +102,8 @@ impl Round<'_> {
         self.time("R1 set", count, 1, |thread, number, random| {
             store.set(&random_key(thread, number), &random_value(random))
         })?;
-        let (directory, peak_bytes) = (self.directory, AtomicU64::new(0));
+        let directory = self.directory;
+        let peak_bytes = AtomicU64::new(0);
         self.time("R2 overwrite", overwrites, 1, |thread, number, random| {
             if number % 5_000 == 0 {
                 peak_bytes.fetch_max(file_bytes(directory), Ordering::Relaxed);

@@ -266,7 +266,8 @@ impl<D: ValueDisk> Collection<'_, D> {
 
     /// Visits all records as they are stored.
     fn scan(&self, mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
-        let ((from, to), mut result) = (space_range(PARTITION, Space::Data), Ok(()));
+        let (from, to) = space_range(PARTITION, Space::Data);
+        let mut result = Ok(());
         self.stored.scan(&from, &to, &mut |key, record| {
             result = self.check_cancelled().and_then(|()| visit(key, record));
             if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

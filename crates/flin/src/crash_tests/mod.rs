@@ -79,7 +79,8 @@ fn crash_repeatedly(durability: Durability, runs: Vec<Run>) {
     let mut there = 0;
     for run in runs {
         machine.dirty_bytes_max = run.dirty_bytes_max;
-        let (mut durable, mut next) = (there, there);
+        let mut durable = there;
+        let mut next = there;
         machine.disk.power_off_after(run.operations);
         // The power may fail before the database is open.
         if let Ok(database) = machine.open(durability) {

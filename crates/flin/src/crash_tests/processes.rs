@@ -23,7 +23,8 @@ fn open(dir: &Path) -> Result<Database> {
     let options = RocksOptions { write_buffer_bytes: 128, ..RocksOptions::default() };
     let engine = RocksEngine::open(directory.state_dir(), options)?;
     let table = Table::new(engine, TableOptions { dirty_bytes: 1_400, cache_bytes: 1 << 16 });
-    let (clock, directory) = (Clock::system(), Some(directory));
+    let clock = Clock::system();
+    let directory = Some(directory);
     let dependencies = Dependencies { table, values, clock, cached_keys_max: 0, directory };
     Database::open(dependencies, Durability::Relaxed)
 }

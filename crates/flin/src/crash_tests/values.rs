@@ -40,7 +40,8 @@ fn power_failure_after_any_operation_of_drains_and_collections_leaves_whole_batc
     for (durability, seed) in [(Fsync, 3), (Relaxed, 0), (Relaxed, 2), (Relaxed, 3)] {
         for operations in 0.. {
             let machine = Machine { dirty_bytes_max: 1_200, ..Machine::default() };
-            let (mut durable, mut begun) = (0, 0);
+            let mut durable = 0;
+            let mut begun = 0;
             machine.disk.power_off_after(operations);
             let mut work = || -> Result<u64> {
                 let database = machine.open(durability)?;
@@ -94,7 +95,8 @@ fn every_way_to_set_a_long_value_stores_a_pointer() {
 fn new_expiry_keeps_the_pointer_and_a_collection_keeps_the_expiry() {
     let (machine, database) = started();
     database.put(set("key", value(1))).unwrap();
-    let (first, condition) = (pointer(&machine, "key"), ExpireCondition::Always);
+    let first = pointer(&machine, "key");
+    let condition = ExpireCondition::Always;
     database.write(Write::Expire { key: "key".into(), at: ExpireTime::In(50), condition }).unwrap();
     assert_eq!(pointer(&machine, "key"), first);
 
@@ -172,7 +174,8 @@ fn emptied_files_become_new_segments_and_the_rest_is_removed_at_closing() {
     let (machine, database) = started();
     (0..3).for_each(|_| make_garbage(&database));
     collect(&database).unwrap();
-    let (files, segment) = (machine.log_files(), database.active_segment().unwrap());
+    let files = machine.log_files();
+    let segment = database.active_segment().unwrap();
 
     (1..=15).for_each(|step| drop(database.put(batch(step)).unwrap()));
     assert_eq!((machine.log_files(), database.active_segment().unwrap()), (files, segment + 3));

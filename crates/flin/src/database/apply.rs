@@ -48,9 +48,10 @@ pub(super) struct LoggedBatch {
 impl<D: ValueDisk> Database<D> {
     /// Applies the entries that the engine does not have. Their values go to the engine.
     pub(super) fn recover(&self, writer: &mut Writer) -> Result<()> {
-        let (log, PartitionState { applied, applied_term: term, .. }) =
-            (&self.values.log, writer.state.clone());
-        let (first, last) = (log.first_index(GROUP), log.last_index(GROUP));
+        let log = &self.values.log;
+        let PartitionState { applied, applied_term: term, .. } = writer.state.clone();
+        let first = log.first_index(GROUP);
+        let last = log.last_index(GROUP);
         if applied.next() < first {
             return Err(Error::unusable(format!(
                 "the state ends at write {applied}, and the log begins at {first}: some of the data was removed or is \
@@ -103,7 +104,8 @@ impl<D: ValueDisk> Database<D> {
     }
 
     fn apply_command(&self, state: &mut PartitionState, command: Command) -> engine::Result<Reply> {
-        let (reader, mut rows) = (WithHashRows(&self.engine), WriteBatch::default());
+        let reader = WithHashRows(&self.engine);
+        let mut rows = WriteBatch::default();
         let content = Content::Command(command);
         let entry = Committed { index: state.applied.next(), term: INITIAL_TERM, content };
         let mut run = Apply::begin(&reader, PARTITION, state.clone());
@@ -114,7 +116,8 @@ impl<D: ValueDisk> Database<D> {
 
     fn apply_batch(&self, state: &mut PartitionState, batch: LoggedBatch) -> engine::Result<Reply> {
         let LoggedBatch { writes, data, start, stamp } = batch;
-        let (index, now) = (state.applied.next(), state.last_time.max(stamp));
+        let index = state.applied.next();
+        let now = state.last_time.max(stamp);
         (state.applied, state.last_time) = (index, now);
 
         let is_cached = self.durability == Durability::Fsync && state.keys < self.cached_keys_max;
@@ -128,7 +131,8 @@ impl<D: ValueDisk> Database<D> {
             let place =
                 is_long.then(|| *place.get_or_insert_with(|| self.values.keep(GROUP, index)));
             let pointer = place.flatten().map(|(segment, offset)| {
-                let (offset, length) = (offset + (range.start - start) as u32, value.len() as u32);
+                let offset = offset + (range.start - start) as u32;
+                let length = value.len() as u32;
                 ValuePointer { segment, offset, length, checksum }.encode()
             });
             expires.is_none_or(|expires| expires > now).then(|| match pointer {
@@ -141,8 +145,8 @@ impl<D: ValueDisk> Database<D> {
         if writes.len() > 1 {
             self.engine.prefetch(&mut writes.iter().map(|write| &write.key[..]));
         }
-        let (mut rows, mut reply) =
-            (WriteBatch { edits: Vec::with_capacity(writes.len()) }, Reply::Nil);
+        let mut rows = WriteBatch { edits: Vec::with_capacity(writes.len()) };
+        let mut reply = Reply::Nil;
         for KeyWrite { key, value } in writes {
             let record = value.and_then(&mut record);
             reply = replace_record(&self.engine, (PARTITION, state), key, record, &mut rows)?;

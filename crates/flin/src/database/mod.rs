@@ -87,7 +87,8 @@ pub(crate) fn exists(log: &dyn Log) -> bool {
 
 /// Creates a database in a new log.
 pub(crate) fn create(log: &dyn Log) -> std::result::Result<(), LogError> {
-    let (index, term) = (INITIAL_INDEX, INITIAL_TERM);
+    let index = INITIAL_INDEX;
+    let term = INITIAL_TERM;
     log.write(&[LogEdit::Create { group: GROUP, replica: REPLICA, index, term }])?;
     log.sync()
 }
@@ -236,7 +237,8 @@ impl<D: ValueDisk> Database<D> {
     }
 
     fn checkpoint_with(&self, flush: fn(&Table<D::Engine>) -> engine::Result<()>) -> Result<()> {
-        let (_one_at_a_time, log) = (lock(&self.checkpointing), &self.values.log);
+        let _one_at_a_time = lock(&self.checkpointing);
+        let log = &self.values.log;
         self.admit_flush()?;
         flush(&self.engine)?;
         let flushed =

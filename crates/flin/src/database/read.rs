@@ -33,8 +33,9 @@ impl<D: ValueDisk> Database<D> {
         keys.iter().try_for_each(|key| check_key(user_key_of_data(key)))?;
         self.engine.preload(&mut keys.iter().map(|key| &key[..]))?;
         self.with_view(Engine::with_snapshot, |view| {
-            let (now, mut values, mut bytes) =
-                (self.clock.now(), Vec::with_capacity(keys.len()), 0);
+            let now = self.clock.now();
+            let mut values = Vec::with_capacity(keys.len());
+            let mut bytes = 0;
             for key in keys {
                 let value = match self.get_in(view, key, now) {
                     Err(Error::Refused(Refusal::WrongType)) => None,
@@ -97,7 +98,8 @@ impl<D: ValueDisk> Database<D> {
         mut read: impl FnMut(&Resolver<'_>) -> Result<T>,
     ) -> Result<T> {
         loop {
-            let (released, mut output) = (self.values.files().released, None);
+            let released = self.values.files().released;
+            let mut output = None;
             open(&self.engine, &mut |stored| {
                 // These are all files that the view points to, unless one was removed while it was
                 // opened.

@@ -166,7 +166,8 @@ impl<D: ValueDisk> Database<D> {
         writer: &mut Writer,
         group: Vec<Request>,
     ) -> Result<Vec<Result<Reply>>> {
-        let (mut replies, mut unsynced) = (Vec::new(), Vec::<(usize, LoggedWrite)>::new());
+        let mut replies = Vec::new();
+        let mut unsynced = Vec::<(usize, LoggedWrite)>::new();
         let mut group = group.into_iter().peekable();
         while let Some(request) = group.next() {
             let reply = self.log(writer, request, unsynced.len()).map(|(logged, reply)| {

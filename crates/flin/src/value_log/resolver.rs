@@ -101,7 +101,9 @@ impl Resolver<'_> {
         scan: impl FnOnce(Visit<'_>) -> Result<()>,
         visit: Visit<'_>,
     ) -> Result<()> {
-        let (mut result, mut last, mut requested) = (Ok(()), None, None);
+        let mut result = Ok(());
+        let mut last = None;
+        let mut requested = None;
         scan(&mut |key, row| {
             let Some(pointer) = pointer_in(key, row) else { return visit(key, row) };
             let block = block_of(pointer);

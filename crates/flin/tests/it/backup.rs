@@ -8,7 +8,8 @@ use flin::{Backups, Error, Flin};
 fn backup_restores_keys_and_leases_and_new_messages_get_greater_ids() {
     let folder = tempfile::tempdir().unwrap();
     let open = |name| Flin::open(folder.path().join(name)).unwrap();
-    let (source, backups) = (open("source"), Backups::folder(folder.path().join("backups")));
+    let source = open("source");
+    let backups = Backups::folder(folder.path().join("backups"));
     source.set("key", "before".repeat(1_000)).unwrap();
     let last_id = (0..20).map(|_| source.queue("jobs").push("job").unwrap()).max().unwrap();
     let leased = source.queue("jobs").take(Duration::from_secs(3_600)).unwrap().unwrap();

@@ -65,7 +65,8 @@ impl Executor {
     /// Applies the entries before the first step of each group with one engine write, and defers
     /// the others.
     fn apply_until_steps(&mut self, commits: BTreeMap<GroupId, Commits>) -> Result<()> {
-        let (mut effects, mut has_published) = (Effects::default(), false);
+        let mut effects = Effects::default();
+        let mut has_published = false;
         let mut progress = Vec::with_capacity(commits.len());
         for (group, mut commits) in commits {
             let Some(machine) = self.groups.get_mut(&group) else { continue };
@@ -79,8 +80,10 @@ impl Executor {
                 apply_changes(&mut machine.state, &mut self.cluster, commits, &mut effects)?
             } else if machine.leader.uncommitted.len() == 0 {
                 let StateMachine { state, partitions, .. } = machine;
-                let (engine, readers) = (&*self.engine, &*self.worker.partitions);
-                let (blocking, effects) = (self.blocking, &mut effects);
+                let engine = &*self.engine;
+                let readers = &*self.worker.partitions;
+                let blocking = self.blocking;
+                let effects = &mut effects;
                 Follower { engine, blocking, readers, feeds, group, state, partitions, effects }
                     .apply(commits.entries)?
             } else {
@@ -182,7 +185,8 @@ impl StateMachine {
         (feeds, clock): (&ChangeFeeds, &dyn Clock),
         effects: &mut Effects,
     ) -> Result<u64> {
-        let (mut changed, mut expired_keys) = (Vec::new(), 0);
+        let mut changed = Vec::new();
+        let mut expired_keys = 0;
         for entry in entries {
             let is_this = |own: &UncommittedEntry| {
                 (own.index, own.term, own.data_bytes, EntryKind::Command)

@@ -84,7 +84,8 @@ impl Candidates {
                 && expires < self.expiries_from
                 && let Some((partition, EngineKey::Data(key))) = EngineKey::parse(key)
             {
-                let (rank, key) = ((expires.0, 0), Bytes::copy_from_slice(key));
+                let rank = (expires.0, 0);
+                let key = Bytes::copy_from_slice(key);
                 let at = self.best.partition_point(|candidate| candidate.rank > rank);
                 self.best.insert(at, Candidate { rank, partition, key });
             }

@@ -147,7 +147,8 @@ mod tests {
 
     #[test]
     fn feed_returns_all_requested_keys_or_none() {
-        let (small, large) = (Some(1), Some(FEED_BYTES_MAX / 2));
+        let small = Some(1);
+        let large = Some(FEED_BYTES_MAX / 2);
         assert_eq!(known_keys(&[], 4), Some(0));
         assert_eq!(known_keys(&[(4, None), (5, small), (6, small), (7, small)], 6), Some(2));
         assert_eq!(known_keys(&[(6, small)], 6), None, "it began too late");

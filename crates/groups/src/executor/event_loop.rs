@@ -48,7 +48,8 @@ impl ExecutorLoop {
     /// [`Fatal`](crate::Fatal): the node has to stop.
     pub fn turn(&mut self) -> Result<bool> {
         let executor = &mut self.executor;
-        let (work, began_us) = (executor.queue.take(TASKS_PER_TURN), executor.clock.monotonic_us());
+        let work = executor.queue.take(TASKS_PER_TURN);
+        let began_us = executor.clock.monotonic_us();
         self.has_more = match began_us < self.slow_until_us || may_be_slow(&work) {
             true => executor.blocking.run(|| executor.turn(work))?,
             false => executor.turn(work)?,

@@ -66,7 +66,8 @@ impl Executor {
     pub(super) fn plan_eviction(&mut self, group: GroupId) -> Result<()> {
         let Some(policy) = self.eviction.filter(|_| self.may_execute(group)) else { return Ok(()) };
         let mut eviction = mem::take(self.eviction_of(group));
-        let (view, partitions) = (&self.cluster_view, &self.groups[&group].partitions);
+        let view = &self.cluster_view;
+        let partitions = &self.groups[&group].partitions;
 
         let uncounted = partitions.iter().filter(|(_, state)| state.data_bytes().is_none());
         let key_bytes = |(partition, state): (&PartitionId, &PartitionState)| {
@@ -95,7 +96,8 @@ impl Executor {
 
     /// Their sizes are added up by partition, so that none counts twice while it is handed over.
     fn other_groups(&self, group: GroupId) -> Vec<GroupSize> {
-        let (view, mut others) = (&self.cluster_view, BTreeMap::<GroupId, GroupSize>::new());
+        let view = &self.cluster_view;
+        let mut others = BTreeMap::<GroupId, GroupSize>::new();
         for (partition, owner) in (0..).map(PartitionId).zip(&view.topology().groups) {
             if !self.groups[&group].partitions.contains_key(&partition) {
                 let size = others.entry(*owner).or_default();
@@ -135,8 +137,8 @@ impl Eviction {
         }
 
         // The requests that have crossed the target may have added keys that can be evicted.
-        let (bytes_before, (turn_bytes, was_within)) =
-            (bytes, self.last_turn.unwrap_or((bytes, false)));
+        let bytes_before = bytes;
+        let (turn_bytes, was_within) = self.last_turn.unwrap_or((bytes, false));
         self.cannot_evict &= !was_within;
         let search = self.search(executor, machine).filter(|_| !self.cannot_evict);
         let mut evicted = match &search {
@@ -183,7 +185,9 @@ impl Eviction {
         bytes: &mut u64,
         target_bytes: u64,
     ) -> Result<Evicted> {
-        let (mut tried, mut samples, mut is_fruitless) = (0, 0, false);
+        let mut tried = 0;
+        let mut samples = 0;
+        let mut is_fruitless = false;
         while *bytes > target_bytes {
             if tried == EVICTED_MAX || samples > SAMPLES_MAX || entry.is_exhausted() {
                 return Ok(Evicted::ForNow);

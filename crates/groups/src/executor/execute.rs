@@ -77,12 +77,13 @@ impl Executor {
 
     /// Executes one entry in each group with requests. Returns whether a group could go on at once.
     pub(super) fn execute(&mut self) -> Result<bool> {
-        let (mut has_more, mut wakes_worker) = (false, false);
+        let mut has_more = false;
+        let mut wakes_worker = false;
         let now_ms = self.clock.monotonic_ms();
         // The group with the oldest request runs first. If a large write has to wait for memory,
         // later large writes wait behind it.
-        let (mut busy, is_out_of_room) =
-            (Vec::from_iter(mem::take(&mut self.busy)), Cell::new(false));
+        let mut busy = Vec::from_iter(mem::take(&mut self.busy));
+        let is_out_of_room = Cell::new(false);
         busy.sort_by_cached_key(|group| {
             Some(self.groups.get(group)?.leader.waiting.front()?.since_ms)
         });
@@ -247,7 +248,8 @@ impl Execution<'_> {
 
     /// Prefetches the records of the next requests. Returns how many these are, at least one.
     fn prefetch(&self) -> usize {
-        let (mut keys, mut count) = (Prefetch::new(), 0);
+        let mut keys = Prefetch::new();
+        let mut count = 0;
         while let Some(waiting) = self.waiting.get(count).filter(|_| !keys.has_enough()) {
             count += 1;
             match &waiting.request {
@@ -352,7 +354,8 @@ impl Execution<'_> {
         };
 
         // The jobs that wait are probably like this one.
-        let (mut job, jobs) = (lock(&submitted.job), self.waiting.len() + 1);
+        let mut job = lock(&submitted.job);
+        let jobs = self.waiting.len() + 1;
         self.entry.reserve(job.count() * jobs, submitted.request_bytes * jobs);
 
         let ran = match job.is_bulk() {
@@ -391,10 +394,14 @@ impl Execution<'_> {
             return Ok(None);
         }
 
-        let (fetched, partitions) = (&submitted.fetched[..], &*self.executor.worker.partitions);
+        let fetched = &submitted.fetched[..];
+        let partitions = &*self.executor.worker.partitions;
         let others = OtherPartitions { fetched, partitions, needed: OnceLock::new() };
         let mut admission = JobAdmission::new(self.executor, self.group, self.eviction.is_full);
-        let (mut done, mut is_declined, mut reply_bytes, mut events) = (0, false, 0, Vec::new());
+        let mut done = 0;
+        let mut is_declined = false;
+        let mut reply_bytes = 0;
+        let mut events = Vec::new();
         let partitioner = job.partitioner();
         while done < job.count()
             && self.entry.has(job.partition(done))
@@ -438,8 +445,8 @@ impl Execution<'_> {
             done += 1;
         }
 
-        let (needed, awaited) =
-            (others.needed.into_inner().map(Box::new), admission.into_awaited());
+        let needed = others.needed.into_inner().map(Box::new);
+        let awaited = admission.into_awaited();
         let outcome = JobOutcome { progress: JobProgress { done, is_declined }, needed, awaited };
         Ok(Some(RanRequests { outcome, events, reply_bytes }))
     }

@@ -51,7 +51,8 @@ impl Follower<'_> {
         let mut entries = entries.into_iter().peekable();
 
         while entries.peek().is_some() {
-            let (mut run, mut bytes) = (Apply::new(self.engine), 0);
+            let mut run = Apply::new(self.engine);
+            let mut bytes = 0;
             run.reserve(log_bytes.min(RUN_LOG_BYTES) / WRITE_BYTES);
             while let Some(entry) = entries.next_if(|_| bytes < RUN_LOG_BYTES && !run.is_full()) {
                 bytes += entry.data.len();
@@ -116,7 +117,8 @@ impl Follower<'_> {
 
     fn apply_sections(&mut self, run: &mut Apply<'_>, envelope: &Envelope) -> Result<()> {
         self.state.is_separate |= !envelope.sections.is_empty();
-        let (mut sections, mut decoded) = (envelope.sections.iter(), Vec::new());
+        let mut sections = envelope.sections.iter();
+        let mut decoded = Vec::new();
         while sections.len() > 0 {
             let mut prefetch = Prefetch::new();
             while !prefetch.has_enough()

@@ -181,7 +181,8 @@ impl Executor {
     /// Runs some tasks: first everything that was committed, then the reads.
     fn run_tasks(&mut self, tasks: Vec<Task>) -> Result<()> {
         let mut commits: BTreeMap<GroupId, Commits> = BTreeMap::new();
-        let (mut reads, mut bytes) = (Vec::new(), 0);
+        let mut reads = Vec::new();
+        let mut bytes = 0;
         let last_sweep = tasks.iter().rposition(|task| matches!(task, Task::Sweep { .. }));
         let upkeep = tasks.iter().any(|task| matches!(task, Task::Sweep { with_upkeep: true, .. }));
         for (at, task) in tasks.into_iter().enumerate() {

@@ -56,13 +56,15 @@ impl Executor {
         else {
             return Ok(());
         };
-        let (partition, not_leader) = (batch.partition, RequestError::NotLeader { leader: None });
+        let partition = batch.partition;
+        let not_leader = RequestError::NotLeader { leader: None };
         let is_trusted = is_leader || !self.worker.partitions.differs();
         let Some(state) = machine.partitions.get(&partition).filter(|_| is_trusted) else {
             drop(batch.answer.send(Err(not_leader)));
             return Ok(());
         };
-        let (arrived, index) = (arrived.unwrap_or(state.applied), machine.state.applied.next());
+        let arrived = arrived.unwrap_or(state.applied);
+        let index = machine.state.applied.next();
         let later =
             |batch| WaitingReads { index, batches: vec![batch], is_leader, arrived: Some(arrived) };
         if is_locked(&state.transactions, &batch.reads, arrived) {

@@ -71,7 +71,8 @@ pub fn replay(
     group: GroupId,
     state: GroupState,
 ) -> Result<GroupState> {
-    let (configuration, last) = (state.configuration.clone(), log.last_index(group));
+    let configuration = state.configuration.clone();
+    let last = log.last_index(group);
     let end =
         steps(log, group, state.applied, last)?.first().map_or(last, |step| LogIndex(step.0 - 1));
     let mut executor = offline_executor(engine, BTreeMap::from([(group, state)]))?;

@@ -71,7 +71,9 @@ pub(super) fn estimate_bytes(engine: &dyn Engine, led: LedPartition<'_>) -> Resu
         }
     })?;
 
-    let (mut records, mut bytes, mut read_bytes) = (0, 0_u64, 0);
+    let mut records = 0;
+    let mut bytes = 0_u64;
+    let mut read_bytes = 0;
     for (key_bytes, row) in rows {
         engine.scan(&row, &successor(&row), &mut |_, value| {
             let record = Record::parse(&Bytes::copy_from_slice(value));

@@ -20,7 +20,8 @@ const ENTRY_BYTES_MIN: usize = 8 << 10;
 /// Takes the tasks of one turn out of `queue`, at most `tasks_max`.
 pub(super) fn take_turn(queue: &mut VecDeque<Task>, tasks_max: usize) -> Vec<Task> {
     let mut used_bytes = BTreeMap::<GroupId, usize>::new();
-    let (mut taken, mut left) = (Vec::new(), Vec::new());
+    let mut taken = Vec::new();
+    let mut left = Vec::new();
     while taken.len() < tasks_max
         && let Some(mut task) = queue.pop_front()
     {
@@ -62,7 +63,8 @@ mod tests {
     use super::*;
 
     fn commit(group: u16, indexes: RangeInclusive<u64>, bytes: usize) -> Task {
-        let (term, kind) = (Term(1), EntryKind::Command);
+        let term = Term(1);
+        let kind = EntryKind::Command;
         let entry =
             |index| Entry { index: LogIndex(index), term, kind, data: vec![0; bytes].into() };
         let waiters = vec![(LogIndex(*indexes.end()), Vec::new())];

@@ -55,13 +55,16 @@ impl Worker {
         };
         let confirmation = |(id, handover): (&HandoverId, &flin_meta::Handover)| {
             self.frozen(handover.source, *id)?;
-            let (source, target) = (durable(handover.source)?, durable(handover.target)?);
+            let source = durable(handover.source)?;
+            let target = durable(handover.target)?;
             // The target must have applied all earlier hand-overs, because a recovery can repeat
             // only the last one.
             let is_current = !target.is_uninitialized()
                 && target.ownership.frozen.is_none()
                 && target.ownership.partitions == *cluster.partitions_of(handover.target);
-            let (handover, source_replica, target_replica) = (id.0, source.id.0, target.id.0);
+            let handover = id.0;
+            let source_replica = source.id.0;
+            let target_replica = target.id.0;
             is_current.then_some(FreezeConfirmation { handover, source_replica, target_replica })
         };
         cluster.handovers.iter().filter_map(confirmation).collect()
@@ -96,7 +99,8 @@ impl Worker {
             is_overdue: false,
         };
         let Some((id, handover)) = cluster.handover_of(group) else { return seen };
-        let (view, now_ms) = (&self.deps.cluster_view, self.deps.clock.monotonic_ms());
+        let view = &self.deps.cluster_view;
+        let now_ms = self.deps.clock.monotonic_ms();
         let other = if handover.source == group { handover.target } else { handover.source };
         let other = view.leadership(other);
         let is_full = |group| {

@@ -59,7 +59,8 @@ pub fn next_raise(
     let Some((oldest, name)) = oldest else { return Ok(None) };
     let level = oldest.feature_level;
     if builds.iter().any(|(build, _)| build.feature_level > level) {
-        let (name, version) = ((*name).clone(), oldest.version.clone());
+        let name = (*name).clone();
+        let version = oldest.version.clone();
         return Err(NotUpgraded::Older { name, version });
     }
     let members = members.map(|(node, _)| *node).collect();
@@ -135,7 +136,8 @@ mod tests {
             client_address: format!("n{id}:2"),
             zone: String::new(),
         });
-        let (cluster_id, members) = (ClusterId(7), members.collect());
+        let cluster_id = ClusterId(7);
+        let members = members.collect();
         Genesis { cluster_id, partitions: 1, replication_factor: 3, members }.begin().unwrap()
     }
 

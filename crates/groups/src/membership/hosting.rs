@@ -54,7 +54,8 @@ pub fn create_replicas(
     let mut edits = Vec::with_capacity(2 * new_replicas.len());
     let mut must_flush = false;
     for NewReplica { group, replica, birth } in new_replicas {
-        let (group, replica) = (*group, *replica);
+        let group = *group;
+        let replica = *replica;
         // A crash may have interrupted the removal of an earlier replica of the group.
         let partitions = birth.iter().flat_map(|birth| &birth.partitions).copied();
         for range in partitions.map(partition_range).chain([group_range(group)]) {
@@ -71,7 +72,8 @@ pub fn create_replicas(
         };
         must_flush |=
             birth.is_some() && GroupState::load_persisted(engine, group)?.as_ref() != Some(&state);
-        let (index, term) = (state.applied, state.applied_term);
+        let index = state.applied;
+        let term = state.applied_term;
         edits.push(LogEdit::Create { group, replica, index, term });
         let hard_state = HardState { term, vote: ReplicaId(0), commit: index };
         edits.push(LogEdit::HardState { group, state: hard_state });
@@ -148,7 +150,8 @@ impl Worker {
 
     /// Lets a replica take part in rounds, and has its executor apply the entries after `state`.
     pub(crate) fn host(&mut self, mut hosted: Group, state: GroupState) -> Result<()> {
-        let (group, lease) = (hosted.replica.group(), hosted.lease.clone());
+        let group = hosted.replica.group();
+        let lease = hosted.lease.clone();
         hosted.preferred_leader = self.cluster.as_ref().and_then(|it| it.preferred_replica(group));
         self.dirty.insert(group);
         self.groups.insert(group, hosted);
@@ -217,7 +220,8 @@ pub fn open_states(
 }
 
 fn delete_leftovers(engine: &dyn Engine, states: &BTreeMap<GroupId, GroupState>) -> Result<()> {
-    let (mut table, mut batch) = (OwnershipTable::default(), WriteBatch::default());
+    let mut table = OwnershipTable::default();
+    let mut batch = WriteBatch::default();
     table.add_all(states);
     let separate = GroupState::load_separate(engine)?.into_iter().map(|(group, _)| group);
     let meta = GroupState::load(engine, GroupId::META)?.map(|_| GroupId::META);
@@ -303,7 +307,8 @@ mod tests {
 
     #[test]
     fn first_state_of_a_group_survives_a_crash_right_after_it() {
-        let (engine, log) = (Arc::new(MemoryEngine::new()), log());
+        let engine = Arc::new(MemoryEngine::new());
+        let log = log();
         let created = create_replicas(&*engine, &*log, &[born(1)]).unwrap().pop();
         engine.crash(0);
         assert_eq!(restored(&engine, &*log), created);
@@ -314,11 +319,12 @@ mod tests {
     fn first_state_survives_a_second_crash_after_one_interrupted_its_creation() {
         for group in [GROUP, GroupId(2_000)] {
             for kept_batches in 0..3 {
-                let (engine, replica) =
-                    (Arc::new(MemoryEngine::new()), [NewReplica { group, ..born(1) }]);
+                let engine = Arc::new(MemoryEngine::new());
+                let replica = [NewReplica { group, ..born(1) }];
                 // The first crash has lost this log.
                 create_replicas(&*engine, &*log(), &replica).unwrap();
-                let (log, opened) = (log(), engine.clone() as Arc<dyn Engine>);
+                let log = log();
+                let opened = engine.clone() as Arc<dyn Engine>;
                 open_states(&opened, &*log).unwrap();
                 let created = create_replicas(&*engine, &*log, &replica).unwrap().pop();
                 engine.crash(kept_batches);
@@ -364,7 +370,8 @@ mod tests {
 
     #[test]
     fn empty_replica_of_a_first_group_leaves_its_former_partition_to_the_new_owner() {
-        let (engine, log) = (Arc::new(MemoryEngine::new()), log());
+        let engine = Arc::new(MemoryEngine::new());
+        let log = log();
         let owner = NewReplica { group: GroupId(2_000), ..born(1) };
         create_replicas(&*engine, &*log, &[owner]).unwrap();
         let before = PartitionState::load(&*engine, PARTITION).unwrap();

@@ -87,7 +87,8 @@ impl Worker {
     /// Requests a read index, whose answer confirms that this replica still leads and releases
     /// `report`.
     fn report_after_leadership_check(&mut self, group: GroupId, report: JobReport) {
-        let (context, tick) = (self.next_context(), self.tick);
+        let context = self.next_context();
+        let tick = self.tick;
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         let is_running = |check: &LeadershipCheck| {
             check.report == report && tick.saturating_sub(check.since) < READ_INDEX_TICKS_MAX

@@ -24,13 +24,15 @@ impl Worker {
             (own.clock_skew_ms, own.time_ahead_ms) = (clock_skew_ms, time_ahead_ms);
         });
 
-        let (own, metrics) = (defects.own(), &self.deps.metrics);
+        let own = defects.own();
+        let metrics = &self.deps.metrics;
         metrics.clock_offset_seconds.set(clock.offset_ms as f64 / 1e3);
         metrics.time_ahead_seconds.set(time_ahead_ms as f64 / 1e3);
         metrics.data_damaged.set((!own.damage.is_empty()).into());
         metrics.replica_differs.set(own.differs.into());
 
-        let (is_unfit, unfit) = (is_unfit_to_lead(&own), self.deps.cluster_view.unfit_to_lead());
+        let is_unfit = is_unfit_to_lead(&own);
+        let unfit = self.deps.cluster_view.unfit_to_lead();
         self.report_due |= is_unfit != unfit.contains(&self.deps.cluster_view.node());
         if is_unfit {
             self.transfer_leaders_except_to(&unfit);
@@ -42,7 +44,8 @@ impl Worker {
     pub(crate) fn leaves_reads(&self, group: GroupId) -> bool {
         let differing = self.groups.get(&group).filter(|_| self.shared.partitions.differs());
         let Some(hosted) = differing.filter(|hosted| hosted.is_leader()) else { return false };
-        let (view, now_ms) = (&self.deps.cluster_view, self.deps.clock.monotonic_ms());
+        let view = &self.deps.cluster_view;
+        let now_ms = self.deps.clock.monotonic_ms();
         let can_lead = |node: &NodeId| {
             *node != view.node()
                 && view.is_alive(*node, now_ms)

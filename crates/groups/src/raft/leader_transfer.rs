@@ -39,8 +39,8 @@ impl Worker {
     /// The same, but not to the `excluded` nodes.
     pub(crate) fn transfer_leaders_except_to(&mut self, excluded: &BTreeSet<NodeId>) {
         let mut given = BTreeMap::<NodeId, usize>::new();
-        let (avoided, excluded) =
-            (self.deps.cluster_view.avoided_leaders(), excluded | &self.leaving_peers);
+        let avoided = self.deps.cluster_view.avoided_leaders();
+        let excluded = excluded | &self.leaving_peers;
         for (group, hosted) in self.groups.iter_mut().filter(|(_, hosted)| hosted.is_leader()) {
             let status = hosted.replica.status();
             let rank = |(node, peer): &(NodeId, &PeerProgress)| {
@@ -122,7 +122,8 @@ impl Group {
         &self,
         status: &'a Status,
     ) -> impl Iterator<Item = (NodeId, &'a PeerProgress)> {
-        let (voters, nodes) = (&self.configuration.voters, &self.configuration.nodes);
+        let voters = &self.configuration.voters;
+        let nodes = &self.configuration.nodes;
         let healthy = status.peers.iter().filter(|peer| peer.active && peer.caught_up);
         let voting = healthy.filter(move |peer| voters.contains(&peer.replica));
         voting.filter_map(move |peer| Some((*nodes.get(&peer.replica)?, peer)))

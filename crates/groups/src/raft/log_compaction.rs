@@ -91,7 +91,8 @@ impl Worker {
     /// If the log is over its limit, drops its oldest entries as far as they are `durable`, and
     /// deletes the segments that only had such entries.
     pub(crate) fn compact(&mut self, durable: &BTreeMap<GroupId, LogIndex>) -> Result<()> {
-        let (log, budget) = (&self.deps.log, self.deps.log_budget_bytes);
+        let log = &self.deps.log;
+        let budget = self.deps.log_budget_bytes;
         let old = log.older_than(kept_bytes(budget));
         let lagging = old.iter().filter_map(|(group, index)| self.lagging(*group, *index)).max();
         let disk = self.deps.cluster_view.disk(self.deps.cluster_view.node());

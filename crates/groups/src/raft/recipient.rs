@@ -89,7 +89,8 @@ impl Recipient {
         if now_ms < *at_ms {
             return None;
         }
-        let (meter, cancel) = (Arc::default(), CancellationToken::new());
+        let meter = Arc::default();
+        let cancel = CancellationToken::new();
         let transfer = Transfer { id, node: self.node, message: message.clone(), meter, cancel };
         self.attempts += 1;
         self.attempt = Attempt::Running(Running {
@@ -196,7 +197,8 @@ impl Recipient {
 impl Running {
     /// Reads the meter, and returns the reading before.
     fn observe(&mut self, now_ms: u64) -> MeterReading {
-        let (now, (since_ms, then)) = (self.meter.read(), self.window);
+        let now = self.meter.read();
+        let (since_ms, then) = self.window;
         let elapsed_ms = now_ms.saturating_sub(since_ms).max(1);
         let is_whole = elapsed_ms >= RATE_WINDOW_MS;
         if is_whole || self.bytes_per_second == 0 {

@@ -74,7 +74,8 @@ impl Worker {
         }
         let dirty = std::mem::take(&mut self.dirty);
         let mut readies = Vec::with_capacity(dirty.len());
-        let (mut bytes, bytes_max) = (0, round_bytes_max(self.deps.write_bytes_max));
+        let mut bytes = 0;
+        let bytes_max = round_bytes_max(self.deps.write_bytes_max);
         for group in dirty {
             // A staged snapshot counts as ignored unless this round takes it.
             if bytes >= bytes_max && !self.staged.contains_key(&group) {
@@ -145,7 +146,8 @@ impl Worker {
 
     /// Proposes the waiting entries of a group, and requests a read index for its waiting reads.
     fn submit_requests(&mut self, group: GroupId) -> Result<()> {
-        let (tick, context) = (self.tick, self.next_context());
+        let tick = self.tick;
+        let context = self.next_context();
         let Some(hosted) = self.groups.get_mut(&group) else { return Ok(()) };
         let has_reads = !hosted.reads.is_empty();
         if !hosted.awaits_commit() && (hosted.has_proposals() || !hosted.changes.is_empty()) {
@@ -279,7 +281,8 @@ impl Worker {
             return Ok(());
         }
         let batches = request.batches.into_iter().map(|batch| batch.reads);
-        let (batches, is_leader) = (batches.collect(), hosted.is_leader());
+        let batches = batches.collect();
+        let is_leader = hosted.is_leader();
         self.shared.executors.push(group, Task::Read { group, index, batches, is_leader })
     }
 

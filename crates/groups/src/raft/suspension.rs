@@ -34,7 +34,8 @@ impl Worker {
         content: &SnapshotContent,
         done: oneshot::Sender<()>,
     ) -> Result<()> {
-        let (group, engine) = (message.group, &*self.deps.engine);
+        let group = message.group;
+        let engine = &*self.deps.engine;
         if self.groups.contains_key(&group)
             && !self.shared.ownership.lock().reserve(engine, group, &content.partitions)?
         {

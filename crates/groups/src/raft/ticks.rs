@@ -180,7 +180,8 @@ impl Worker {
 
     /// Requests a read index in each group whose lease is in use and ends soon.
     fn renew_leases(&mut self) {
-        let (context, now_us) = (self.next_context(), self.deps.clock.boot_us());
+        let context = self.next_context();
+        let now_us = self.deps.clock.boot_us();
         let margin_us = self.lease_us() / 2;
         for hosted in self.groups.values_mut() {
             if hosted.is_leader() && hosted.lease.needs_renewal(now_us, margin_us) {
@@ -269,7 +270,8 @@ impl Worker {
     }
 
     fn led_group(&self, group: GroupId, hosted: &Group) -> LedGroup {
-        let (view, now_ms) = (&self.deps.cluster_view, self.deps.clock.monotonic_ms());
+        let view = &self.deps.cluster_view;
+        let now_ms = self.deps.clock.monotonic_ms();
         let voters = &hosted.configuration.voters;
         let status = hosted.replica.status();
         let healthy =

@@ -27,7 +27,8 @@ use crate::snapshot::TransferId;
 impl Worker {
     /// Takes raft's `message` that announces a snapshot to a replica on `node`.
     pub(crate) fn request_transfer(&mut self, node: NodeId, message: Message) {
-        let (group, now_ms) = (message.group, self.deps.clock.monotonic_ms());
+        let group = message.group;
+        let now_ms = self.deps.clock.monotonic_ms();
         let Some(hosted) = self.groups.get_mut(&group) else { return };
         hosted.end_old_transfers();
         let status = hosted.replica.status();

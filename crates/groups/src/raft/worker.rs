@@ -230,7 +230,8 @@ impl Worker {
     }
 
     fn read(&mut self, reads: Reads) {
-        let (since, partitions) = (self.tick, self.shared.partitions.clone());
+        let since = self.tick;
+        let partitions = self.shared.partitions.clone();
         let group = partitions.group_of(reads.partition).filter(|group| !self.leaves_reads(*group));
         let group = group.ok_or(RequestError::NotLeader { leader: None });
         match group.and_then(|group| self.require_leader(group)) {
@@ -353,7 +354,8 @@ impl Worker {
 
     /// Tells raft what the executor has applied since the last turn.
     fn take_progress(&mut self) {
-        let (progress, mut has_stepped) = (self.progress.take(), false);
+        let progress = self.progress.take();
+        let mut has_stepped = false;
         let has_progress = !progress.is_empty();
         for (group, GroupProgress { applied, configurations, ownership }) in progress {
             let Some(hosted) = self.groups.get_mut(&group) else { continue };

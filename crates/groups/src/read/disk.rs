@@ -59,9 +59,12 @@ impl Disk {
     /// A value may have the greatest size allowed, and is in memory twice before it counts as an
     /// unsent reply. So there are as many permits as `answer_bytes_max` has room for.
     pub(crate) fn new(deps: &Dependencies) -> Self {
-        let (engine, clock, blocking) = (deps.engine.clone(), deps.clock.clone(), deps.blocking);
+        let engine = deps.engine.clone();
+        let clock = deps.clock.clone();
+        let blocking = deps.blocking;
         let permits = (deps.answer_bytes_max / (2 * VALUE_BYTES_MAX as u64)).clamp(2, 64) as usize;
-        let (readers, permits) = (Mutex::default(), Semaphore::new(permits));
+        let readers = Mutex::default();
+        let permits = Semaphore::new(permits);
         Disk { engine, clock, blocking, debt_us: 0.into(), hits: 0.into(), readers, permits }
     }
 
@@ -80,8 +83,10 @@ impl Disk {
         if self.hits.load(Relaxed) > 0 {
             self.hits.store(0, Relaxed);
         }
-        let (began_us, result) = (self.clock.monotonic_us(), read());
-        let (debt_us, allowed_us) = (self.debt_us.load(Relaxed), keys as u64 * QUICK_US);
+        let began_us = self.clock.monotonic_us();
+        let result = read();
+        let debt_us = self.debt_us.load(Relaxed);
+        let allowed_us = keys as u64 * QUICK_US;
         // Readers also wait for the processor. A few of them that wait long must not keep the loops
         // from a quick disk.
         let counted_us_max = if self.is_quick() { u64::MAX } else { 2 * allowed_us };

@@ -53,7 +53,8 @@ impl Worker {
     /// it leads or is too stale; the caller then asks the leader.
     pub(crate) fn read_replica(&mut self, reads: Reads) {
         let Some(group) = self.shared.partitions.group_of(reads.partition) else { return };
-        let (context, tick) = (self.next_context(), self.tick);
+        let context = self.next_context();
+        let tick = self.tick;
         let now_us = self.deps.clock.boot_us();
         let Some(hosted) = self.groups.get_mut(&group).filter(|hosted| !hosted.is_leader()) else {
             return;
@@ -62,7 +63,8 @@ impl Worker {
         let check = hosted.running_freshness_check();
         let context = match read_path(is_fresh, check, oldest_allowed_us(now_us)) {
             ReadPath::Local => {
-                let (index, batches) = (LogIndex(0), vec![reads]);
+                let index = LogIndex(0);
+                let batches = vec![reads];
                 let read = Task::Read { group, index, batches, is_leader: false };
                 return self.shared.executors.try_push(group, read);
             }

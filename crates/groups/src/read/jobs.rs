@@ -159,11 +159,13 @@ impl Partitions {
             }
         }
 
-        let (now, boot_us) = (reader.clock.now(), reader.clock.boot_us());
+        let now = reader.clock.now();
+        let boot_us = reader.clock.boot_us();
         let unlocked = PartitionState::blank();
         let step = &mut Step { reader, access, thread, now, boot_us, unlocked };
 
-        let (mut done, mut reply_bytes) = (0, 0);
+        let mut done = 0;
+        let mut reply_bytes = 0;
         let end = loop {
             let is_late = || done > 0 && reader.clock.boot_us() > boot_us + STEP_US;
             if done == count || reply_bytes >= STEP_BYTES_MAX || is_late() {
@@ -195,7 +197,9 @@ impl Partitions {
         position: usize,
     ) -> Result<usize, Miss> {
         // Partitions are opened in ascending order, so that two readers never wait for each other.
-        let (mut keys, first, mut others) = (0, job.partition(position), Vec::new());
+        let mut keys = 0;
+        let first = job.partition(position);
+        let mut others = Vec::new();
         job.each_key(position, &mut |partition, _| {
             others.extend((partition != first).then_some(partition));
             keys += 1;
@@ -258,7 +262,8 @@ impl Reading<'_, '_> {
             return result.map_err(Miss::from);
         }
 
-        let (LocalReader { engine, disk, .. }, mut result) = (reader, None);
+        let LocalReader { engine, disk, .. } = reader;
+        let mut result = None;
         let mut run = |view: &dyn Reader| {
             let short = ShortReader::new(view);
             let view = if thread == Thread::Own { view } else { &short };
@@ -281,7 +286,10 @@ impl Reading<'_, '_> {
     fn run(&mut self, view: &dyn Reader, reads_max: usize) -> EngineResult<Result<usize, Abort>> {
         let Reading { position, open, .. } = *self;
         let Step { reader, now, ref mut unlocked, .. } = *self.step;
-        let (mut reads, mut refusal, mut bytes, mut stored) = (0, None::<RequestError>, 0, None);
+        let mut reads = 0;
+        let mut refusal = None::<RequestError>;
+        let mut bytes = 0;
+        let mut stored = None;
         let mut read = |rows: &dyn Reader, partition: PartitionId, read: &Read| {
             let Some(open) = open.iter().find(|it| it.partition == partition) else {
                 return Ok(None);

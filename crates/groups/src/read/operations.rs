@@ -60,7 +60,8 @@ impl Job for ReadOperations<'_> {
     }
 
     fn run(&mut self, _: usize, transaction: &mut Transaction<'_>) -> Result<usize, Abort> {
-        let (mut replies, mut bytes) = (Vec::with_capacity(self.reads.len()), 0);
+        let mut replies = Vec::with_capacity(self.reads.len());
+        let mut bytes = 0;
         for read in self.reads {
             let reply = match bytes > RUN_REPLY_BYTES {
                 true => Refusal::ReplyTooLarge.into(),

@@ -196,7 +196,8 @@ impl ClusterView {
             if !latest || as_of.term < known.term {
                 continue;
             }
-            let (resolved, decided) = (outcome(led.resolved), outcome(led.decided));
+            let resolved = outcome(led.resolved);
+            let decided = outcome(led.decided);
             changed |=
                 (known.leader, known.resolved, known.decided) != (Some(node), resolved, decided);
             *known = Leadership {
@@ -257,7 +258,8 @@ impl ClusterView {
 
     /// Whether the leader of `group` has reported that `node` lacks some of its snapshot.
     pub(crate) fn awaits_snapshot(&self, group: GroupId, node: NodeId) -> bool {
-        let (bytes, transfers) = (self.leadership(group).bytes, self.transfers(group));
+        let bytes = self.leadership(group).bytes;
+        let transfers = self.transfers(group);
         let mut reports = transfers.iter().flat_map(|transfers| &transfers.reports);
         reports.any(|report| report.node == node.0 && report.bytes_done < bytes)
     }
@@ -273,7 +275,8 @@ impl ClusterView {
 
     /// The number of partitions that this node leads, and one more if it leads the meta group.
     pub fn leaderships(&self) -> usize {
-        let (topology, meta) = (self.topology(), self.leadership(GroupId::META).leader);
+        let topology = self.topology();
+        let meta = self.leadership(GroupId::META).leader;
         topology.leaders.iter().chain([&meta]).filter(|leader| **leader == Some(self.node)).count()
     }
 
@@ -499,7 +502,8 @@ mod tests {
 
     #[test]
     fn size_from_an_earlier_leadership_gives_way_to_that_of_the_next_leader() {
-        let (view, partition) = (ClusterView::new(NodeId(1)), PartitionId(0));
+        let view = ClusterView::new(NodeId(1));
+        let partition = PartitionId(0);
         let report = |node_id, bytes| {
             let partitions = vec![PartitionLoad { bytes, ..Default::default() }];
             let led = LedGroup { group: 1, term: node_id, partitions, ..Default::default() };

@@ -150,7 +150,8 @@ impl Observed {
         if led.transfers.is_empty() {
             self.transfers.remove(&group);
         } else {
-            let (term, reports) = (Term(led.term), led.transfers.clone());
+            let term = Term(led.term);
+            let reports = led.transfers.clone();
             self.transfers.insert(group, ReportedTransfers { leader, term, reports });
         }
     }

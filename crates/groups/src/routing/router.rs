@@ -188,7 +188,8 @@ impl Router {
                     return Err(RequestError::NotLeader { leader });
                 }
                 Some(leader) => {
-                    let (run, is_idempotent) = (request.encode(), request.is_idempotent());
+                    let run = request.encode();
+                    let is_idempotent = request.is_idempotent();
                     self.forward(leader, Encoded { to, run, is_idempotent }).await
                 }
                 None => Attempt::Retry("no leader is known".into()),

@@ -116,7 +116,8 @@ impl Incoming {
     /// That of the engine.
     pub fn begin(engine: &dyn Engine, identity: TransferIdentity) -> Result<Incoming, StageError> {
         let group = identity.message.group;
-        let (content, stage) = (ContentReader::new(group), engine.stage(&stage_name(group))?);
+        let content = ContentReader::new(group);
+        let stage = engine.stage(&stage_name(group))?;
         Ok(Incoming { identity, content, stage, checksum: Checksum::default(), taken: 0 })
     }
 

@@ -135,7 +135,8 @@ impl FrameEncoder {
 
     /// The pairs of a frame share one allocation.
     fn pairs_frame(&mut self) -> SnapshotFrame {
-        let (bytes, mut start) = (Bytes::copy_from_slice(&self.bytes), 0);
+        let bytes = Bytes::copy_from_slice(&self.bytes);
+        let mut start = 0;
         let pair = |(key_end, end)| {
             let key_start = std::mem::replace(&mut start, end);
             (bytes.slice(key_start..key_end), bytes.slice(key_end..end))

@@ -50,7 +50,8 @@ impl<'a> RangeProgress<'a> {
         view: &dyn Reader,
         range: &'a KeyRange,
     ) -> Result<Self> {
-        let (live_bytes, row_bytes) = (live_bytes(view, range)?, engine.disk_bytes(range).rows);
+        let live_bytes = live_bytes(view, range)?;
+        let row_bytes = engine.disk_bytes(range).rows;
         Ok(RangeProgress { engine, from: &range.0, live_bytes, row_bytes, read_bytes: 0 })
     }
 

@@ -121,11 +121,15 @@ impl<R: Requests> Coordinator<R> {
     ) -> Result<(T, Committed), RequestError> {
         let clock = &self.participants.clock;
         let partitioner = self.participants.partitioner()?;
-        let (started, mut deadline_ms) = (clock.now(), clock.monotonic_ms() + CONFLICTS_TIME_MS);
+        let started = clock.now();
+        let mut deadline_ms = clock.monotonic_ms() + CONFLICTS_TIME_MS;
         keys.retain(|key| key.len() <= KEY_BYTES_MAX);
-        let (mut conflicts, mut has_paged_copy, mut is_extended) = (0, false, false);
+        let mut conflicts = 0;
+        let mut has_paged_copy = false;
+        let mut is_extended = false;
         loop {
-            let (id, locked) = (self.next_id(started), BTreeSet::new());
+            let id = self.next_id(started);
+            let locked = BTreeSet::new();
             let mut attempt = Attempt {
                 id,
                 partitioner: partitioner.clone(),
@@ -209,7 +213,8 @@ impl<R: Requests> Coordinator<R> {
         for key in keys {
             missing.entry(attempt.partitioner.partition_of(key)).or_default().push(key.clone());
         }
-        let (clock, mut waits) = (&self.participants.clock, 0);
+        let clock = &self.participants.clock;
+        let mut waits = 0;
         loop {
             let lock = |keys: &Vec<Bytes>| TransactionWrite::Lock { keys: keys.clone() };
             let steps = missing.iter().map(|(partition, keys)| (*partition, lock(keys))).collect();

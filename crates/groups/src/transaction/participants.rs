@@ -76,7 +76,8 @@ impl<R: Requests> Participants<R> {
         let batches =
             steps.into_iter().map(|(partition, step)| self.batch(partition, id, step)).collect();
         let results = self.requests.run_all(batches).await;
-        let (mut known, now_ms) = (lock(&self.known), self.clock.monotonic_ms());
+        let mut known = lock(&self.known);
+        let now_ms = self.clock.monotonic_ms();
         let mut statuses = Statuses::new();
         for (partition, result) in partitions.into_iter().zip(results) {
             let vote = result.and_then(|mut replies| {
@@ -127,7 +128,8 @@ impl<R: Requests> Participants<R> {
         id: TransactionId,
         prepares: impl Iterator<Item = (PartitionId, (LogIndex, TransactionWrite))>,
     ) -> Statuses {
-        let (mut steps, mut inquiries) = (BTreeMap::new(), BTreeMap::new());
+        let mut steps = BTreeMap::new();
+        let mut inquiries = BTreeMap::new();
         for (partition, (after, step)) in prepares {
             inquiries.insert(partition, TransactionWrite::Inquire { after });
             steps.insert(partition, step);

@@ -36,7 +36,8 @@ pub async fn resolve_abandoned(router: Router, clock: Arc<dyn Clock>, stop: Canc
     let participants = Participants::new(router, clock);
     let Participants { requests: router, clock, .. } = &participants;
     let mut first_seen = BTreeMap::new();
-    let (mut resolving, mut running) = (BTreeSet::new(), FuturesUnordered::new());
+    let mut resolving = BTreeSet::new();
+    let mut running = FuturesUnordered::new();
     let mut interval = clock.sleep(INTERVAL);
     loop {
         tokio::select! {
@@ -48,7 +49,8 @@ pub async fn resolve_abandoned(router: Router, clock: Arc<dyn Clock>, stop: Canc
             }
             () = &mut interval => interval = clock.sleep(INTERVAL),
         }
-        let (earlier, now_ms) = (std::mem::take(&mut first_seen), clock.monotonic_ms());
+        let earlier = std::mem::take(&mut first_seen);
+        let now_ms = clock.monotonic_ms();
         for (partition, table) in router.transactions() {
             for (id, entry) in table.entries {
                 // A transaction that is not prepared does not name its other partitions, so each is

@@ -109,7 +109,8 @@ impl WaitQueues {
         key: &Bytes,
         work: impl FnOnce(&mut WaitQueue) -> T,
     ) -> T {
-        let (mut queues, key) = (lock(&self.queues), (partition, key.clone()));
+        let mut queues = lock(&self.queues);
+        let key = (partition, key.clone());
         let queue = queues.entry(key.clone()).or_default();
         let output = work(queue);
         if queue.waiters.is_empty() {
@@ -366,7 +367,8 @@ mod tests {
     #[test]
     fn each_item_wakes_one_watcher_and_no_push_waits_for_it() {
         for (count, woken) in [(2, [true, true, false]), (usize::MAX, [true; 3])] {
-            let (queues, mut queue) = (WaitQueues::default(), WaitQueue::default());
+            let queues = WaitQueues::default();
+            let mut queue = WaitQueue::default();
             let join = |()| queue.join(queues.new_watcher(), &WaitFor::Message, true, 100);
             let wakes = [(); 3].map(join);
             queue.pushed(0, count);
@@ -378,7 +380,8 @@ mod tests {
 
     #[test]
     fn readers_of_a_stream_are_all_woken_and_pass_no_turn_on() {
-        let (queues, mut queue) = (WaitQueues::default(), WaitQueue::default());
+        let queues = WaitQueues::default();
+        let mut queue = WaitQueue::default();
         let what = WaitFor::Entry { after: EntryId::default() };
         let ids = [(); 3].map(|()| queues.new_watcher());
         let first = queue.join(ids[0], &what, true, 100);
@@ -393,7 +396,9 @@ mod tests {
 
     #[test]
     fn push_waits_only_at_a_key_with_more_than_watchers() {
-        let (queues, partition, key) = (WaitQueues::default(), PartitionId(1), Bytes::from("jobs"));
+        let queues = WaitQueues::default();
+        let partition = PartitionId(1);
+        let key = Bytes::from("jobs");
         let watcher = queues.new_watcher();
         queues.with(partition, &key, |queue| queue.join(watcher, &WaitFor::Message, true, 100));
         assert!(!queues.has_waiters(partition, &key));

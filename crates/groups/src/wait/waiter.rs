@@ -29,7 +29,8 @@ impl Groups {
         partition: PartitionId,
         request: &WaiterRequest,
     ) -> BatchResult {
-        let (queues, WaiterRequest { key, id, what, step }) = (&*self.wait_queues, request);
+        let queues = &*self.wait_queues;
+        let WaiterRequest { key, id, what, step } = request;
         let mut place = Place { queues, partition, key, id: *id, is_watcher: false };
         match *step {
             WaiterStep::Wait { ms } => {
@@ -65,7 +66,8 @@ impl Groups {
     async fn wait(&self, place: &mut Place<'_>, what: &WaitFor, ms: u32) -> BatchResult {
         let clock = self.partitions.clock()?;
         place.queues.sweep(clock.monotonic_ms());
-        let (mut id, until_ms) = (place.id, clock.monotonic_ms() + u64::from(ms));
+        let mut id = place.id;
+        let until_ms = clock.monotonic_ms() + u64::from(ms);
         let wake = place.with(|queue| queue.join(id, what, place.is_watcher, until_ms + TURN_MS));
 
         while let Some(last_push) = place.with(|it| it.contains(id).then_some(it.last_push)) {

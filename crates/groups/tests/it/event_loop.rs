@@ -60,8 +60,10 @@ impl LoopNode {
     /// Returns when it leads, and its executor has nothing to do.
     fn start() -> Self {
         let state = Arc::new(TestNode::member_of(NodeId(1), 1).state());
-        let (mailbox, cluster_view) = (Mailbox::new(1), ClusterView::new(NodeId(1)));
-        let (groups, clock) = (mailbox.groups.clone(), Arc::new(SteppingClock::default()));
+        let mailbox = Mailbox::new(1);
+        let cluster_view = ClusterView::new(NodeId(1));
+        let groups = mailbox.groups.clone();
+        let clock = Arc::new(SteppingClock::default());
         cluster_view.set_cluster(state.clone());
         assert!(groups.tell(Input::Cluster(state)));
 

@@ -29,7 +29,8 @@ fn started(mut node: TestNode) -> TestNode {
 
 /// Sets a key that takes so many `bytes`.
 fn set(number: u32, bytes: usize, expiry: Expiry) -> Write {
-    let (key, value) = (format!("{number:03}").into(), vec![7; bytes - 3].into());
+    let key = format!("{number:03}").into();
+    let value = vec![7; bytes - 3].into();
     Write::Set { key, value, expiry, condition: Condition::Always, return_old: false }
 }
 
@@ -117,7 +118,8 @@ fn full_cache_takes_writes_again_once_a_key_has_got_a_ttl() {
     fill(&mut node, 0..201, 1_000, Expiry::None);
     assert_eq!(ask(&mut node, Write::set("more", "1")), full());
 
-    let (at, condition) = (ExpireTime::In(3_600_000), ExpireCondition::Always);
+    let at = ExpireTime::In(3_600_000);
+    let condition = ExpireCondition::Always;
     for key in ["000", "001"] {
         assert_eq!(
             ask(&mut node, Write::Expire { key: key.into(), at, condition }),

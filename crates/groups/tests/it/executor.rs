@@ -136,7 +136,8 @@ fn script_that_only_reads_does_not_reply_on_a_leader_whose_lease_has_ended() {
 #[test]
 fn entry_that_no_message_could_carry_is_refused_and_leaves_nothing() {
     let (mut cluster, leader, _) = TestCluster::start();
-    let (groups, value) = (cluster.nodes[leader].groups.clone(), Bytes::from(vec![0; 14 << 20]));
+    let groups = cluster.nodes[leader].groups.clone();
+    let value = Bytes::from(vec![0; 14 << 20]);
     let result = cluster.wait(groups.write(PARTITION, vec![Write::set("n", value); 5]));
     let Err(RequestError::Refused(words)) = result else { panic!("{result:?}") };
     assert!(words.contains("more than 64 MiB"), "{words}");

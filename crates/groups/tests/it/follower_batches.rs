@@ -30,7 +30,8 @@ impl Backlog {
     fn new() -> Self {
         let test = Regrouping::merged();
         let leader = test.leader(GROUP).expect("a leader");
-        let (engine, log) = (test.engines[leader].clone(), test.cluster.nodes[leader].log.clone());
+        let engine = test.engines[leader].clone();
+        let log = test.cluster.nodes[leader].log.clone();
         Backlog { before: group(&engine).applied, engine, log }
     }
 
@@ -47,7 +48,8 @@ impl Backlog {
             };
             let writes = [increment, write];
             let sections = vec![section(PARTITION, &writes[..1]), section(OTHER, &writes)];
-            let (level, stamp) = (FeatureLevel::THIRD, Timestamp(1));
+            let level = FeatureLevel::THIRD;
+            let stamp = Timestamp(1);
             let data = Envelope { level, stamp, sections, step: None }.encode();
             Entry { index: LogIndex(applied.0 + number), term, kind: EntryKind::Command, data }
         };
@@ -96,7 +98,8 @@ fn group(engine: &MemoryEngine) -> GroupState {
 
 #[test]
 fn small_entries_are_one_batch_and_keep_their_order_in_each_partition() {
-    let (backlog, digits) = (Backlog::new(), (0..100).map(|number| (number % 10).to_string()));
+    let backlog = Backlog::new();
+    let digits = (0..100).map(|number| (number % 10).to_string());
     let append = |digit: String| Write::Append { key: "text".into(), value: digit.into() };
     backlog.append(digits.clone().map(append));
     assert_eq!((backlog.apply(), backlog.applied()), (1, 100));
@@ -113,11 +116,13 @@ fn long_entries_are_several_batches_of_whole_entries() {
 
 #[test]
 fn short_entries_that_rewrite_too_much_for_one_batch_are_applied_once() {
-    let (backlog, keys) = (Backlog::new(), (0..6).map(|number| format!("large-{number}")));
+    let backlog = Backlog::new();
+    let keys = (0..6).map(|number| format!("large-{number}"));
     backlog.append(keys.clone().map(|key| Write::set(key, vec![0; RUN_BYTES_MAX / 5])));
     backlog.apply();
 
-    let (at, condition) = (ExpireTime::In(60_000), ExpireCondition::Always);
+    let at = ExpireTime::In(60_000);
+    let condition = ExpireCondition::Always;
     backlog.append(keys.map(|key| Write::Expire { key: key.into(), at, condition }));
     assert_eq!((backlog.apply_and_crash(), backlog.applied()), (2, 6 + 5));
     assert_eq!((backlog.apply(), backlog.applied()), (1, 6 + 6));
@@ -125,7 +130,8 @@ fn short_entries_that_rewrite_too_much_for_one_batch_are_applied_once() {
 
 #[test]
 fn restored_rows_are_in_the_engine_before_the_next_entry_of_their_partition() {
-    let (key, mut value) = (EngineKey::Data(b"text").to_bytes(OTHER), Vec::new());
+    let key = EngineKey::Data(b"text").to_bytes(OTHER);
+    let mut value = Vec::new();
     Record::string(None, "restored").write(&mut value);
     let restore = |write| Write::Restore { id: 1, write };
     let backlog = Backlog::new();

@@ -121,7 +121,8 @@ impl Reading {
 
     /// The result of `work`, and for each request to the leader whether it was a question.
     fn finish<T>(&mut self, work: impl Future<Output = T>) -> (T, Vec<bool>) {
-        let (mut work, mut requests) = (Box::pin(work), Vec::new());
+        let mut work = Box::pin(work);
+        let mut requests = Vec::new();
         for _ in 0..TICKS_MAX {
             match poll(&mut work) {
                 Some(result) => return (result, requests),

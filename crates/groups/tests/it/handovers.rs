@@ -181,7 +181,8 @@ fn followers_of_the_meta_group_apply_a_change_before_the_next_heartbeat() {
     let mut test = Regrouping::start();
     test.run_until(|test| test.leader(GroupId::META).is_some());
     let leader = &test.cluster.nodes[test.leader(GroupId::META).unwrap()];
-    let (groups, index) = (leader.groups.clone(), leader.log.last_index(GroupId::META).next());
+    let groups = leader.groups.clone();
+    let index = leader.log.last_index(GroupId::META).next();
     // A change that is refused is an entry too.
     test.cluster.wait(groups.change(Change::SetRaftGroups { count: None })).unwrap_err();
     for engine in &test.engines {

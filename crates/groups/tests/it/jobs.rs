@@ -125,7 +125,8 @@ fn job_ends_before_a_request_whose_partition_was_handed_over() {
         source.is_some_and(|it| it.resolved.id == id && it.resolved.is_taken)
     });
 
-    let (cluster, results) = (&mut test.cluster, vec![replied(Reply::Int(1)), None, None]);
+    let cluster = &mut test.cluster;
+    let results = vec![replied(Reply::Int(1)), None, None];
     assert_eq!(execute(cluster, increments(&[KEY, OTHER_KEY, KEY])), (done(1), results));
     assert_eq!(read(cluster, PARTITION, get(KEY)), value("1"));
 }
@@ -194,7 +195,8 @@ fn small_requests_that_rewrite_many_large_values_are_not_one_entry() {
         let (tag, partition) = [(KEY, PARTITION), (OTHER_KEY, OTHER)][number % 2];
         let key = format!("{{{tag}}}{number}");
         write(cluster, partition, Write::set(key.clone(), vec![0; 4 << 20]));
-        let (at, condition) = (ExpireTime::In(60_000), ExpireCondition::Always);
+        let at = ExpireTime::In(60_000);
+        let condition = ExpireCondition::Always;
         requests.push(Request::write(Write::Expire { key: key.into(), at, condition }));
     }
 
@@ -207,7 +209,8 @@ fn small_requests_that_rewrite_many_large_values_are_not_one_entry() {
 fn reads_without_a_lease_wait_for_a_majority_and_log_nothing() {
     let (mut cluster, at, _) = TestCluster::start();
     cluster.write(at, KEY, "1", Expiry::None);
-    let (router, last) = (leader(&cluster).router(), leader(&cluster).log.last_index(GROUP));
+    let router = leader(&cluster).router();
+    let last = leader(&cluster).log.last_index(GROUP);
     let mut job = TestJob::new(1, vec![Request::read(get(KEY)), Request::read(get(OTHER_KEY))]);
 
     let topology = router.topology();

@@ -26,9 +26,12 @@ fn names(numbers: Range<u32>) -> impl Iterator<Item = Bytes> {
 #[test]
 fn write_of_a_client_does_not_wait_for_the_expired_keys_of_all_partitions() {
     let mut test = Regrouping::merged();
-    let (leader, cluster) = (test.leader(GROUP).unwrap(), &mut test.cluster);
-    let (groups, log) = (cluster.nodes[leader].groups.clone(), cluster.nodes[leader].log.clone());
-    let (expiry, condition) = (Expiry::In(50), Condition::Always);
+    let leader = test.leader(GROUP).unwrap();
+    let cluster = &mut test.cluster;
+    let groups = cluster.nodes[leader].groups.clone();
+    let log = cluster.nodes[leader].log.clone();
+    let expiry = Expiry::In(50);
+    let condition = Condition::Always;
     let set = |key| Write::Set { key, value: Bytes::new(), expiry, condition, return_old: false };
     for partition in [PARTITION, OTHER] {
         cluster.wait(groups.write(partition, names(0..1_000).map(set).collect())).unwrap();
@@ -94,8 +97,8 @@ fn group_or_consumer_whose_pending_entries_exceed_the_memory_is_not_deleted() {
     let create = ConsumerGroupWrite::Create { since: StartPosition::Now, create: true };
     ask(&mut node, group(create)).unwrap();
     for ms in 1..=101 {
-        let (id, fields) =
-            (NewEntryId::Exactly(EntryId { ms, sequence: 0 }), names(0..2).collect());
+        let id = NewEntryId::Exactly(EntryId { ms, sequence: 0 });
+        let fields = names(0..2).collect();
         ask(&mut node, stream(StreamWrite::Add { id, fields, trim: None, if_present: false }))
             .unwrap();
     }

@@ -44,7 +44,9 @@ fn node_with_old_entry(level: FeatureLevel) -> TestNode {
     };
     let node = start(TestNode::member_of(NodeId(1), 1));
 
-    let (key, value, expiry) = ("brief".into(), "1".into(), Expiry::In(1));
+    let key = "brief".into();
+    let value = "1".into();
+    let expiry = Expiry::In(1);
     let set = Write::Set { key, value, expiry, condition: Condition::Always, return_old: false };
     let data = Command { stamp: Timestamp(1), writes: vec![increment(), set] }.encode();
     let last = last_entry(&node);
@@ -121,7 +123,8 @@ fn cluster_of_level_4_logs_entries_of_that_level() {
 fn follower_that_has_diverged_counts_each_mismatch_and_answers_no_read() {
     let (mut cluster, leader, follower) = TestCluster::start();
     log_increment(&mut cluster, leader);
-    let (key, mut value) = (EngineKey::Data(b"n").to_bytes(PARTITION), Vec::new());
+    let key = EngineKey::Data(b"n").to_bytes(PARTITION);
+    let mut value = Vec::new();
     Record::string(None, "7").write(&mut value);
     let edits = vec![Edit::Put { key, value: value.into() }];
     cluster.nodes[follower].engine.write(WriteBatch { edits }).unwrap();

@@ -66,7 +66,8 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
 
     // The placement no longer has the old replica, and a job adds a new one on this node.
     let mut after = before;
-    let (elsewhere, here) = (ReplicaId(20), ReplicaId(21));
+    let elsewhere = ReplicaId(20);
+    let here = ReplicaId(21);
     for placed in after
         .replicas_mut(GROUP)
         .expect("it exists")
@@ -175,7 +176,8 @@ fn full_cache_evicts_keys_that_expire_soonest_and_none_without_a_ttl() {
     let kinds = [("for-ever", Expiry::None), ("late", hours(2)), ("soon", hours(1))];
     for (kind, expiry) in kinds {
         for number in 0..100 {
-            let (key, value) = (format!("{kind}-{number}").into(), vec![b'x'; 1 << 10].into());
+            let key = format!("{kind}-{number}").into();
+            let value = vec![b'x'; 1 << 10].into();
             let condition = Condition::Always;
             let write = Write::Set { key, value, expiry, condition, return_old: false };
             assert_eq!(ask(&mut node, write), Ok(Reply::Ok));

@@ -57,7 +57,8 @@ pub fn snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed()
     let (id, node) = test.freeze_without_a_follower();
     // The others go on without the node, as they do once its replica of the source has moved away.
     let replicas = BTreeMap::from_iter(test.cluster.nodes[node].replicas());
-    let (source_replica, target_replica) = (replicas[&OTHER_GROUP].0, replicas[&GROUP].0);
+    let source_replica = replicas[&OTHER_GROUP].0;
+    let target_replica = replicas[&GROUP].0;
     let mut report = test.cluster.nodes[node].report();
     report.confirmations =
         vec![FreezeConfirmation { handover: id.0, source_replica, target_replica }];
@@ -82,7 +83,8 @@ pub fn snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed()
 #[cfg_attr(not(feature = "mutants"), test)]
 pub fn steps_that_come_late_or_twice_change_nothing() {
     let members = Configuration::of_voters([(ReplicaId(1), NodeId(1)), (ReplicaId(2), NodeId(2))]);
-    let (id, partitions) = (HandoverId(5), BTreeSet::from([OTHER]));
+    let id = HandoverId(5);
+    let partitions = BTreeSet::from([OTHER]);
     let freeze = HandoverStep::Freeze { id, target: GROUP, partitions: partitions.clone() };
     let resolve = |is_taken| HandoverStep::Resolve(Outcome { id, is_taken });
     let take = |confirmed: &[u64]| HandoverStep::TakeOver {

@@ -64,7 +64,8 @@ impl Forward for Frozen {
 fn read_leaves_a_frozen_leader_for_the_next_one_and_a_write_does_not() {
     let (mut cluster, leader, follower) = TestCluster::start();
     cluster.write(leader, "a", "0", Expiry::None);
-    let (peers, node) = (Arc::new(Frozen::default()), &cluster.nodes[follower]);
+    let peers = Arc::new(Frozen::default());
+    let node = &cluster.nodes[follower];
     // It makes the node serve.
     drop(node.router());
     let router = node.router_with(peers.clone());

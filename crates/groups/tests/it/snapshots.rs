@@ -99,7 +99,8 @@ fn other_groups_go_on_while_a_snapshot_is_installed_and_it_is_acknowledged_after
     let (message, content) = stage(&transfer, &cluster.nodes[leader], &cluster.nodes[follower]);
     let (done, mut decided) = oneshot::channel();
     let node = &mut cluster.nodes[follower];
-    let (last, replicas) = (node.log.last_index(GROUP), node.replicas());
+    let last = node.log.last_index(GROUP);
+    let replicas = node.replicas();
     node.is_installer_paused = true;
     node.tell(Input::Staged { message, content, done });
     node.run_seconds(3);

@@ -128,7 +128,8 @@ impl<S: Survivors> Coordinator<'_, S> {
             let decode = |answer| survey::decode(*node, answer).map_err(|error| error.to_string());
             (*node, answer.and_then(decode))
         });
-        let (mut seen, mut newest) = (Seen::new(), state.clone());
+        let mut seen = Seen::new();
+        let mut newest = state.clone();
         for (node, answer) in join_all(asked).await {
             let (sightings, known) = answer.map_err(|reason| {
                 Refusal::Rejected(format!(

@@ -386,7 +386,8 @@ mod tests {
         node.append(GROUP, vec![set("a"), set("b")]);
         let order = node.order(&[GROUP, GroupId::META], Some(cluster()));
         node.carry_out(&order);
-        let (state, meta) = (node.state(GROUP), node.cluster());
+        let state = node.state(GROUP);
+        let meta = node.cluster();
         // The order was not forgotten in time.
         node.carry_out(&order);
         assert_eq!((node.state(GROUP), node.cluster()), (state.clone(), meta.clone()));

@@ -106,7 +106,8 @@ mod tests {
     }
 
     fn hand(source: u16, target: Option<u16>, ids: &[u16]) -> PlannedHandover {
-        let (source, target) = (GroupId(source), target.map(GroupId));
+        let source = GroupId(source);
+        let target = target.map(GroupId);
         PlannedHandover { source, target, partitions: partitions(ids) }
     }
 
@@ -202,7 +203,8 @@ mod tests {
         let apart = |cluster: &mut ClusterState| {
             cluster.replicas_mut(GroupId(3)).unwrap().pop();
         };
-        let (split, merge) = (hand(1, None, &[1]), hand(1, Some(3), &[1]));
+        let split = hand(1, None, &[1]);
+        let merge = hand(1, Some(3), &[1]);
         type Prepare<'a> = &'a dyn Fn(&mut ClusterState);
         let cases: [(Prepare<'_>, Vec<PlannedHandover>, &str); 13] = [
             (&nothing, vec![hand(2, None, &[1])], "there is no group 2"),

@@ -119,7 +119,8 @@ mod tests {
     #[test]
     fn a_group_that_nobody_holds_begins_anew_with_a_vote_of_its_own() {
         let mut cluster = four();
-        let (group, replica) = (GroupId(1), cluster.next_replica_id);
+        let group = GroupId(1);
+        let replica = cluster.next_replica_id;
         assert_eq!(run(&mut cluster, accept(&[1, 2, 3], &[(1, 4)])), Ok(true));
         assert_eq!(cluster.replicas_of(GroupId(1)), [Placement { replica, node: NodeId(4) }]);
         assert!(cluster.next_replica_id > replica);

@@ -133,7 +133,8 @@ pub(super) fn set_draining(cluster: &mut ClusterState, nodes: &BTreeSet<NodeId>)
     let present = |state| matches!(state, MemberState::Serving | MemberState::Draining);
     let serving =
         cluster.members.iter().filter(|(node, m)| present(m.state) && !nodes.contains(node));
-    let (serving, needed) = (serving.count(), cluster.replication_factor);
+    let serving = serving.count();
+    let needed = cluster.replication_factor;
     let fewer = nodes.iter().any(|node| cluster.serves(*node));
     if fewer && serving < usize::from(needed) {
         return Err(Rejected::TooFewServing { serving, replication_factor: needed });

@@ -88,7 +88,8 @@ fn set<T: PartialEq>(place: &mut T, value: T) -> Effect {
 fn apply_to(cluster: &mut ClusterState, change: &Change) -> Result {
     // Changes of level 2 are exempt: one of them raises the level, and replicas of 0.2.0 apply them
     // at any level.
-    let (needed, actual) = (change.feature_level(), cluster.feature_level);
+    let needed = change.feature_level();
+    let actual = cluster.feature_level;
     if needed >= FeatureLevel::THIRD && actual < needed {
         return Err(Rejected::LevelTooLow { needed, actual });
     }

@@ -23,8 +23,8 @@ pub(super) fn start(cluster: &mut ClusterState, based_on: u64, moves: &[Move]) -
         }
         check_move(cluster, wanted)?;
     }
-    let (together, max) =
-        (cluster.running_jobs().count() + moves.len(), cluster.rebalance.max_moves);
+    let together = cluster.running_jobs().count() + moves.len();
+    let max = cluster.rebalance.max_moves;
     if u32::try_from(together).is_ok_and(|together| together > max) {
         return Err(Rejected::TooManyMoves { moves: together, max });
     }
@@ -360,7 +360,8 @@ mod tests {
     #[test]
     fn what_was_planned_for_another_state_is_refused_whole() {
         let mut cluster = cluster();
-        let (begin, lead) = (start(&cluster, &[to(Some(4), Some(4))]), prefer(&cluster, 1, 5));
+        let begin = start(&cluster, &[to(Some(4), Some(4))]);
+        let lead = prefer(&cluster, 1, 5);
         run(&mut cluster, begin.clone()).expect("a good move");
         let reason = format!("planned for revision 1, the cluster is at {}", cluster.revision);
         assert!(refused(&mut cluster, begin).contains(&reason));

@@ -80,7 +80,8 @@ pub(super) fn even_out(
 
 /// Cuts a large group into bundles of about as many partitions as one node should lead.
 fn bundles_of(layout: &Layout<'_>, group: &Range<usize>) -> Vec<Bundle> {
-    let (size, all) = (group.len(), layout.sets.len());
+    let size = group.len();
+    let all = layout.sets.len();
     let count = ((size * layout.nodes() + all / 2) / all).clamp(1, size);
     let end = |bundle: usize| group.start + size * bundle / count;
     let mut bundles = Vec::new();

@@ -164,7 +164,8 @@ fn parts(cycle: &[Exchange]) -> Vec<Vec<Exchange>> {
     let mut pairs = (0..cycle.len()).flat_map(|a| (a + 1..cycle.len()).map(move |b| (a, b)));
     let twice = |(a, b): &(usize, usize)| cycle[*a].partition == cycle[*b].partition;
     let Some((a, b)) = pairs.find(twice) else { return Vec::new() };
-    let (first, second) = (cycle[a], cycle[b]);
+    let first = cycle[a];
+    let second = cycle[b];
     let mut inner = cycle[a + 1..b].to_vec();
     inner.push(Exchange { to: first.to, ..second });
     let mut outer = cycle[..a].to_vec();

@@ -54,7 +54,8 @@ fn ring(zones: &[usize]) -> Vec<usize> {
         |node: usize, end: usize| zones[..end].iter().filter(|zone| **zone == zones[node]).count();
     let mut ring: Vec<_> = (0..zones.len()).collect();
     ring.sort_by_cached_key(|node| {
-        let (rank, size) = (alike(*node, *node), alike(*node, zones.len()));
+        let rank = alike(*node, *node);
+        let size = alike(*node, zones.len());
         (((2 * rank + 1) << 20) / size, zones[*node])
     });
     ring

@@ -30,7 +30,8 @@ struct Sizes {
 }
 
 pub(super) fn outline(state: &ClusterState, count: u16) -> Outline {
-    let (count, partitions) = (usize::from(count), usize::from(state.partitions));
+    let count = usize::from(count);
+    let partitions = usize::from(state.partitions);
     let sizes =
         Sizes { groups: count, partitions, each: partitions / count, larger: partitions % count };
     let mut groups = Expected::all(state);

@@ -253,8 +253,8 @@ impl<'a> Layout<'a> {
         // lacks is then on a node that lacks one of those.
         let to = *takers.first()?;
         let through = |third: usize| {
-            let (first, second) =
-                (self.cheapest_between(from, third)?, self.cheapest_between(third, to)?);
+            let first = self.cheapest_between(from, third)?;
+            let second = self.cheapest_between(third, to)?;
             Some((first.0 + second.0, vec![first.1, second.1]))
         };
         (0..self.nodes()).filter_map(through).min_by_key(|(cost, _)| *cost).map(|(_, path)| path)

@@ -19,7 +19,8 @@ fn up_and_down_again_moves_little_and_ends_with_one_group() {
         simulation.called_off_percent = 30;
         for (nodes, groups) in [(5, 5), (3, 1), (4, 4), (3, 1)] {
             simulation.scale(nodes);
-            let (needed, moved) = (simulation.additions_needed(), simulation.settle());
+            let needed = simulation.additions_needed();
+            let moved = simulation.settle();
             assert!(moved * 10 <= needed * 11, "seed {seed}: {moved} of {needed}");
             assert_eq!(simulation.sizes().len(), groups, "seed {seed}");
             assert!(
@@ -42,7 +43,8 @@ fn every_node_leads_about_its_share_after_scaling_out() {
         simulation.scale(nodes);
         simulation.settle();
         simulation.assert_regrouped();
-        let (leads, share) = (leads(&simulation), usize::from(partitions).div_ceil(nodes));
+        let leads = leads(&simulation);
+        let share = usize::from(partitions).div_ceil(nodes);
         assert!(leads.iter().all(|leads| (1..=share * 3 / 2 + 1).contains(leads)), "{leads:?}");
     }
 }
@@ -236,7 +238,8 @@ fn fifty_nodes_grow_to_a_hundred_with_few_moves_and_groups() {
     let mut simulation = Simulation::fresh(1024, 3, &[""; 50], 7);
     simulation.state.rebalance.max_moves = 64;
     simulation.scale(100);
-    let (needed, moved) = (simulation.additions_needed(), simulation.settle());
+    let needed = simulation.additions_needed();
+    let moved = simulation.settle();
     assert!(moved * 10 <= needed * 11, "{moved} of {needed}");
     assert!(simulation.sizes().len() <= 125, "{}", simulation.sizes().len());
     simulation.assert_regrouped();

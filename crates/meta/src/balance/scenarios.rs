@@ -34,11 +34,13 @@ fn the_largest_clusters_are_planned_for() {
     let simulation = large(|_| "");
     assert_eq!(simulation.additions_planned(), simulation.additions_needed());
     let simulation = large(|node| ["a", "b", "c"][node % 3]);
-    let (planned, needed) = (simulation.additions_planned(), simulation.additions_needed());
+    let planned = simulation.additions_planned();
+    let needed = simulation.additions_needed();
     assert!(planned * 10 <= needed * 11, "{planned} of {needed}");
     let mut simulation = large(|node| ["a", "b", "c", "d"][node % 4]);
     simulation.drain((60..80).chain([1, 2, 3])).expect("enough remain");
-    let (planned, needed) = (simulation.additions_planned(), simulation.additions_needed());
+    let planned = simulation.additions_planned();
+    let needed = simulation.additions_needed();
     assert!(planned * 10 <= needed * 11, "{planned} of {needed}");
 }
 

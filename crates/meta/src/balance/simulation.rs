@@ -163,13 +163,15 @@ impl Simulation {
             );
         }
         if !plan.handovers.is_empty() {
-            let (based_on, handovers) = (self.state.revision, plan.handovers.clone());
+            let based_on = self.state.revision;
+            let handovers = plan.handovers.clone();
             self.change(Change::StartHandovers { based_on, handovers }).expect("good hand-overs");
         }
         for (group, job) in plan.undo.clone() {
             self.change(Change::UndoMove { group, job }).expect("no error");
         }
-        let (based_on, leaders) = (self.state.revision, plan.leaders.clone());
+        let based_on = self.state.revision;
+        let leaders = plan.leaders.clone();
         self.change(Change::PreferLeaders { based_on, leaders }).expect("good leaders");
         let mut incoming = BTreeMap::new();
         let state = &self.state;
@@ -192,7 +194,8 @@ impl Simulation {
             return false;
         }
         let (group, job) = able[self.random.below(able.len())];
-        let (group, job) = (*group, *job);
+        let group = *group;
+        let job = *job;
         let target_lives = job.add.is_none_or(|added| {
             matches!(
                 self.state.members[&added.node].state,
@@ -285,7 +288,8 @@ impl Simulation {
         let mut held = self.held();
         held.sort_unstable_by(|a, b| b.cmp(a));
         let all = usize::from(self.state.partitions) * usize::from(self.state.replication_factor);
-        let (share, more) = (all / held.len(), all % held.len());
+        let share = all / held.len();
+        let more = all % held.len();
         let target = |place| share + usize::from(place < more);
         held.iter().enumerate().map(|(place, held)| target(place).saturating_sub(*held)).sum()
     }
@@ -316,7 +320,8 @@ impl Simulation {
 
     pub(super) fn assert_settled(&self) {
         let within_one = |counts: Vec<usize>, what: &str| {
-            let (least, most) = (counts.iter().min().copied(), counts.iter().max().copied());
+            let least = counts.iter().min().copied();
+            let most = counts.iter().max().copied();
             assert!(most <= least.map(|l| l + 1), "{what}: {counts:?}");
         };
         within_one(self.held(), "replicas");
@@ -327,7 +332,8 @@ impl Simulation {
     /// Checks a cluster of feature level 3 that has nothing left to do.
     pub(super) fn assert_regrouped(&self) {
         self.assert_at_rest();
-        let (sizes, held) = (self.sizes(), self.held());
+        let sizes = self.sizes();
+        let held = self.held();
         if let Some(count) = self.state.raft_groups {
             let each = usize::from(self.state.partitions / count);
             assert_eq!(sizes.len(), usize::from(count));
@@ -343,7 +349,8 @@ impl Simulation {
                 sizes.iter().sum::<usize>() * held.len() / usize::from(self.state.partitions);
             assert!(alike.len() > 1 && sizes.len() <= shares + 1, "too many groups: {alike:?}");
         }
-        let (all, nodes) = (held.iter().sum::<usize>(), held.len());
+        let all = held.iter().sum::<usize>();
+        let nodes = held.len();
         assert!(held.iter().all(|held| (held * nodes).abs_diff(all) < 2 * nodes), "{held:?}");
     }
 
@@ -355,7 +362,8 @@ impl Simulation {
             assert_eq!(nodes.len(), usize::from(self.state.replication_factor), "group {group}");
             assert!(nodes.iter().all(|node| self.state.serves(*node)), "group {group}: {nodes:?}");
         }
-        let (plan, groups_wanted) = (self.plan(), self.sizes().len() as u32);
+        let plan = self.plan();
+        let groups_wanted = self.sizes().len() as u32;
         let may_be_uneven =
             self.state.raft_groups.is_some() || !self.state.workload.home.is_empty();
         let uneven = plan.uneven.clone().filter(|_| may_be_uneven);

@@ -105,7 +105,8 @@ impl Rounding<'_> {
     }
 
     fn may_follow(&self, small: &Piece, large: &Piece) -> bool {
-        let (size, followers) = (large.size + small.size, large.followers + small.size);
+        let size = large.size + small.size;
+        let followers = large.followers + small.size;
         let costs_more = self.layout.cost(large.sample) > self.layout.cost(small.sample);
         let few = if costs_more {
             followers * PARTITIONS_PER_NEEDLESS_MOVE <= size

@@ -20,7 +20,8 @@ pub fn uneven_zones(state: &ClusterState) -> Option<String> {
     let candidates = Some(Candidates::serving(state)).filter(|it| !it.nodes.is_empty())?;
     let each = candidates.shares(state.partitions.into()).each;
     let emptiest = (0..each.len()).min_by_key(|node| each[*node])?;
-    let (least, most) = (each[emptiest], *each.iter().max()?);
+    let least = each[emptiest];
+    let most = *each.iter().max()?;
 
     let size = zone_sizes(&candidates.zones)[candidates.zones[emptiest]];
     let zone = state.zone_of(candidates.nodes[emptiest]).filter(|_| most > least + 1)?;

@@ -74,9 +74,11 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
 
     /// Pages overlap by one item, which shows if pushes or pops have shifted the others.
     fn list(&mut self) -> Result<(), S::Error> {
-        let (mut start, mut last) = (0, None);
+        let mut start = 0;
+        let mut last = None;
         loop {
-            let (overlap, mut end) = (usize::from(last.is_some()), start);
+            let overlap = usize::from(last.is_some());
+            let mut end = start;
             let range = |key: &Bytes, count: usize| {
                 end = start + count;
                 request!["LRANGE", key, start - overlap, end - 1]

@@ -63,7 +63,8 @@ impl ValueWriter {
     }
 
     fn stream_state(&mut self, state: StreamState) {
-        let (key, requests) = (&self.key, &mut self.requests);
+        let key = &self.key;
+        let requests = &mut self.requests;
         if !self.has_entries {
             // Only a group creates a stream without using up an id.
             requests.push(request!["XGROUP", "CREATE", key, "temporary", "0", "MKSTREAM"]);
@@ -75,7 +76,8 @@ impl ValueWriter {
     }
 
     fn group(&mut self, group: &Group) {
-        let (key, requests) = (&self.key, &mut self.requests);
+        let key = &self.key;
+        let requests = &mut self.requests;
         let mut create = request!["XGROUP", "CREATE", key, group.name, group.last_id];
         create.extend(group.entries_read.iter().flat_map(|count| request!["ENTRIESREAD", count]));
         requests.push(create);

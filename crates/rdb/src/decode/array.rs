@@ -11,7 +11,8 @@ const SHORT_STRING: u64 = 3;
 
 /// Returns the event that names what was skipped.
 pub(super) fn skip(input: &mut Input<'_>) -> Result<Event, Error> {
-    let (count, has_insert_position) = (input.length()?, input.length()? == 1);
+    let count = input.length()?;
+    let has_insert_position = input.length()? == 1;
     input.skip_lengths(has_insert_position.into())?;
     for _ in 0..count {
         let _index = input.length()?;

@@ -86,13 +86,15 @@ impl<'a> Input<'a> {
 
     /// Passes on the parts of a string after its mark [`COMPRESSED_STRING`].
     pub(super) fn decompress(&mut self, emit: EmitPart<'_>) -> Result<(), Error> {
-        let (compressed, length) = (self.length()?, self.length()?);
+        let compressed = self.length()?;
+        let length = self.length()?;
         let length = self.reserve(length)?;
         lzf(&self.bytes(compressed)?, length, emit)
     }
 
     pub(super) fn bytes(&mut self, length: u64) -> Result<Bytes, Error> {
-        let (length, mut bytes) = (self.reserve(length)?, Vec::new());
+        let length = self.reserve(length)?;
+        let mut bytes = Vec::new();
         while bytes.len() < length {
             let start = bytes.len();
             bytes.resize(length.min(start + ALLOCATION_BYTES_MAX), 0);
@@ -121,7 +123,8 @@ impl<'a> Input<'a> {
 /// Decompresses LZF to `length` bytes, of which it keeps about a megabyte at a time.
 fn lzf(mut input: &[u8], length: usize, emit: EmitPart<'_>) -> Result<(), Error> {
     const MALFORMED: Error = Error::Malformed("a compressed string");
-    let (mut out, mut emitted) = (Vec::with_capacity(length.min(ALLOCATION_BYTES_MAX)), 0);
+    let mut out = Vec::with_capacity(length.min(ALLOCATION_BYTES_MAX));
+    let mut emitted = 0;
     while emitted + out.len() < length {
         if out.len() >= ALLOCATION_BYTES_MAX + LZF_WINDOW_BYTES {
             emit(out.drain(..ALLOCATION_BYTES_MAX).as_slice())?;
@@ -142,7 +145,8 @@ fn lzf_step(input: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
         short => 2 + short,
     };
     let distance = ((control & 0x1F) << 8 | byte(input)?) + 1;
-    let (start, end) = (out.len().checked_sub(distance)?, out.len() + repeated);
+    let start = out.len().checked_sub(distance)?;
+    let end = out.len() + repeated;
     // A reference may reach into its own output.
     while out.len() < end {
         out.extend_from_within(start..out.len().min(start + end - out.len()));

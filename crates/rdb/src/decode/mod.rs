@@ -33,7 +33,8 @@ pub fn read_file<E: From<Error>>(
 ) -> Result<(), E> {
     let input = &mut Input::new(reader, u64::MAX);
     let version = version(input)?;
-    let (mut database, mut expiry_ms) = (0, None);
+    let mut database = 0;
+    let mut expiry_ms = None;
     loop {
         match input.byte()? {
             opcode::END if version < FIRST_VERSION_WITH_CHECKSUM => return Ok(()),
@@ -101,7 +102,8 @@ fn checked(tag: u8, version: u16) -> Result<u8, Error> {
 pub fn read_payload(payload: &[u8], bytes_max: usize) -> Result<Vec<Element>, Error> {
     let (mut content, version) = verify_payload(payload)?;
     let input = &mut Input::new(&mut content, bytes_max as u64);
-    let (mut elements, mut bytes_left) = (Vec::new(), bytes_max);
+    let mut elements = Vec::new();
+    let mut bytes_left = bytes_max;
     value::read(checked(input.byte()?, version)?, input, &mut |element| {
         bytes_left = bytes_left.checked_sub(element.bytes()).ok_or(Error::TooLarge)?;
         elements.push(element);
@@ -125,7 +127,8 @@ pub fn read_string_payload(
     if payload.first() != Some(&tag::STRING) {
         return Ok(None);
     }
-    let (mut string, content) = (SparseString::default(), verify_payload(payload)?.0);
+    let mut string = SparseString::default();
+    let content = verify_payload(payload)?.0;
     let mut push = |part: &[u8]| {
         string.push(part);
         if string.stored_bytes() > stored_bytes_max { Err(Error::TooLarge) } else { Ok(()) }

@@ -16,7 +16,8 @@ const FIELDS_MAX: usize = 1 << 19;
 const MALFORMED_STREAM: Error = Error::Malformed("a stream");
 
 pub(super) fn read<E: From<Error>>(tag: u8, input: &mut Input<'_>, emit: Emit<E>) -> Result<(), E> {
-    let (mut length, mut last_id) = (0, None);
+    let mut length = 0;
+    let mut last_id = None;
     for _ in 0..input.length()? {
         let mut node = Node::read(input)?;
         for _ in 0..node.entries {
@@ -46,7 +47,8 @@ fn skip_producers(input: &mut Input<'_>) -> Result<(), Error> {
     for _ in 0..input.length()? {
         let _producer = input.string()?;
         for _ in 0..input.length()? {
-            let (_name, _entry) = (input.string()?, id(input)?);
+            let _name = input.string()?;
+            let _entry = id(input)?;
         }
     }
     input.skip_lengths(2)
@@ -65,7 +67,8 @@ impl Node {
     fn read(input: &mut Input<'_>) -> Result<Self, Error> {
         let id = input.string()?[..].try_into().map_err(|_| Error::Malformed("an id"))?;
         let mut packed = Packed::listpack(input.string()?)?;
-        let (live, deleted): (u32, u32) = (packed.number()?, packed.number()?);
+        let live: u32 = packed.number()?;
+        let deleted: u32 = packed.number()?;
         let names = counted_strings(&mut packed, 1)?;
         if packed.string()? != "0" {
             return Err(MALFORMED_STREAM);
@@ -119,12 +122,15 @@ fn state(tag: u8, length: u64, input: &mut Input<'_>) -> Result<StreamState, Err
 
 fn group(tag: u8, input: &mut Input<'_>) -> Result<Group, Error> {
     const MALFORMED: Error = Error::Malformed("a consumer group");
-    let (name, last_id) = (input.string()?, id(input)?);
+    let name = input.string()?;
+    let last_id = id(input)?;
     let entries_read = if tag == STREAM_1 { u64::MAX } else { input.length()? };
     let entries_read = Some(entries_read).filter(|count| count.cast_signed() >= 0);
     let mut unassigned = BTreeMap::new();
     for _ in 0..input.length()? {
-        let (id, delivered_ms, deliveries) = (raw_id(input)?, input.time_ms()?, input.length()?);
+        let id = raw_id(input)?;
+        let delivered_ms = input.time_ms()?;
+        let deliveries = input.length()?;
         unassigned.insert(id, PendingEntry { id, delivered_ms, deliveries });
     }
     let mut assign = |input: &mut Input<'_>| {
@@ -134,7 +140,8 @@ fn group(tag: u8, input: &mut Input<'_>) -> Result<Group, Error> {
     };
     let mut consumers = Vec::new();
     for _ in 0..input.length()? {
-        let (name, seen_ms) = (input.string()?, input.time_ms()?);
+        let name = input.string()?;
+        let seen_ms = input.time_ms()?;
         if tag >= STREAM_3 {
             let _active_ms = input.time_ms()?;
         }

@@ -69,7 +69,9 @@ fn expiring_field(earliest_ms: u64, input: &mut Input<'_>) -> Result<Element, Er
 
 /// The expiry follows the value; it is -1 for none.
 fn valkey_field(input: &mut Input<'_>) -> Result<Element, Error> {
-    let (name, value, ms) = (input.string()?, input.string()?, input.time_ms()?);
+    let name = input.string()?;
+    let value = input.string()?;
+    let ms = input.time_ms()?;
     Ok(Element::Field { name, value, expiry_ms: (ms != u64::MAX).then_some(ms) })
 }
 
@@ -83,7 +85,8 @@ fn unpack<E: From<Error>>(tag: u8, mut packed: Packed, emit: Emit<E>) -> Result<
                 Element::Field { name, value: packed.string()?, expiry_ms: None }
             }
             EXPIRING_HASH_LISTPACK => {
-                let (value, ms) = (packed.string()?, packed.number::<u64>()?);
+                let value = packed.string()?;
+                let ms = packed.number::<u64>()?;
                 Element::Field { name, value, expiry_ms: (ms > 0).then_some(ms) }
             }
             _ => Element::Item(name),

@@ -80,7 +80,8 @@ impl<F: Write + Seek> FileWriter<F> {
     /// Completes the file, and returns the length to which the caller must truncate it.
     pub fn finish(mut self) -> io::Result<u64> {
         self.append(&[opcode::END])?;
-        let (signature, mut checksum) = (self.signature(), Digest::new(CHECKSUM));
+        let signature = self.signature();
+        let mut checksum = Digest::new(CHECKSUM);
         checksum.update(&signature);
         checksum.combine(&self.checksum);
         self.file.write_all(&checksum.finalize().to_le_bytes())?;

@@ -56,15 +56,16 @@ impl StreamEncoder {
         let Some((first_id, first_fields)) = self.node.first() else { return };
         let names = first_fields.iter().step_by(2);
         let mut pack = Listpack::new(self.flavor.back_length());
-        let (deleted, terminator) = (0, 0);
+        let deleted = 0;
+        let terminator = 0;
         pack.integer(self.node.len() as i64);
         pack.integer(deleted);
         pack.integer(names.len() as i64);
         names.clone().for_each(|name| pack.string(name));
         pack.integer(terminator);
         for (id, fields) in &self.node {
-            let (is_same, count) =
-                (fields.iter().step_by(2).eq(names.clone()), fields.len() as i64 / 2);
+            let is_same = fields.iter().step_by(2).eq(names.clone());
+            let count = fields.len() as i64 / 2;
             pack.integer(if is_same { ENTRY_SAME_FIELDS } else { 0 });
             pack.integer(id.ms().wrapping_sub(first_id.ms()).cast_signed());
             pack.integer(id.sequence().wrapping_sub(first_id.sequence()).cast_signed());

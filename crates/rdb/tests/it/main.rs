@@ -62,7 +62,9 @@ fn write_for(flavor: Flavor, events: Vec<Event>) -> (Vec<u8>, Vec<Loss>) {
 
 /// The commands that create the content of a file, sorted.
 fn commands(file: &[u8]) -> Vec<String> {
-    let (mut key, mut writer, mut lines) = (Key::default(), ValueWriter::default(), Vec::new());
+    let mut key = Key::default();
+    let mut writer = ValueWriter::default();
+    let mut lines = Vec::new();
     for event in read(file).unwrap() {
         match event {
             Event::Key(next) => (writer, key) = (ValueWriter::new(next.name.clone()), next),

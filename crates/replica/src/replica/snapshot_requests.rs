@@ -22,7 +22,8 @@ impl Replica {
     /// snapshot now.
     pub fn lacked_snapshot(&self, message: &Message) -> Option<(LogIndex, Term)> {
         let inner = validation::validate(message, &self.raft.raft, self.newest_replica).ok()?;
-        let (head, raft) = (message.snapshot_head().ok()?, &self.raft.raft);
+        let head = message.snapshot_head().ok()?;
+        let raft = &self.raft.raft;
         let is_lacked = inner.term >= raft.term
             && !self.leading()
             && head.configuration.nodes.contains_key(&self.options.replica)
@@ -48,7 +49,8 @@ impl Replica {
 
     /// Sends a snapshot if a response to this leader asks for one, and returns whether it does ask.
     pub(super) fn handle_snapshot_request(&mut self, response: &eraftpb::Message) -> bool {
-        let (raft, follower) = (&mut self.raft.raft, response.from);
+        let raft = &mut self.raft.raft;
+        let follower = response.from;
         if response.request_snapshot == INVALID_INDEX {
             return false;
         }

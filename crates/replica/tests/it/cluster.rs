@@ -111,7 +111,8 @@ impl Cluster {
         let member = self.member(id);
         member.starts += 1;
         let options = options(id, seed.wrapping_mul(1000).wrapping_add(member.starts));
-        let (index, term) = (member.durable.index, member.durable.term);
+        let index = member.durable.index;
+        let term = member.durable.term;
         if let Some(edit) = repair_log(&*member.log, GROUP, index, term).unwrap() {
             member.log.write(&[edit]).unwrap();
             member.log.sync().unwrap();
@@ -155,7 +156,8 @@ impl Cluster {
 
     /// Delivers a message if its receiver is up.
     pub fn deliver(&mut self, in_flight: InFlight) -> Result<(), StepError> {
-        let (from, to) = (in_flight.message.from, in_flight.message.to);
+        let from = in_flight.message.from;
+        let to = in_flight.message.to;
         let snapshot = in_flight.message.is_snapshot();
         let receiver = self.members.get_mut(&to).filter(|member| member.replica.is_some());
         let Some(member) = receiver else {
@@ -290,7 +292,8 @@ impl Cluster {
             }
             // The state may be newer than when raft created the message.
             let state = self.members[&id].state.clone();
-            let (index, term) = (state.index, state.term);
+            let index = state.index;
+            let term = state.term;
             let head = SnapshotHead { index, term, configuration: state.configuration.clone() };
             let message = snapshot_message(&message, &head).unwrap();
             self.network.push(InFlight { message, state: Some(state) });

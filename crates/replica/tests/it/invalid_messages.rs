@@ -43,7 +43,8 @@ fn settle(cluster: &mut Cluster) {
 pub fn encoded(inner: &eraftpb::Message) -> Message {
     let mut bytes = vec![1, inner.msg_type as u8];
     inner.encode(&mut bytes).unwrap();
-    let (from, to) = (ReplicaId(inner.from), ReplicaId(inner.to));
+    let from = ReplicaId(inner.from);
+    let to = ReplicaId(inner.to);
     Message { group: GROUP, from, to, bytes: Bytes::from(bytes) }
 }
 
@@ -61,7 +62,8 @@ fn impossible(result: Result<(), StepError>) -> bool {
 
 #[test]
 fn late_rejection_does_not_send_a_snapshot_to_a_follower_that_has_everything() {
-    let (mut cluster, leader) = (led(), ReplicaId(1));
+    let mut cluster = led();
+    let leader = ReplicaId(1);
     cluster.compact(leader, 0);
     cluster.replica(leader).report_unreachable(ReplicaId(2));
     let response = message(MessageType::MsgAppendResponse, 2, 1);
@@ -247,7 +249,8 @@ fn read_index_of_an_earlier_incarnation_is_ignored() {
 fn snapshot_head_can_be_replaced_by_a_newer_one_only() {
     let mut cluster = led();
     let member = cluster.member(ReplicaId(1));
-    let (configuration, term) = (member.state.configuration.clone(), member.state.term);
+    let configuration = member.state.configuration.clone();
+    let term = member.state.term;
     let head = |index| flin_replica::SnapshotHead {
         index: LogIndex(index),
         term,

@@ -28,7 +28,8 @@ fn add(id: u64) -> ConfigurationChange {
 /// The log of replica 1 after (5, 5) with these changes in term 6, of which `commit` are committed.
 fn log_with(changes: &[Vec<u8>], commit: u64) -> Arc<MemoryLog> {
     let log = MemoryLog::default();
-    let (index, term) = (LogIndex(5), Term(5));
+    let index = LogIndex(5);
+    let term = Term(5);
     log.write(&[LogEdit::Create { group: GROUP, replica: SELF, index, term }]).unwrap();
     let entry = |(data, index): (&Vec<u8>, u64)| Entry {
         index: LogIndex(index),

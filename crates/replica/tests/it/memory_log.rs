@@ -163,7 +163,8 @@ impl Log for MemoryLog {
 
     fn term(&self, group: GroupId, index: LogIndex) -> Result<Term, LogError> {
         self.read(group, |found| {
-            let (first, last) = (found.base.0.next(), found.last());
+            let first = found.base.0.next();
+            let last = found.last();
             if index < found.base.0 {
                 Err(LogError::Compacted { group, index, first })
             } else if index > last {
@@ -182,11 +183,13 @@ impl Log for MemoryLog {
         bytes_max: u64,
     ) -> Result<Vec<Entry>, LogError> {
         if self.inner.lock().expect("no panic holds the lock").reads_fail {
-            let (place, what) = ("segment 1 at 4096".to_owned(), "a wrong checksum".to_owned());
+            let place = "segment 1 at 4096".to_owned();
+            let what = "a wrong checksum".to_owned();
             return Err(LogError::Corrupt { place, what });
         }
         self.read(group, |found| {
-            let (first, last) = (found.base.0.next(), found.last());
+            let first = found.base.0.next();
+            let last = found.last();
             if from < first {
                 return Err(LogError::Compacted { group, index: from, first });
             }

@@ -190,7 +190,8 @@ impl Simulation {
     }
 
     fn hand_over(&mut self, in_flight: InFlight, lost: bool) {
-        let (to, snapshot) = (in_flight.message.to, in_flight.message.is_snapshot());
+        let to = in_flight.message.to;
+        let snapshot = in_flight.message.is_snapshot();
         if lost {
             return self.cluster.drop_message(in_flight);
         }

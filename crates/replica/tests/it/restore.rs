@@ -16,7 +16,8 @@ const SELF: ReplicaId = ReplicaId(1);
 /// A log of replica 1 that begins after (5, 5) and holds entries of these terms.
 fn log(terms: &[u64]) -> Arc<MemoryLog> {
     let log = MemoryLog::default();
-    let (index, term) = (LogIndex(5), Term(5));
+    let index = LogIndex(5);
+    let term = Term(5);
     log.write(&[LogEdit::Create { group: GROUP, replica: SELF, index, term }]).unwrap();
     let entries: Vec<_> = terms
         .iter()

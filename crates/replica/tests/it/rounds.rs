@@ -24,7 +24,8 @@ fn sole_voter() -> (Arc<MemoryLog>, Replica) {
         ..Configuration::default()
     };
     let log = Arc::new(MemoryLog::default());
-    let (index, term) = (LogIndex(5), Term(5));
+    let index = LogIndex(5);
+    let term = Term(5);
     log.write(&[LogEdit::Create { group: GROUP, replica, index, term }]).unwrap();
     let own = Arc::clone(&log) as Arc<dyn Log>;
     let replica = Replica::restore(options(replica, 0), own, configuration, index).unwrap();

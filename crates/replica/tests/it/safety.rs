@@ -113,7 +113,8 @@ pub fn check_logs(cluster: &Cluster) {
                 one.keys().filter(|index| other.contains_key(index)).collect();
             let mut matched = false;
             for index in shared.into_iter().rev() {
-                let (mine, theirs) = (&one[index], &other[index]);
+                let mine = &one[index];
+                let theirs = &other[index];
                 matched |= mine.term == theirs.term;
                 assert!(!matched || mine == theirs, "logs differ at {index} before a match");
             }
@@ -128,7 +129,8 @@ pub fn check_logs(cluster: &Cluster) {
 }
 
 fn entries(log: &MemoryLog) -> BTreeMap<LogIndex, Entry> {
-    let (first, last) = (log.first_index(GROUP), log.last_index(GROUP));
+    let first = log.first_index(GROUP);
+    let last = log.last_index(GROUP);
     if last < first {
         return BTreeMap::new();
     }

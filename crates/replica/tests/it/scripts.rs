@@ -222,7 +222,8 @@ impl goldenscript::Runner for ScriptRunner {
                 self.parted.clear();
             }
             Command::Join(id) => {
-                let (index, term) = (LogIndex(0), Term(0));
+                let index = LogIndex(0);
+                let term = Term(0);
                 self.cluster().add(ReplicaId(*id), index, term, Configuration::default());
             }
             Command::Destroy(id) => self.cluster().destroy(ReplicaId(*id)),
@@ -232,10 +233,12 @@ impl goldenscript::Runner for ScriptRunner {
             }
             Command::Next { id, add, remove, undo } => {
                 let place = |id: u64| Placement { replica: ReplicaId(id), node: NodeId(id) };
-                let (add, remove) = (add.map(place), remove.map(place));
+                let add = add.map(place);
+                let remove = remove.map(place);
                 let job = Job { id: 1, add, remove, undo: undo.unwrap_or(false) };
                 let replica = self.cluster().replica(ReplicaId(*id));
-                let (status, known) = (replica.status(), replica.configuration().clone());
+                let status = replica.status();
+                let known = replica.configuration().clone();
                 match next_move_step(&status, &known, ReplicaId(*id), Some(&job)) {
                     MoveStep::Propose(change) => self.change(*id, &change, &mut out)?,
                     step => writeln!(out, "{id} should {step:?}")?,
@@ -309,7 +312,8 @@ impl ScriptRunner {
     }
 
     fn deliver(&mut self, in_flight: InFlight, out: &mut String) {
-        let (from, to) = (in_flight.message.from, in_flight.message.to);
+        let from = in_flight.message.from;
+        let to = in_flight.message.to;
         let crash_point = |id| self.isolated.contains(&id);
         let side = |id| self.parted.contains(&id);
         if crash_point(from) || crash_point(to) || side(from) != side(to) {
@@ -338,11 +342,13 @@ impl ScriptRunner {
             match event {
                 Event::Role(change) => {
                     let leader = change.leader.map_or("nobody".to_owned(), |id| id.to_string());
-                    let (role, term) = (change.role, change.term);
+                    let role = change.role;
+                    let term = change.term;
                     writeln!(out, "{id} is {role} in term {term}, leader {leader}")
                 }
                 Event::Applied(entry, since) if entry.kind == EntryKind::Configuration => {
-                    let (index, term) = (entry.index, entry.term);
+                    let index = entry.index;
+                    let term = entry.term;
                     writeln!(out, "{id} applied {index} of term {term}: {}", members(&since))
                 }
                 Event::Applied(entry, _) => {

@@ -187,7 +187,8 @@ fn long_array_is_decoded_with_its_strings_once_it_is_whole() {
     let string = |byte| Value::bulk(vec![byte; 1_000]);
     let reply =
         Value::Array((0..200).map(string).chain([Value::Verbatim("text".into())]).collect());
-    let (decoder, mut input) = (ReplyDecoder::default(), BytesMut::new());
+    let decoder = ReplyDecoder::default();
+    let mut input = BytesMut::new();
     reply.encode(Protocol::Resp3, &mut input);
     let last = input.split_off(input.len() - 1);
     assert_eq!(decoder.decode(&mut input), Ok(None));
@@ -219,7 +220,8 @@ fn only_the_payload_of_restore_may_be_longer_than_a_request() {
         let arguments = words.map(|word| format!("${}\r\n{word}\r\n", word.len()));
         error_of(limits, &format!("*4\r\n{}", arguments.concat()))
     };
-    let (longest, longer) = (&"x".repeat(500), &"x".repeat(501));
+    let longest = &"x".repeat(500);
+    let longer = &"x".repeat(501);
     assert_eq!(error(["Restore", "k", "0", longest]), None);
     for words in
         [["restore", "k", "0", longer], ["restore", longest, "0", "x"], ["hset", "k", "f", longest]]

@@ -101,7 +101,8 @@ impl Host for EchoHost {
 
 /// Compiles and runs a script, or the function `f` of a library.
 fn run(interpreter: &mut Interpreter, source: &str, arguments: &[Bytes]) -> Result<Reply, Stopped> {
-    let (digest, keys) = (Digest::of(source.as_bytes()), [Bytes::from("key")]);
+    let digest = Digest::of(source.as_bytes());
+    let keys = [Bytes::from("key")];
     let source = Bytes::copy_from_slice(source.as_bytes());
     let arguments: Vec<_> = arguments.iter().map(|bytes| Bytes::copy_from_slice(bytes)).collect();
 

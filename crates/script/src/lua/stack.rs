@@ -21,7 +21,8 @@ impl Lua {
     pub(super) unsafe fn new(thread: *mut lua_State, function: Option<&'static Native>) -> Lua {
         // SAFETY: The thread is valid.
         let (shared, top) = unsafe { (ptr::from_ref(Shared::of(thread)), ffi::lua_gettop(thread)) };
-        let (floor, traversals) = (Cell::new(top), Cell::new(0));
+        let floor = Cell::new(top);
+        let traversals = Cell::new(0);
         Lua { thread, shared, function, argument_count: top, floor, traversals }
     }
 
@@ -133,7 +134,8 @@ impl Lua {
     /// The slot exists, and keeps its value while the result is in use.
     #[inline]
     pub(super) unsafe fn value(&self, index: c_int) -> Value<'_> {
-        let (thread, slot) = (self.thread, Slot { lua: self, index });
+        let thread = self.thread;
+        let slot = Slot { lua: self, index };
         // SAFETY: Each function reads the type that the slot has. Lua never moves a string.
         unsafe {
             match ffi::lua_type(thread, index) {

@@ -111,7 +111,8 @@ impl Encoder<'_> {
 
     /// A table with exactly the keys 1 to n is an array, any other a map.
     fn table(&mut self, table: Table, depth: usize) -> Result<()> {
-        let (mut count, mut last) = (0, 0);
+        let mut count = 0;
+        let mut last = 0;
         let mut pairs = table.pairs()?;
         while let Some([key, _]) = pairs.advance() {
             count += 1;

@@ -68,7 +68,9 @@ fn register_function(lua: &Lua) -> Result<()> {
 }
 
 fn register_named(lua: &Lua, fields: Table) -> Result<()> {
-    let (mut name, mut callback_key, mut description) = (None, None, None);
+    let mut name = None;
+    let mut callback_key = None;
+    let mut description = None;
     let mut declared = Flags::default();
     let mut pairs = fields.pairs()?;
     while let Some([key, value]) = pairs.advance() {

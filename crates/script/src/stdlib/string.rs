@@ -33,7 +33,8 @@ fn rep(lua: &Lua) -> Result<()> {
 }
 
 fn find(lua: &Lua) -> Result<()> {
-    let (subject, pattern) = (lua.check_string(1)?, lua.check_string(2)?);
+    let subject = lua.check_string(1)?;
+    let pattern = lua.check_string(2)?;
     let from = start(lua, subject.len())?;
     let is_plain =
         lua.argument(4).is_true() || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte));
@@ -54,7 +55,8 @@ fn find(lua: &Lua) -> Result<()> {
 }
 
 fn first_match(lua: &Lua) -> Result<()> {
-    let (subject, pattern) = (lua.check_string(1)?, lua.check_string(2)?);
+    let subject = lua.check_string(1)?;
+    let pattern = lua.check_string(2)?;
     let (pattern, anchored) = without_anchor(&pattern);
     let mut matcher = Matcher::new(lua.limits(), &subject);
     let is_found = matcher.find(pattern, start(lua, subject.len())?, anchored)?;
@@ -100,7 +102,8 @@ fn gsub(lua: &Lua) -> Result<()> {
 }
 
 fn substitute(lua: &Lua) -> Result<()> {
-    let (subject, pattern) = (lua.check_string(1)?, lua.check_string(2)?);
+    let subject = lua.check_string(1)?;
+    let pattern = lua.check_string(2)?;
     let (pattern, anchored) = without_anchor(&pattern);
     let replacement = match lua.argument(3) {
         table @ Value::Table(_) => Replacement::Table(table),
@@ -112,8 +115,11 @@ fn substitute(lua: &Lua) -> Result<()> {
     };
     let most = lua.integer_or(4, i64::MAX)?.min(if anchored { 1 } else { i64::MAX });
 
-    let (mut matcher, mut out) = (Matcher::new(lua.limits(), &subject), Buffer::new(lua.limits()));
-    let (mut count, mut copied, mut from) = (0, 0, 0);
+    let mut matcher = Matcher::new(lua.limits(), &subject);
+    let mut out = Buffer::new(lua.limits());
+    let mut count = 0;
+    let mut copied = 0;
+    let mut from = 0;
     while count < most && matcher.find(pattern, from, anchored)? {
         out.put(&subject[copied..matcher.found.start])?;
         replacement.write(lua, &matcher, &mut out)?;
@@ -199,7 +205,8 @@ fn capture<'a>(matcher: &Matcher<'a>, index: usize) -> Result<Value<'a>> {
 
 /// The offset for the third argument, which counts from 1, or from the end if it is negative.
 fn start(lua: &Lua, len: usize) -> Result<usize> {
-    let (position, len) = (lua.integer_or(3, 1)?, len as i64);
+    let position = lua.integer_or(3, 1)?;
+    let len = len as i64;
     Ok((if position < 0 { len + position } else { position - 1 }).clamp(0, len) as usize)
 }
 

@@ -12,8 +12,9 @@ pub(super) const FUNCTIONS: &[Native] =
 
 fn pack(lua: &Lua) -> Result<()> {
     let text = lua.check_string(1)?;
-    let (mut format, mut out, mut position) =
-        (Format::new(&text, lua), Buffer::new(lua.limits()), 1);
+    let mut format = Format::new(&text, lua);
+    let mut out = Buffer::new(lua.limits());
+    let mut position = 1;
     while let Some(field) = format.next_field()? {
         out.put(&[0; INTEGER_BYTES_MAX][..format.padding(field, out.bytes().len())])?;
         position += usize::from(field != Field::Padding);
@@ -38,7 +39,8 @@ fn pack(lua: &Lua) -> Result<()> {
 }
 
 fn unpack(lua: &Lua) -> Result<()> {
-    let (text, data) = (lua.check_string(1)?, lua.check_string(2)?);
+    let text = lua.check_string(1)?;
+    let data = lua.check_string(2)?;
     let mut at = usize::try_from(lua.integer_or(3, 1)?.saturating_sub(1))
         .map_err(|_| lua.bad_argument(3, "offset must be 1 or greater"))?;
     let mut format = Format::new(&text, lua);
@@ -75,7 +77,8 @@ fn unpack(lua: &Lua) -> Result<()> {
 
 fn size(lua: &Lua) -> Result<()> {
     let text = lua.check_string(1)?;
-    let (mut format, mut size) = (Format::new(&text, lua), 0);
+    let mut format = Format::new(&text, lua);
+    let mut size = 0;
     while let Some(field) = format.next_field()? {
         size += format.padding(field, size);
         size += match field {

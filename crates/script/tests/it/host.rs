@@ -34,7 +34,8 @@ impl Host for FakeHost {
     }
 
     fn stop_check(&self) -> StopCheck {
-        let (checks, last) = (Cell::new(0), self.stops_at_check);
+        let checks = Cell::new(0);
+        let last = self.stops_at_check;
         Box::new(move || checks.replace(checks.get() + 1) == last)
     }
 }

@@ -30,8 +30,8 @@ fn load(pem: &Pem, mode: Mode) -> (TempDir, NodeTls) {
 fn stored_authority_issues_what_it_is_asked_for() {
     let first = Authority::generate("test", valid_for(DAY)).unwrap();
     let stored = Authority::from_pem(first.certificate_pem(), &first.key_pem()).unwrap();
-    let (names, valid) =
-        (["*.nodes.test", "127.0.0.1", "::1"], UNIX_EPOCH + DAY..UNIX_EPOCH + 2 * DAY);
+    let names = ["*.nodes.test", "127.0.0.1", "::1"];
+    let valid = UNIX_EPOCH + DAY..UNIX_EPOCH + 2 * DAY;
     let pem = stored.issue(&names, valid.clone()).unwrap();
     pem.check().unwrap();
     let info = inspect(&pem.certificate).unwrap().remove(0);
@@ -50,7 +50,8 @@ fn keys_are_on_the_curve_with_cheap_handshakes() {
 
 #[test]
 fn unusable_file_is_reported_and_changes_nothing() {
-    let (good, other) = (issue(valid_for(DAY)), issue(valid_for(DAY)));
+    let good = issue(valid_for(DAY));
+    let other = issue(valid_for(DAY));
     let utf16 = format!("\u{feff}{}", good.ca).encode_utf16().flat_map(u16::to_le_bytes).collect();
     let cases: [(&str, Vec<u8>, &str); 8] = [
         (KEY_FILE, other.key.into(), "tls.key must be the key of"),

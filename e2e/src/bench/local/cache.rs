@@ -83,13 +83,17 @@ pub(crate) fn run(local: &Options) -> Result<()> {
         vec![format!("--evict-above-bytes={LIMIT_BYTES}"), "--eviction-policy=allkeys-lru".into()];
     let start = |system| Store::start(system, &local.data, &programs);
     let stores = [start(System::FlinOne)?, start(System::RedisEverySecond)?];
-    let (mut flin, mut redis) = (stores[0].connect()?, stores[1].connect()?);
+    let mut flin = stores[0].connect()?;
+    let mut redis = stores[1].connect()?;
 
-    let (random, [least, most]) = (&mut SmallRng::seed_from_u64(1), VALUE_BYTES);
+    let random = &mut SmallRng::seed_from_u64(1);
+    let [least, most] = VALUE_BYTES;
     let sizes =
         Vec::from_iter((0..KEYS).map(|_| (least * (most / least).powf(random.random())) as usize));
     let zipf = WeightedIndex::new((1..=KEYS).map(|rank| (rank as f64).powf(-ZIPF_EXPONENT)))?;
-    let (mut exact, mut maxmemory, mut caches) = (ExactLru::default(), LIMIT_BYTES, [(0, 0); 3]);
+    let mut exact = ExactLru::default();
+    let mut maxmemory = LIMIT_BYTES;
+    let mut caches = [(0, 0); 3];
     for _ in 0..PHASES {
         let settings =
             ("appendonly", "no", "maxmemory-policy", "allkeys-lru", "maxmemory", maxmemory);
@@ -110,10 +114,8 @@ pub(crate) fn run(local: &Options) -> Result<()> {
         maxmemory = maxmemory * bytes[0] / bytes[1];
     }
 
-    let (flin, redis) = (
-        env!("CARGO_PKG_VERSION").to_owned(),
-        programs.versions()?.remove("Redis").unwrap_or_default(),
-    );
+    let flin = env!("CARGO_PKG_VERSION").to_owned();
+    let redis = programs.versions()?.remove("Redis").unwrap_or_default();
     let report = Report { host: Host::read()?, flin, redis, caches };
     stores.into_iter().try_for_each(Store::stop)?;
     write(&report, local.out.as_deref(), (&*local.page, PART), &figures(&report))
@@ -125,7 +127,8 @@ fn name(key: usize) -> String {
 
 /// Reads `keys`, sets the missing ones, and returns the number of the others.
 fn get_or_set(connection: &mut Connection, keys: &[usize], sizes: &[usize]) -> Result<usize> {
-    let (mut gets, mut sets) = (redis::pipe(), redis::pipe());
+    let mut gets = redis::pipe();
+    let mut sets = redis::pipe();
     keys.iter().for_each(|key| _ = gets.get(name(*key)));
     let values: Vec<Option<Vec<u8>>> = gets.query(connection)?;
     for (key, _) in keys.iter().zip(&values).filter(|(_, value)| value.is_none()) {
@@ -149,8 +152,8 @@ fn figures(Report { host, flin, redis, caches }: &Report) -> String {
         host.summary()
     );
     for (title, (hits, bytes)) in ["Flin, one node", "Redis", "exact LRU"].iter().zip(caches) {
-        let (percent, mib) =
-            (100.0 * *hits as f64 / PHASE_REQUESTS as f64, *bytes as f64 / f64::from(1 << 20));
+        let percent = 100.0 * *hits as f64 / PHASE_REQUESTS as f64;
+        let mib = *bytes as f64 / f64::from(1 << 20);
         writeln!(text, "| {title} | {percent:.1}% | {mib:.1} |").expect(STRINGS);
     }
     text

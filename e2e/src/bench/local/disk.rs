@@ -50,7 +50,8 @@ pub(super) fn sync_us(folder: &Path) -> Result<u64> {
 /// written to a large part of a file that is in memory as a whole counts as all of it.
 pub(super) fn written_bytes(folder: &Path) -> Option<u64> {
     let device = rustix::fs::stat(folder).ok()?.st_dev;
-    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let major = rustix::fs::major(device);
+    let minor = rustix::fs::minor(device);
     let counts = std::fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
     sectors_written(&counts).map(|sectors| sectors * SECTOR_BYTES)
 }

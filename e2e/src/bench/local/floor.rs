@@ -114,14 +114,16 @@ impl Leader {
     }
 
     fn serve(mut self, listener: &TcpListener) -> Result<()> {
-        let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(1_024));
+        let mut poll = Poll::new()?;
+        let mut events = Events::with_capacity(1_024);
         listener.set_nonblocking(true)?;
         watch(&poll, listener, LISTENER)?;
         for (number, follower) in self.followers.iter().enumerate() {
             watch(&poll, &follower.stream, Token(number))?;
         }
 
-        let (mut buffer, mut newest) = (vec![0; READ_BYTES], LISTENER);
+        let mut buffer = vec![0; READ_BYTES];
+        let mut newest = LISTENER;
         loop {
             poll.poll(&mut events, None)?;
             for token in events.iter().map(mio::event::Event::token) {
@@ -161,7 +163,8 @@ impl Leader {
             self.clients.remove(&token);
             return;
         }
-        let (mut used, mut replies) = (0, 0);
+        let mut used = 0;
+        let mut replies = 0;
         while let Some(rest) = skip_request(&client.input[used..]) {
             (used, replies) = (client.input.len() - rest.len(), replies + 1);
         }
@@ -285,14 +288,16 @@ mod tests {
     #[test]
     fn write_is_answered_only_after_a_follower_has_it() -> Result<()> {
         let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-        let (listener, follower) = (listen()?, listen()?);
+        let listener = listen()?;
+        let follower = listen()?;
         let path = std::env::temp_dir().join(format!("flin-floor-{}", std::process::id()));
         let leader = Leader::connect(Log::create(&path)?, &[follower.local_addr()?.port()])?;
         std::fs::remove_file(path)?;
         let mut client = TcpStream::connect(listener.local_addr()?)?;
         let serving = std::thread::spawn(move || leader.serve(&listener));
 
-        let (request, (mut follower, _)) = (b"*1\r\n$4\r\nPING\r\n", follower.accept()?);
+        let request = b"*1\r\n$4\r\nPING\r\n";
+        let (mut follower, _) = follower.accept()?;
         client.write_all(request)?;
         follower.read_exact(&mut request.to_vec())?;
         client.set_read_timeout(Some(Duration::from_millis(100)))?;

@@ -180,7 +180,8 @@ fn measure(
 
 fn one(store: &Store, workload: &Workload, round: u32, seconds: u32) -> Result<Run> {
     let before = store.usage()?;
-    let (warm_up, seconds) = (warm_up(seconds.into()).as_secs().to_string(), seconds.to_string());
+    let warm_up = warm_up(seconds.into()).as_secs().to_string();
+    let seconds = seconds.to_string();
     let mut more = vec!["--seconds", &seconds];
     if !store.system.is_peer() && !workload.has_messages() {
         // `flin bench` writes every key first unless an option prevents it. Its warm-up is whole

@@ -181,7 +181,8 @@ impl Nodes {
     /// Waits until no node has changed the size of its files for [`QUIET`].
     pub(super) fn await_compactions(&self) -> Result<()> {
         let sizes = || Vec::from_iter(self.all().map(|node| self.state_bytes(node) >> 20));
-        let (began, mut before) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut before = Vec::new();
         while std::mem::replace(&mut before, sizes()) != before {
             ensure!(began.elapsed() < COMPACTIONS_TIME_MAX, "the compactions do not end");
             sleep(QUIET);

@@ -37,7 +37,8 @@ impl Postgres {
     /// When the data cannot be created.
     pub(super) fn commands(&self, ports: Ports, folder: &Path) -> Result<Vec<Command>> {
         let folder = std::path::absolute(folder)?;
-        let (primary_data, standby_data) = (folder.join("primary"), folder.join("standby"));
+        let primary_data = folder.join("primary");
+        let standby_data = folder.join("standby");
         if geteuid().is_root() {
             chown(&folder, Some(UNPRIVILEGED), Some(UNPRIVILEGED))?;
         }

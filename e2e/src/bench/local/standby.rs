@@ -110,7 +110,8 @@ fn under_load(regions: &Regions, seconds: u32) -> Result<UnderLoad> {
         anyhow::Ok((minutes.collect::<Result<_>>()?, load.join().expect("no panic")?))
     })?;
 
-    let (keys, began) = (count_keys(source)?, Instant::now());
+    let keys = count_keys(source)?;
+    let began = Instant::now();
     output(&mut regions.flin("cluster demote", source)?)?;
     output(&mut regions.flin("backup promote", standby)?)?;
     let switch_ms = began.elapsed().as_millis() as u64;
@@ -119,8 +120,8 @@ fn under_load(regions: &Regions, seconds: u32) -> Result<UnderLoad> {
 }
 
 fn watch_a_minute(regions: &Regions, [archive, follower]: &[Background; 2]) -> Result<Minute> {
-    let (mut minute, began) =
-        (Minute { lag_ms: [i64::MAX, 0], memory_mib: [0; 4] }, Instant::now());
+    let mut minute = Minute { lag_ms: [i64::MAX, 0], memory_mib: [0; 4] };
+    let began = Instant::now();
     while began.elapsed() < Duration::from_secs(60) {
         sleep(Duration::from_secs(1));
         let moment = regions.moment()?.context("the standby has lost its moment")?;
@@ -157,7 +158,8 @@ fn promotion_ms(regions: &Regions, mib: u32) -> Result<u64> {
 fn await_idle_disk(folder: &Path) -> Result<()> {
     rustix::fs::sync();
     let probe = File::create(folder.join("probe"))?;
-    let (mut idle_since, deadline) = (Instant::now(), Instant::now() + TIMEOUT);
+    let mut idle_since = Instant::now();
+    let deadline = Instant::now() + TIMEOUT;
     while idle_since.elapsed() < IDLE_TIME {
         let began = Instant::now();
         ensure!(began < deadline, "syncs keep taking over {IDLE_SYNC:?}: stop what uses the disk");
@@ -175,7 +177,8 @@ fn count_keys(store: &Store) -> Result<u32> {
 
 impl Regions {
     fn start(local: &Options) -> Result<Regions> {
-        let (mut programs, folder) = (local.programs.clone(), local.data.join(FOLDER));
+        let mut programs = local.programs.clone();
+        let folder = local.data.join(FOLDER);
         programs.node_flags = vec!["--memory-bytes=512MiB".into()];
         // What an earlier run left.
         fs::remove_dir_all(&folder).ok();

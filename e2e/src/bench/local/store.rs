@@ -150,7 +150,8 @@ impl Store {
     pub(super) fn fill(&self, prefix: &str, keys: u32, value_bytes: usize) -> Result<()> {
         let pool = ValuePool::new(value_bytes);
         let write = |share: usize| {
-            let (mut connection, mut random) = (self.connect()?, SmallRng::from_os_rng());
+            let mut connection = self.connect()?;
+            let mut random = SmallRng::from_os_rng();
             let batches = (0..keys).step_by(FILL_BATCH as usize);
             for first in batches.skip(share).step_by(FILL_CONNECTIONS) {
                 let mut request = redis::cmd("MSET");
@@ -379,7 +380,8 @@ fn ask(port: u16, request: &str, end: &str) -> Result<String> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(request.as_bytes())?;
-    let (mut answer, mut piece) = (Vec::new(), [0; 4_096]);
+    let mut answer = Vec::new();
+    let mut piece = [0; 4_096];
     loop {
         let count = stream.read(&mut piece)?;
         answer.extend_from_slice(&piece[..count]);

@@ -110,16 +110,19 @@ pub(crate) fn run(Options { local, elements }: &Options) -> Result<()> {
     let mut programs = local.programs.clone();
     programs.node_flags = vec![format!("--log-level={}", elections::LOG_LEVEL)];
     let start = |system| Store::start(system, &local.data, &programs);
-    let (flin, redis) = (start(System::FlinThree)?, start(System::RedisEverySecond)?);
+    let flin = start(System::FlinThree)?;
+    let redis = start(System::RedisEverySecond)?;
 
     let mut rows = Vec::new();
     let is_wanted = |kind: &str| local.only.as_ref().is_none_or(|only| only == kind);
     for (kind, sequence) in SEQUENCES.into_iter().filter(|(kind, _)| is_wanted(kind)) {
         let commands = Vec::from_iter(sequence.split(';').map(str::trim));
         let measure = |store, flushes| measure(store, (kind, *elements), &commands, flushes);
-        let (fresh, flushed) = (measure(&flin, false)?, measure(&flin, true)?);
+        let fresh = measure(&flin, false)?;
+        let flushed = measure(&flin, true)?;
         for (at, (redis, count)) in measure(&redis, false)?.into_iter().enumerate() {
-            let (kind, command) = (kind.to_owned(), commands[at].to_owned());
+            let kind = kind.to_owned();
+            let command = commands[at].to_owned();
             ensure!(
                 [fresh[at].1, flushed[at].1] == [count; 2],
                 "`{command}` counts unlike in Redis"
@@ -155,14 +158,16 @@ fn measure(
     commands: &[&str],
     flushes: bool,
 ) -> Result<Vec<(Times, i64)>> {
-    let (mut connection, mut other) = (store.connect()?, store.connect()?);
+    let mut connection = store.connect()?;
+    let mut other = store.connect()?;
     connection.set_read_timeout(None)?;
     redis::cmd("FLUSHALL").exec(&mut connection)?;
     let collection = COLLECTIONS.iter().find(|it| it.name == kind).context("a data type")?;
     collection.fill(&mut connection, "a".to_owned(), elements)?;
 
     let probe = File::create(store.folder().join("probe"))?;
-    let (mut results, mut payload) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut payload = Vec::new();
     for words in commands {
         if flushes {
             store.fill("padding:", (PADDING_BYTES >> 14) as u32, 1 << 14)?;
@@ -215,7 +220,8 @@ fn beside_counter(
     scope(|scope| {
         let counter = scope.spawn(|| longest_ms(PAUSE, &mut increment));
         let disk = scope.spawn(|| longest_ms(SYNC_PAUSE, &mut sync));
-        let (began, reply) = (Instant::now(), command());
+        let began = Instant::now();
+        let reply = command();
         let command_ms = began.elapsed().as_millis() as u64;
         sleep(AFTERMATH);
         is_over.store(true, Relaxed);
@@ -247,8 +253,8 @@ fn figures(Report { host, flin, redis, elements, elections, rows }: &Report) -> 
                 false => times.wait_ms.to_string(),
             });
         let name = command.split(' ').next().unwrap_or_default();
-        let (flin_ms, Times { command_ms, wait_ms, .. }) =
-            (fresh.command_ms.max(flushed.command_ms), redis);
+        let flin_ms = fresh.command_ms.max(flushed.command_ms);
+        let Times { command_ms, wait_ms, .. } = redis;
         writeln!(text, "| {kind} | `{name}` | {fresh_wait} | {flushed_wait} | {wait_ms} | {flin_ms} | {command_ms} |").expect(STRINGS);
     }
     text

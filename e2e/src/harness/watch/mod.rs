@@ -67,8 +67,10 @@ impl StatusWatcher {
     /// # Errors
     /// When it does not start.
     pub(crate) async fn start(cluster: &FlinCluster, options: &WatchOptions) -> Result<Self> {
-        let (partitions, probe_ms) = (options.partitions.to_string(), options.probe_ms.to_string());
-        let (target, admin) = (cluster.address(), cluster.admin_address());
+        let partitions = options.partitions.to_string();
+        let probe_ms = options.probe_ms.to_string();
+        let target = cluster.address();
+        let admin = cluster.admin_address();
         let args = [
             "traffic",
             "watch",
@@ -242,14 +244,16 @@ where
 }
 
 async fn compare(cluster: &FlinCluster, observer: &Observer) -> Result<Infallible> {
-    let (begin, mut checker) = (Instant::now(), StatusChecker::default());
+    let begin = Instant::now();
+    let mut checker = StatusChecker::default();
     loop {
         sleep(COMPARE_EVERY).await;
         // Without an active operator the status may be old; the next operator gets time to update
         // it.
         let operator = operator::active_pod(&cluster.namespace.kubernetes).await;
         let is_active = operator.is_ok_and(|pod| pod.is_some());
-        let (observation, pods) = (observer.now(), observer.pods());
+        let observation = observer.now();
+        let pods = observer.pods();
         if let Some(problem) =
             checker.check(begin.elapsed(), is_active, &observation, &pods.ready())
         {

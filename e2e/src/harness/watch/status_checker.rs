@@ -47,7 +47,8 @@ impl StatusChecker {
 
 /// Values that contradict each other within one status.
 fn contradiction(observation: &Observation) -> Option<String> {
-    let (scale, rollout) = (observation.scale_phase(), observation.rollout_phase());
+    let scale = observation.scale_phase();
+    let rollout = observation.rollout_phase();
     if observation.is("Progressing", "False") && !["", "Idle"].contains(&scale) {
         return Some(format!("Progressing is False while the scale phase is {scale}"));
     }
@@ -62,7 +63,8 @@ fn contradiction(observation: &Observation) -> Option<String> {
 /// Differences from the measurements: the name of the rule, and a message.
 fn differences(observation: &Observation, ready: &BTreeSet<&str>) -> Vec<(&'static str, String)> {
     let mut wrong = Vec::new();
-    let (silent, available) = (observation.probe.silent, observation.is("Available", "True"));
+    let silent = observation.probe.silent;
+    let available = observation.is("Available", "True");
     if available && silent > 0 {
         wrong.push(("silent", format!("Available is True while {silent} partitions are silent")));
     }
@@ -70,7 +72,8 @@ fn differences(observation: &Observation, ready: &BTreeSet<&str>) -> Vec<(&'stat
         let message = "Available is not True while every partition answers".to_owned();
         wrong.push(("answering", message));
     }
-    let (reported, count) = (&observation.object["status"]["readyReplicas"], ready.len());
+    let reported = &observation.object["status"]["readyReplicas"];
+    let count = ready.len();
     if *reported != count {
         wrong.push(("ready", format!("readyReplicas is {reported} while {count} pods are ready")));
     }
@@ -96,7 +99,8 @@ fn differences(observation: &Observation, ready: &BTreeSet<&str>) -> Vec<(&'stat
 fn moves(observation: &Observation, short: u32) -> Vec<(&'static str, String)> {
     let Some(cluster) = observation.cluster() else { return Vec::new() };
     let mut wrong = Vec::new();
-    let (moving, left) = (cluster.moving, cluster.replicas_left);
+    let moving = cluster.moving;
+    let left = cluster.replicas_left;
     let message = |what: &str| format!("{what} while {moving} replicas move and {left} are left");
     if observation.has_yet_to_move() {
         if observation.is("Progressing", "False") {
@@ -247,8 +251,8 @@ mod tests {
 
     #[test]
     fn status_without_an_active_operator_is_not_checked() {
-        let (mut checker, wrong) =
-            (StatusChecker::default(), observation(["True", "False", "False"], "Idle", 8));
+        let mut checker = StatusChecker::default();
+        let wrong = observation(["True", "False", "False"], "Idle", 8);
         let ready = BTreeSet::from(["demo-0", "demo-1", "demo-2"]);
         for at in 0..60 {
             let wrong_at = checker.check(Duration::from_secs(at), at % 15 != 0, &wrong, &ready);

@@ -36,7 +36,8 @@ pub(crate) struct Options {
 
 impl Options {
     fn series(&self) -> [Series; 1] {
-        let (count, value_bytes) = (self.keys, self.value_bytes as usize);
+        let count = self.keys;
+        let value_bytes = self.value_bytes as usize;
         [Series { kind: Kind::Strings, name: "bulk".to_owned(), count, value_bytes }]
     }
 }
@@ -127,7 +128,9 @@ impl<'a> Bulk<'a> {
     async fn check_queue(&self, series: &Series, duplicates_max: u64) -> Result<()> {
         let count = series.batch_len().to_string().into_bytes();
         let words = [b"Q.POP".to_vec(), series.key(0), b"COUNT".to_vec(), count];
-        let (mut client, mut next, mut duplicates) = (self.client(), 0, 0);
+        let mut client = self.client();
+        let mut next = 0;
+        let mut duplicates = 0;
         loop {
             let messages = elements(client.call(series.tag(0), &words).await?)?;
             ensure!(client.failures.unknown == 0, "a reply of Q.POP is lost with its messages");
@@ -190,7 +193,8 @@ async fn check_strings(client: &mut RetryingClient, series: &Series, batch: &[u6
 /// Reads the members by rank. Finding one of them by its name shows that the other index is there,
 /// too.
 async fn check_members(client: &mut RetryingClient, series: &Series, batch: &[u64]) -> Result<()> {
-    let (first, last) = (batch[0], batch[batch.len() - 1]);
+    let first = batch[0];
+    let last = batch[batch.len() - 1];
     let words = [b"ZRANGE".to_vec(), series.key(0), decimal(first), decimal(last)];
     compare(series, batch, &elements(client.call(series.tag(0), &words).await?)?)?;
 

@@ -40,7 +40,8 @@ impl RetryingClient {
     /// # Errors
     /// When it is refused, or not done in [`RETRY_TIME_MAX`].
     pub(crate) async fn call(&mut self, tag: &str, words: &[Vec<u8>]) -> Result<Value> {
-        let (began, name) = (Instant::now(), String::from_utf8_lossy(&words[0]));
+        let began = Instant::now();
+        let name = String::from_utf8_lossy(&words[0]);
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         loop {
             let (why, unknown) = match self.client.attempt(tag.as_bytes(), &words).await {

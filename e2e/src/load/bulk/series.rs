@@ -52,7 +52,8 @@ impl Series {
 
     /// The key that holds a value.
     pub(crate) fn key(&self, number: u64) -> Vec<u8> {
-        let (tag, name) = (self.tag(number), &self.name);
+        let tag = self.tag(number);
+        let name = &self.name;
         match self.kind {
             Kind::Strings => format!("{{{tag}}}{name}:{number:09}").into_bytes(),
             Kind::SortedSet | Kind::Queue => format!("{{{tag}}}{name}").into_bytes(),
@@ -78,7 +79,8 @@ impl Series {
     /// All numbers, in batches that are not empty and lie in one partition each.
     pub(super) fn batches(&self) -> impl Iterator<Item = Vec<u64>> + use<> {
         let stride = if self.kind == Kind::Strings { TAGS.len() } else { 1 };
-        let (count, span) = (self.count, self.batch_len() as usize * stride);
+        let count = self.count;
+        let span = self.batch_len() as usize * stride;
         (0..count).step_by(span).flat_map(move |start| {
             let end = count.min(start + span as u64);
             (start..end).take(stride).map(move |first| (first..end).step_by(stride).collect())

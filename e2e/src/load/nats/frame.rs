@@ -48,7 +48,8 @@ impl Frame {
             "MSG" | "HMSG" => {
                 let sizes = sizes(rest, word == "HMSG");
                 let (headers, all) = sizes.ok_or_else(|| format!("no sizes in {line:?}"))?;
-                let (begin, reply) = (length + LINE_END.len(), reply(rest, word == "HMSG"));
+                let begin = length + LINE_END.len();
+                let reply = reply(rest, word == "HMSG");
                 return Ok(Message::take(received, begin, headers, all, reply).map(Frame::Message));
             }
             _ => return Err(format!("no word of NATS: {line:?}")),

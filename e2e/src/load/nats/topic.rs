@@ -30,7 +30,8 @@ impl Topic {
     /// The topic of this name on the server at `host:port`, which is connected to at the first
     /// request.
     pub(in crate::load) fn new(address: &str, name: &str, shards: u32) -> Topic {
-        let (name, said) = (name.to_owned(), Instant::now());
+        let name = name.to_owned();
+        let said = Instant::now();
         Topic { server: Server::new(address), name, shards, unsaid: None, said }
     }
 

@@ -40,7 +40,8 @@ struct QueueWorker {
 /// When a queue cannot be created.
 pub(super) async fn run(Options { common, queues }: Options) -> Result<()> {
     ensure!(common.connections > 0 && queues > 0, "there are workers and queues");
-    let (topology, pool) = (Arc::<Topology>::default(), ValuePool::new(common.value_size));
+    let topology = Arc::<Topology>::default();
+    let pool = ValuePool::new(common.value_size);
     let mut workers = Vec::new();
     for (number, member) in common.members(common.connections) {
         // The number of queues is part of the name: each load finds its own.

@@ -81,7 +81,8 @@ fn encrypted(mut store: Value) -> Value {
 }
 
 async fn write_until(session: &mut Session, is_done: &Cell<bool>) -> Result<Written> {
-    let (mut written, mut pace) = (Written::default(), interval(ROUND_INTERVAL));
+    let mut written = Written::default();
+    let mut pace = interval(ROUND_INTERVAL);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while !is_done.get() {
         pace.tick().await;

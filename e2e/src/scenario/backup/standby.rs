@@ -85,12 +85,14 @@ async fn switch(bank: &mut Bank, source: &FlinCluster, standby: &FlinCluster) ->
     };
     bank.transfer_during(&mut session, steps).await?;
 
-    let (acknowledged, mut session) = (bank.0.len(), Session::open(standby).await?);
+    let acknowledged = bank.0.len();
+    let mut session = Session::open(standby).await?;
     let paused = *bank.0.last().context("no transfer was acknowledged")?;
     while !bank.transfer(&mut session).await? {
         ensure!(paused.elapsed() < PAUSE_MAX, "writes pause for more than {PAUSE_MAX:?}");
     }
-    let (pause, found) = (paused.elapsed(), audit(&mut session).await?);
+    let pause = paused.elapsed();
+    let found = audit(&mut session).await?;
     ensure!(found == acknowledged + 1, "the standby had {} of {acknowledged} transfers", found - 1);
 
     let standby = await_standby(standby, "Promoted").await?;
@@ -149,8 +151,8 @@ impl Bank {
     /// Tries the next transfer, and returns whether it was acknowledged.
     async fn transfer(&mut self, session: &mut Session) -> Result<bool> {
         sleep(TRANSFER_INTERVAL).await;
-        let (number, [from, to]) =
-            (self.0.len(), accounts(self.0.len()).map(|it| format!("account{it}")));
+        let number = self.0.len();
+        let [from, to] = accounts(self.0.len()).map(|it| format!("account{it}"));
         let number = number.to_string();
         let words = ["EVAL", TRANSFER, "2", &from, &to, &number].map(str::as_bytes);
         let Some(error) = session.0.call(&words, TIMEOUT).await?.error() else {

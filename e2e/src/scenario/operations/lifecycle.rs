@@ -61,7 +61,8 @@ async fn delete_statefulset(cluster: &FlinCluster) -> Result<()> {
 
 /// First the status alone; then the FlinCluster is created again as a backup tool does it.
 async fn lose_status(cluster: &FlinCluster) -> Result<()> {
-    let (api, before) = (flinclusters(&cluster.namespace), pod_uids(cluster).await?);
+    let api = flinclusters(&cluster.namespace);
+    let before = pod_uids(cluster).await?;
     let patch = Patch::Merge(json!({"status": null}));
     api.patch_status(&cluster.name, &PatchParams::default(), &patch).await?;
     await_ready(cluster).await?;
@@ -78,7 +79,8 @@ async fn lose_status(cluster: &FlinCluster) -> Result<()> {
 }
 
 async fn protect(cluster: &FlinCluster) -> Result<()> {
-    let (namespace, dry_run) = (&cluster.namespace, DeleteParams::default().dry_run());
+    let namespace = &cluster.namespace;
+    let dry_run = DeleteParams::default().dry_run();
     let namespaces = Api::<Namespace>::all(namespace.kubernetes.client.clone());
     let protected = apply(cluster, json!({"deletionProtection": true})).await;
     let of_cluster = flinclusters(namespace).delete(&cluster.name, &dry_run).await;

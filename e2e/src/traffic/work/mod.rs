@@ -127,13 +127,15 @@ async fn drain(admin: &mut RecordingClient<'_>) -> Result<()> {
 
 /// The dead messages of all queues. Their number must be the one that `Q.LEN` counts.
 async fn dead(admin: &mut RecordingClient<'_>) -> Result<Vec<DeadLetter>> {
-    let (state, mut letters) = (admin.state, Vec::new());
+    let state = admin.state;
+    let mut letters = Vec::new();
     for queue in &state.queues {
         let lengths = admin.call_until_answered(queue, &[b"Q.LEN"]).await?;
         let lengths = Lengths::parse(&lengths).map_err(anyhow::Error::msg)?;
         let dead = admin.call_until_answered(queue, &[b"Q.DEAD", b"COUNT", LETTERS_MAX]).await?;
         let dead = Message::all(&dead).map_err(anyhow::Error::msg)?;
-        let (shown, counted) = (dead.len(), lengths.dead);
+        let shown = dead.len();
+        let counted = lengths.dead;
         ensure!(
             shown as u64 == counted,
             "{queue} counts {counted} dead messages and shows {shown}"

@@ -131,7 +131,8 @@ impl<'a> RecordingClient<'a> {
         let answer = self
             .retry(queue, parts, |from, to, answer| {
                 let action = action(answer.and_then(number));
-                let (queue, message) = (queue.to_owned(), message.to_owned());
+                let queue = queue.to_owned();
+                let message = message.to_owned();
                 records.push(Record { queue, message, from, to, action });
             })
             .await?;

@@ -101,7 +101,8 @@ async fn finish(
     queue: &str,
     message: &Message,
 ) -> Result<Disposition> {
-    let (name, delivery) = (client.state.name_of(message), delivery(message));
+    let name = client.state.name_of(message);
+    let delivery = delivery(message);
     let disposition = Disposition::of(&name, delivery.number);
     let is_good = |answer: Option<u64>| answer.map(|accepted| accepted > 0);
     match disposition {

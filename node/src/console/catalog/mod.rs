@@ -50,7 +50,8 @@ impl Catalog {
 
     /// Takes snapshots while there is demand, for ever.
     pub(super) async fn refresh(self: Arc<Self>, reader: Reader) {
-        let (mut inventory, mut scanned_at) = (Inventory::default(), Instant::now());
+        let mut inventory = Inventory::default();
+        let mut scanned_at = Instant::now();
         loop {
             if timeout(AGE_MAX, self.demand.notified()).await.is_err() {
                 self.latest.send_replace(Arc::default());

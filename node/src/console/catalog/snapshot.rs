@@ -57,7 +57,8 @@ impl Snapshot {
     pub(super) async fn take(reader: &Reader, inventory: &Inventory) -> Snapshot {
         let (mut queues, mut topics): (Vec<_>, Vec<_>) =
             fold_shards(&inventory.keys).partition(|row| row.kind == Kind::Queue);
-        let (mut gaps, mut reads) = (inventory.gaps.clone(), 0);
+        let mut gaps = inventory.gaps.clone();
+        let mut reads = 0;
         let (of_bullmq, has_all_of_bullmq) = bullmq_queues(reader, &topics, &mut gaps).await;
         queues.extend(of_bullmq);
         queues.sort_by_key(|row| Reverse((row.counts[3], row.counts[0])));
@@ -129,8 +130,10 @@ impl Row {
     }
 
     pub(in crate::console) fn queue_backlog(&self) -> QueueBacklog {
-        let ([ready, leased, delayed, dead], name) = (self.counts, text(&self.name));
-        let (database, bullmq) = (self.database.into(), self.kind != Kind::Queue);
+        let [ready, leased, delayed, dead] = self.counts;
+        let name = text(&self.name);
+        let database = self.database.into();
+        let bullmq = self.kind != Kind::Queue;
         QueueBacklog { database, name, ready, leased, delayed, dead, bullmq }
     }
 

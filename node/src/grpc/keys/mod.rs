@@ -122,11 +122,12 @@ impl Keys for KeysService {
         batch::authorize(caller, &request.get_ref().writes)?;
 
         let TransactionRequest { conditions, writes } = request.into_inner();
-        let (conditions, operations) =
-            (batch::conditions(conditions)?, batch::operations(&writes)?);
+        let conditions = batch::conditions(conditions)?;
+        let operations = batch::operations(&writes)?;
         let replies = keyspace(&self.services)?.write_if(conditions, operations).await?;
         let results = replies.map(|replies| batch::results(&writes, replies)).transpose()?;
-        let (applied, results) = (results.is_some(), results.unwrap_or_default());
+        let applied = results.is_some();
+        let results = results.unwrap_or_default();
         Ok(Response::new(TransactionResponse { applied, results }))
     }
 

@@ -57,7 +57,8 @@ pub(super) fn name_of(topology: &Topology, node: NodeId) -> String {
 }
 
 fn execute(port: &Port, request: &PortRequest) -> Result<PortReply, Value> {
-    let (mut reply, pause) = (PortReply::default(), &port.options.stats.pause);
+    let mut reply = PortReply::default();
+    let pause = &port.options.stats.pause;
     match (request.subcommand.as_str(), &request.arguments[..]) {
         ("idletime", [key]) => reply.number = port.services.idle_seconds(key).into(),
         ("kill", [address]) => {

@@ -68,7 +68,8 @@ struct Range {
 fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> Vec<Range> {
     let mut ranges: Vec<Range> = Vec::new();
     for partition in (0..cluster.partitions).map(PartitionId) {
-        let (known, group) = (topology.leader_of(partition), cluster.group_of(partition));
+        let known = topology.leader_of(partition);
+        let group = cluster.group_of(partition);
         let Some(node) = known.or_else(|| cluster.preferred_leader(group)) else { continue };
         let placed = if with_replicas { cluster.replicas_of(group) } else { &[] };
         let others = placed.iter().map(|placed| placed.node).filter(|other| *other != node);
@@ -91,7 +92,9 @@ fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> V
 /// replica. Clients take a node for what it is called first (redis-py), and one that took a leader
 /// for a mere replica would leave it out when it counts or scans all keys.
 fn leaders_first(ranges: Vec<Range>) -> Vec<Range> {
-    let (mut alone, mut rest, mut named) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut alone = Vec::new();
+    let mut rest = Vec::new();
+    let mut named = BTreeSet::new();
     for mut range in ranges {
         if named.insert(range.node) {
             let first = range.first;
@@ -172,7 +175,8 @@ fn nodes(topology: &Topology, cluster: &ClusterState) -> Value {
         let (host, port) = split_address(&member.client_address);
         let (_, peer_port) = split_address(&member.peer_address);
         let flags = if *node == topology.node { "myself,master" } else { "master" };
-        let (id, epoch) = (id(*node), cluster.revision);
+        let id = id(*node);
+        let epoch = cluster.revision;
         lines += &format!("{id} {host}:{port}@{peer_port} {flags} - 0 0 {epoch} connected");
         for range in by_node.get(node).into_iter().flatten() {
             lines += &format!(" {}-{}", range.first, range.last);

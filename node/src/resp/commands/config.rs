@@ -30,7 +30,8 @@ pub(super) fn check_change<'a>(
     }
 
     let (pairs, []) = arguments.as_chunks::<2>() else { return Err(errors::SYNTAX) };
-    let (settings, mut event_letters) = (settings(options), None);
+    let settings = settings(options);
+    let mut event_letters = None;
     for pair in pairs {
         let [name, value] =
             pair.each_ref().map(|it| String::from_utf8_lossy(it).to_ascii_lowercase());

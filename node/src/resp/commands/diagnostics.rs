@@ -90,7 +90,8 @@ fn histograms(options: &RespOptions, names: &[Bytes]) -> Value {
 /// The calls that took at most each bound; as in Redis, buckets without calls of their own are left
 /// out.
 fn histogram(counts: &CommandCounts) -> Value {
-    let (mut buckets, mut calls) = (Vec::new(), 0);
+    let mut buckets = Vec::new();
+    let mut calls = 0;
     let bounds_us = LATENCY_BOUNDS_US.into_iter().chain([i64::MAX.cast_unsigned()]);
     for (bound_us, count) in bounds_us.zip(counts.latency.buckets) {
         calls += count;

@@ -37,7 +37,8 @@ pub(in crate::resp) fn reply(
     command: &'static Command,
     arguments: &[Bytes],
 ) -> Result<Reply, Value> {
-    let (options, rest) = (&port.options, &arguments[1..]);
+    let options = &port.options;
+    let rest = &arguments[1..];
     let subcommand = || subcommand(command, rest);
     Ok(Reply::Now(match command.name {
         "acl" => match subcommand()? {

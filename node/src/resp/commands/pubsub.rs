@@ -29,7 +29,9 @@ pub(super) fn query(
     command: &Command,
     rest: &[Bytes],
 ) -> Result<LaterReply, Value> {
-    let (query, broker, mode) = (parse_query(command, rest)?, options.broker.clone(), options.mode);
+    let query = parse_query(command, rest)?;
+    let broker = options.broker.clone();
+    let mode = options.mode;
     Ok(Box::pin(async move { run_query(query, &broker, mode, &login).await }))
 }
 
@@ -86,7 +88,8 @@ pub(super) fn set_event_filter(
 ) -> Result<LaterReply, Value> {
     let filter = EventFilter::parse(letters).ok_or(INVALID_FILTER)?;
     topology.cluster.as_ref().ok_or(errors::LOADING)?;
-    let (services, broker) = (port.services.clone(), port.options.broker.clone());
+    let services = port.services.clone();
+    let broker = port.options.broker.clone();
     Ok(Box::pin(async move {
         let write = Write::set(EventSetting::key(), filter.to_string());
         if let Err(error) = Keyspace::new(&services).write(write).await {

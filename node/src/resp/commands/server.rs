@@ -86,7 +86,8 @@ pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Valu
 type Fields = Vec<(&'static str, String)>;
 
 fn command_stat(CommandCounts { name, calls, errors, latency }: CommandCounts) -> (String, String) {
-    let (usec, mean) = (latency.sum_us, latency.sum_us as f64 / calls as f64);
+    let usec = latency.sum_us;
+    let mean = latency.sum_us as f64 / calls as f64;
     let times = format!("calls={calls},usec={usec},usec_per_call={mean:.2}");
     (format!("cmdstat_{name}"), format!("{times},rejected_calls=0,failed_calls={errors}"))
 }
@@ -198,7 +199,8 @@ fn stats(port: &Port) -> Fields {
     let stats = &port.options.stats;
     let calls: u64 = stats.commands().map(|counts| counts.calls).sum();
     let errors: u64 = stats.error_codes().values().sum();
-    let ([commands, input, output], lookups) = (port.rates.get(), port.services.lookups());
+    let [commands, input, output] = port.rates.get();
+    let lookups = port.services.lookups();
     let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1_024.0);
     let [channels, patterns, shard_channels] = port.options.broker.subscriptions().name_counts();
     vec![

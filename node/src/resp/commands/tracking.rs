@@ -54,7 +54,8 @@ fn authorize(
 }
 
 fn parse(arguments: &[Bytes]) -> Result<TrackingOptions, Value> {
-    let (mut parsed, mut options) = (TrackingOptions::default(), Args::new("client", arguments));
+    let mut parsed = TrackingOptions::default();
+    let mut options = Args::new("client", arguments);
     while let Some(name) = options.option() {
         match name.as_str() {
             "BCAST" => set_mode(&mut parsed.mode, TrackingMode::Broadcast)?,

@@ -113,7 +113,8 @@ impl Connection<'_> {
         command: &'static Command,
         arguments: &[Bytes],
     ) -> Option<Flow> {
-        let (protocol, rest) = (self.session.protocol, &arguments[1..]);
+        let protocol = self.session.protocol;
+        let rest = &arguments[1..];
         if let Some(flow) = self.take_pubsub(pipeline, position, command, rest) {
             return Some(flow);
         }
@@ -162,7 +163,8 @@ impl Connection<'_> {
             // A transaction is executed by the leader, but it may write.
             self.note_request(command, &arguments, pipeline.topology());
             self.feed_monitors(command, &arguments);
-            let (session, topology) = (&mut self.session, pipeline.topology());
+            let session = &mut self.session;
+            let topology = pipeline.topology();
             let step = match local::reply(self.port, session, topology, command, &arguments) {
                 Ok(Reply::Now(reply)) | Err(reply) => Step::Known(reply),
                 Ok(Reply::Later(reply)) => {

@@ -29,7 +29,8 @@ impl Connection<'_> {
 
     /// Shows a request of this connection to the monitors.
     pub(super) fn feed_monitors(&self, command: &Command, arguments: &[Bytes]) {
-        let (broker, session) = (&self.port.options.broker, &self.session);
+        let broker = &self.port.options.broker;
+        let session = &self.session;
         let source = (session.database, session.info.peer);
         if let Some(line) = report(broker, source, command, arguments) {
             broker.feed_monitors(line);

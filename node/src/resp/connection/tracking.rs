@@ -57,7 +57,8 @@ impl Connection<'_> {
 
     /// Only between pipelines: an invalidation must not overtake the value that it is about.
     pub(super) fn encode_invalidations(&mut self) {
-        let (protocol, login) = (self.session.protocol, self.session.login.as_ref());
+        let protocol = self.session.protocol;
+        let login = self.session.login.as_ref();
         let is_visible = |key: &Bytes| login.is_some_and(|login| login.user().sees_key(key));
         for message in self.session.info.invalidations.take(protocol, is_visible) {
             if protocol == Protocol::Resp3 || self.session.subscriber.is_some() {

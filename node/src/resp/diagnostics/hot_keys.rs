@@ -84,7 +84,8 @@ mod tests {
 
     #[test]
     fn samples_count_for_two_windows() {
-        let (keys, key) = (HotKeys::default(), (3, b"hot".to_vec()));
+        let keys = HotKeys::default();
+        let key = (3, b"hot".to_vec());
         for now_ms in [0, WINDOW_MS, WINDOW_MS] {
             keys.record(key.clone(), now_ms);
         }

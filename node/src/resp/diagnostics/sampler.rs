@@ -71,7 +71,8 @@ impl Sampler {
         if let Some(duration) = duration.filter(|time| self.requests > 0 && log.is_slow(*time)) {
             let client_name = client.labels().name.chars().take(NAME_BYTES_MAX).collect();
             let unix_seconds = options.clock.now().0 / 1_000;
-            let (words, peer) = (self.words(), client.peer);
+            let words = self.words();
+            let peer = client.peer;
             log.push(Entry { unix_seconds, duration, words, peer, client_name });
         }
         self.requests = 0;

@@ -50,7 +50,8 @@ impl TrackingTable {
         receiver: Arc<ConnectionInfo>,
         prefixes: &BTreeSet<Bytes>,
     ) {
-        let (id, (keys, bytes, ignored_writes)) = (connection.id, Default::default());
+        let id = connection.id;
+        let (keys, bytes, ignored_writes) = Default::default();
         let new = Client { connection, receiver: receiver.clone(), keys, bytes, ignored_writes };
         self.clients.entry(id).or_insert(new).receiver = receiver;
         if !prefixes.is_empty() {
@@ -71,7 +72,8 @@ impl TrackingTable {
             return;
         };
         // A slice would keep the whole input buffer.
-        let (key, bytes) = (Bytes::copy_from_slice(key), KEY_OVERHEAD_BYTES + key.len());
+        let bytes = KEY_OVERHEAD_BYTES + key.len();
+        let key = Bytes::copy_from_slice(key);
         client.keys.insert(key.clone());
         client.bytes += bytes;
         self.readers.insert((key, id));

@@ -175,7 +175,9 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         sleep_until(next).await;
         transfer.progress_timeout.waited(transfer.delay);
         transfer.delay = (2 * transfer.delay).min(self.limits.reconnect_delay_max);
-        let (group, node, taken) = (self.group, self.node, transfer.outgoing.taken());
+        let group = self.group;
+        let node = self.node;
+        let taken = transfer.outgoing.taken();
         info!(%group, %node, taken, %last, "resuming a snapshot on a new connection");
         self.metrics.snapshots_resumed.inc();
         Ok(())
@@ -193,10 +195,12 @@ impl<W: Connector + Sync> Delivery<'_, W> {
         let mut answers = opened.map_err(|_| self.timed_out(transfer, deadline, silence()))??;
         // Whether the rate limit lets the next frame pass, and whether the call still accepts
         // frames.
-        let (mut is_due, mut is_taken) = (false, true);
+        let mut is_due = false;
+        let mut is_taken = true;
         loop {
             // A receiver that has acknowledged everything still has to take the frame that is due.
-            let (began, owed) = (Instant::now(), is_due || transfer.outgoing.awaits_answer());
+            let began = Instant::now();
+            let owed = is_due || transfer.outgoing.awaits_answer();
             let (limit, deadline) = transfer.limit(self.limits);
             let next_bytes = transfer.outgoing.next().map(pair_bytes);
             tokio::select! {

@@ -147,7 +147,8 @@ struct GroupReceiver {
 
 impl GroupReceiver {
     async fn run(mut self) {
-        let (mut retained, mut next_connection) = (Retained::Nothing, None);
+        let mut retained = Retained::Nothing;
+        let mut next_connection = None;
         loop {
             let next = if next_connection.is_some() {
                 next_connection.take()
@@ -201,7 +202,8 @@ impl GroupReceiver {
 
     /// Removes the staged data from disk.
     async fn discard(&self) {
-        let (engine, group) = (self.context.engine.clone(), self.group);
+        let engine = self.context.engine.clone();
+        let group = self.group;
         if let Err(error) = run_blocking(move || discard(&*engine, group)).await {
             warn!(group = %self.group, reason = %error.message(), "cannot remove staged data");
         }
@@ -244,8 +246,8 @@ impl GroupReceiver {
             retained if sender_handle.resumed => Err((retained, Err(unknown()))),
             retained => {
                 self.forget(retained).await;
-                let (engine, identity) =
-                    (self.context.engine.clone(), sender_handle.identity.clone());
+                let engine = self.context.engine.clone();
+                let identity = sender_handle.identity.clone();
                 let begun = run_blocking(move || Incoming::begin(&*engine, identity)).await;
                 begun.map_err(|status| (Retained::Nothing, Err(status)))
             }
@@ -259,7 +261,8 @@ impl GroupReceiver {
         frames: &mut Frames,
         mut incoming: Incoming,
     ) -> Result<Served, Status> {
-        let (mut room, message) = (self.room(), &sender_handle.identity.message);
+        let mut room = self.room();
+        let message = &sender_handle.identity.message;
         let expected_bytes = if incoming.taken() == 0 { sender_handle.disk_bytes } else { 0 };
         room.admit(message, expected_bytes).await?;
         sender_handle.answer(Ok(taken(incoming.taken()))).await;
@@ -279,7 +282,8 @@ impl GroupReceiver {
             };
             // The sender disconnected, or the connection broke: it may reconnect.
             let Some(Ok(frame)) = frame else { return Ok((Retained::Unfinished(incoming), None)) };
-            let (sequence, bytes) = (frame.sequence, pair_bytes(&frame));
+            let sequence = frame.sequence;
+            let bytes = pair_bytes(&frame);
             let free_bytes = self.context.free_bytes.clone();
             let (step, free) =
                 run_blocking(move || Ok((incoming.take(frame)?, free_bytes()))).await?;
@@ -298,7 +302,9 @@ impl GroupReceiver {
 
     fn room(&self) -> Room {
         let SnapshotReceiver { engine, tell, free_bytes, limits, .. } = &*self.context;
-        let (engine, tell, free_bytes) = (engine.clone(), tell.clone(), free_bytes.clone());
+        let engine = engine.clone();
+        let tell = tell.clone();
+        let free_bytes = free_bytes.clone();
         let freeing_time = limits.freeing_time;
         Room { engine, tell, free_bytes, freeing_time, has_discarded: false, staged_bytes: 0 }
     }
@@ -314,7 +320,8 @@ impl GroupReceiver {
         frames: u64,
     ) -> Result<Served, Status> {
         let (done, mut decision) = oneshot::channel();
-        let (tell, message) = (self.context.tell.clone(), identity.message.clone());
+        let tell = self.context.tell.clone();
+        let message = identity.message.clone();
         let offering = spawn_blocking(move || tell(Input::Staged { message, content, done }));
         let mut back = None;
         loop {

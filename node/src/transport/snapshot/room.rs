@@ -90,7 +90,9 @@ impl Room {
     /// whether they are gone. A replica without data then tries every snapshot: an estimate that is
     /// too high must not leave it empty for good.
     async fn discard(&self, message: &Message, lacking_bytes: u64) -> bool {
-        let (engine, tell, message) = (self.engine.clone(), self.tell.clone(), message.clone());
+        let engine = self.engine.clone();
+        let tell = self.tell.clone();
+        let message = message.clone();
         let (done, discarded) = oneshot::channel();
         let ask = move || {
             if has_discarded(&*engine, message.group) {

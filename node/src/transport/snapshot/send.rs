@@ -39,7 +39,8 @@ pub(crate) struct SnapshotSender {
 
 impl SnapshotSender {
     pub(crate) fn new(engine: Arc<dyn Engine>, peers: Arc<Peers>, metrics: RaftMetrics) -> Self {
-        let (paced, view) = (peers.groups.clone(), peers.cluster_view.clone());
+        let paced = peers.groups.clone();
+        let view = peers.cluster_view.clone();
         let rate_limiter = RateLimiter::new(move || {
             let topology = view.topology();
             match topology.cluster.as_ref().map_or(0, |state| state.rebalance.bytes_per_second) {
@@ -54,7 +55,8 @@ impl SnapshotSender {
     /// Sends the state of a group and reports the outcome to the raft worker, unless that cancels
     /// the transfer before.
     pub(crate) async fn send(self: Arc<Self>, transfer: Transfer) {
-        let (group, node) = (transfer.message.group, transfer.node);
+        let group = transfer.message.group;
+        let node = transfer.node;
         let Some(sent) = transfer.cancel.run_until_cancelled(self.deliver(&transfer)).await else {
             return info!(%group, %node, "cancelled a snapshot");
         };
@@ -68,7 +70,8 @@ impl SnapshotSender {
         }
 
         // Raft waits for this report: it must not be lost to a full mailbox.
-        let (groups, transfer) = (self.peers.groups.clone(), transfer.id);
+        let groups = self.peers.groups.clone();
+        let transfer = transfer.id;
         let tell = move || groups.tell_blocking(Input::SnapshotSent { group, transfer, result });
         let _ = tokio::task::spawn_blocking(tell).await;
     }
@@ -79,8 +82,9 @@ impl SnapshotSender {
         let _slot = self.slots.take(node).await?;
         meter.set_queued(false);
 
-        let (group, engine, transfer) =
-            (transfer.message.group, self.engine.clone(), transfer.clone());
+        let group = transfer.message.group;
+        let engine = self.engine.clone();
+        let transfer = transfer.clone();
         let (read, frames) = mpsc::channel(READ_AHEAD_MAX);
         // Sending a frame fails only once the delivery has ended, which returns the reason. The
         // view of the engine is kept until then, across connections.

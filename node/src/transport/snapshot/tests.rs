@@ -79,11 +79,14 @@ impl Network {
         faults: impl IntoIterator<Item = Fault>,
         raft: impl Fn(oneshot::Sender<()>) + Send + Sync + 'static,
     ) -> Self {
-        let (engine, tasks, stop) =
-            (MemoryEngine::new(), TaskTracker::new(), CancellationToken::new());
-        let (room, has_discarded) =
-            (Arc::new(AtomicU64::new(1 << 20)), Arc::<AtomicBool>::default());
-        let (left, freed, discarded) = (room.clone(), room.clone(), has_discarded.clone());
+        let engine = MemoryEngine::new();
+        let tasks = TaskTracker::new();
+        let stop = CancellationToken::new();
+        let room = Arc::new(AtomicU64::new(1 << 20));
+        let has_discarded = Arc::<AtomicBool>::default();
+        let left = room.clone();
+        let freed = room.clone();
+        let discarded = has_discarded.clone();
         let installer = engine.clone();
         let tell = move |input| {
             match input {
@@ -114,7 +117,8 @@ impl Network {
             stop.clone(),
         ));
         let faults = Mutex::new(faults.into_iter().collect());
-        let (opened, announced) = (AtomicUsize::new(0), 0);
+        let opened = AtomicUsize::new(0);
+        let announced = 0;
         Network {
             engine,
             receiver,
@@ -133,7 +137,8 @@ impl Network {
     fn with_old_data(room: u64, announced: u64) -> Self {
         let network = Network { announced, ..Network::new(Limits::default(), []) };
         network.room.store(room, Ordering::Relaxed);
-        let (partition, bytes) = (PartitionId(0), OWN_FRAMES * FRAME_BYTES);
+        let partition = PartitionId(0);
+        let bytes = OWN_FRAMES * FRAME_BYTES;
         let owner = Owner::FirstGroup(Configuration::of_voters([(ReplicaId(2), NodeId(2))]));
         let row = Edit::of(
             EngineKey::Element(b"k", b"").to_bytes(partition),
@@ -148,7 +153,8 @@ impl Network {
     /// Sends a state of `frames` full frames of a group.
     async fn send(&self, group: GroupId, id: u64, frames: usize) -> (Result<(), SendError>, Sent) {
         let metrics = RaftMetrics::unregistered();
-        let (meter, announced) = (TransferMeter::default(), self.announced);
+        let meter = TransferMeter::default();
+        let announced = self.announced;
         let (feed, fed) = mpsc::channel(2);
         tokio::spawn(async move {
             for frame in state(group, frames, announced) {
@@ -206,7 +212,8 @@ impl Connector for &Network {
             Some(Fault::Unreachable) => return Err(OpenError::Call(reset())),
             None => frames.boxed(),
             Some(Fault::Breaks(after)) => {
-                let (broken, mut passed) = (broken.clone(), 0);
+                let broken = broken.clone();
+                let mut passed = 0;
                 let passing = frames.take(after).inspect(move |_| {
                     passed += 1;
                     if passed == after {

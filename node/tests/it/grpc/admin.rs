@@ -27,7 +27,8 @@ async fn administration_answers_with_the_code_that_says_what_to_do() {
 #[tokio::test]
 async fn updates_that_contradict_themselves_or_leave_a_range_are_invalid() {
     let server = TestServer::open().await;
-    let (mut admin, cluster_id) = (server.admin(), ClusterId(7).to_string());
+    let mut admin = server.admin();
+    let cluster_id = ClusterId(7).to_string();
     for (drain, undo) in [(3, 3), (0, 3), (3, 0)] {
         let request = UpdateDrainingRequest {
             cluster_id: cluster_id.clone(),

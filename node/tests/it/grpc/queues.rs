@@ -84,7 +84,8 @@ async fn dead_messages_say_why_and_can_live_again() {
     let dead = queues.peek(peek(true)).await.unwrap().into_inner().messages;
     assert_eq!((&dead[0].reason[..], &dead[0].receipt[..]), ("no paper", ""));
     for (reason, count) in [("ink", 0), ("paper", 1)] {
-        let (queue, reason) = (bytes("jobs"), reason.to_owned());
+        let queue = bytes("jobs");
+        let reason = reason.to_owned();
         let redrive = RedriveRequest { queue, reason, ..RedriveRequest::default() };
         assert_eq!(queues.redrive(redrive).await.unwrap().into_inner().count, count);
     }
@@ -111,9 +112,13 @@ async fn dead_messages_of_several_shards_come_back_one_shard_after_the_other() {
         queues.r#return(give_back).await.unwrap();
     }
     let dead = queues.get_lengths(jobs()).await.unwrap().into_inner().dead;
-    let (mut after, mut shard, mut done) = (0, 0, 0);
+    let mut after = 0;
+    let mut shard = 0;
+    let mut done = 0;
     loop {
-        let (queue, count, reason) = (bytes("jobs"), 1, String::new());
+        let queue = bytes("jobs");
+        let count = 1;
+        let reason = String::new();
         let redrive = RedriveRequest { queue, count, reason, after, shard };
         let told = queues.redrive(redrive).await.unwrap().into_inner();
         (after, shard, done) = (told.next, told.shard, done + told.count);

@@ -30,7 +30,8 @@ fn create(shards: u32) -> CreateTopicRequest {
 }
 
 fn join(member: &str) -> JoinRequest {
-    let (group, member) = ("billing".into(), member.into());
+    let group = "billing".into();
+    let member = member.into();
     JoinRequest { topic: bytes("orders"), group, member, session_ms: 0, start: String::new() }
 }
 

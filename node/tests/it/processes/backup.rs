@@ -107,22 +107,27 @@ impl<F: Fn() + Sync> Source for Delayed<'_, F> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partitions() {
-    let ((cluster, source, redis), folder) = (start(3, 8).await, tempfile::tempdir().unwrap());
+    let (cluster, source, redis) = start(3, 8).await;
+    let folder = tempfile::tempdir().unwrap();
     say_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
     let [message]: [Vec<Value>; 1] = say(&redis, "Q.TAKE jobs COUNT 1 VISIBLE 3600000").await;
     let receipt = String::from_redis_value_ref(&message[1]).unwrap();
     let expected = say_all(&redis, &[&READS[..], &format_4::READS].concat()).await;
     say::<()>(&redis, &format!("{TRANSFER} 0")).await;
 
-    let (stop, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(1)));
-    let (stopped, count) = (stop.clone(), acknowledged.clone());
+    let stop = Arc::new(AtomicBool::new(false));
+    let acknowledged = Arc::new(AtomicUsize::new(1));
+    let stopped = stop.clone();
+    let count = acknowledged.clone();
     let load = tokio::spawn(async move {
         while !stopped.load(SeqCst) {
             say::<()>(&redis, &format!("{TRANSFER} {}", count.load(SeqCst))).await;
             count.fetch_add(1, SeqCst);
         }
     });
-    let (cluster, pages, least) = (Mutex::new(cluster), AtomicUsize::new(0), AtomicUsize::new(0));
+    let cluster = Mutex::new(cluster);
+    let pages = AtomicUsize::new(0);
+    let least = AtomicUsize::new(0);
     let disturbed = Delayed(&source, || {
         if pages.fetch_add(1, SeqCst) == 5 {
             cluster.lock().unwrap().kill(2);
@@ -159,7 +164,8 @@ async fn backup_under_load_survives_a_killed_node_and_restores_into_other_partit
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
-    let ((_cluster, remote, redis), folder) = (start(1, 4).await, tempfile::tempdir().unwrap());
+    let (_cluster, remote, redis) = start(1, 4).await;
+    let folder = tempfile::tempdir().unwrap();
     let repository = encrypted(folder.path());
     block_in_place(|| repository.create(&remote, None)).unwrap();
     say_all(&redis, &[&WRITES[..], &format_4::WRITES].concat()).await;
@@ -176,8 +182,10 @@ async fn moment_between_two_writes_has_exactly_the_first_after_a_wrong_flush() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn archive_follows_partitions_through_splits_and_merges() {
-    let ((cluster, remote, redis), folder) = (start(1, 4).await, tempfile::tempdir().unwrap());
-    let (repository, mut moments) = (encrypted(folder.path()), Vec::new());
+    let (cluster, remote, redis) = start(1, 4).await;
+    let folder = tempfile::tempdir().unwrap();
+    let repository = encrypted(folder.path());
+    let mut moments = Vec::new();
     block_in_place(|| repository.create(&remote, None)).unwrap();
     for (number, groups) in [4, 1, 2].into_iter().enumerate() {
         say::<()>(&redis, &format!("{TRANSFER} {number}")).await;
@@ -200,12 +208,14 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
     let small = [("log-segment-bytes", "1MiB"), ("log-budget-bytes", "4MiB")];
     let (_cluster, remote, redis) = connect(Cluster::start(1, 1, &small).await, 1).await;
     let folder = tempfile::tempdir().unwrap();
-    let (repository, runtime) = (encrypted(folder.path()), Handle::current());
+    let repository = encrypted(folder.path());
+    let runtime = Handle::current();
     let write = format!("SET large {}", "x".repeat(200_000));
     say::<()>(&redis, "SET first 1").await;
     block_in_place(|| {
         repository.create(&remote, None).unwrap();
-        let (end, deadline) = (remote.positions().unwrap().ends[0], Instant::now() + TIMEOUT);
+        let end = remote.positions().unwrap().ends[0];
+        let deadline = Instant::now() + TIMEOUT;
         let mut stall = |_| loop {
             assert!(Instant::now() < deadline, "the log is not compacted");
             runtime.block_on(say::<()>(&redis, &write));
@@ -222,7 +232,8 @@ async fn stalled_backup_holds_neither_writes_nor_the_log_and_the_archive_heals()
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn users_come_back_with_their_passwords_except_default_and_managed_ones() {
-    let ((cluster, source, redis), folder) = (start(1, 1).await, tempfile::tempdir().unwrap());
+    let (cluster, source, redis) = start(1, 1).await;
+    let folder = tempfile::tempdir().unwrap();
     say_all(&redis, &["ACL SETUSER shop on >secret allkeys +get", "ACL SETUSER gone off nopass"])
         .await;
     let managed = PutUserRequest {
@@ -247,7 +258,8 @@ async fn users_come_back_with_their_passwords_except_default_and_managed_ones() 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the last release"]
 async fn nodes_of_the_last_release_are_backed_up_and_restored() {
-    let (version, folder) = (Version::Released(Release::last()), tempfile::tempdir().unwrap());
+    let version = Version::Released(Release::last());
+    let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::start_version(version, vec![Place::default()], 1, &[]).await;
     let (_cluster, remote, redis) = connect(cluster, 1).await;
     say::<()>(&redis, "SET a 1").await;

@@ -35,7 +35,8 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 
 /// Compiles `code` in C to a library in `folder`, which a node can preload.
 pub(super) fn compile_library(folder: &Path, code: &str) -> PathBuf {
-    let (source, library) = (folder.join("preload.c"), folder.join("preload.so"));
+    let source = folder.join("preload.c");
+    let library = folder.join("preload.so");
     fs::write(&source, code).expect("it is written");
 
     let mut compile = Command::new("cc");

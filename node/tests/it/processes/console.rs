@@ -106,7 +106,8 @@ async fn autoscaler_reads_the_backlog_of_this_moment_if_it_may() {
         let words = Vec::from_iter(line.split(' '));
         redis::cmd(words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();
     };
-    let (queue, group) = ("/backlog/queues/shop%2Fjobs", "/backlog/topics/orders/billing");
+    let queue = "/backlog/queues/shop%2Fjobs";
+    let group = "/backlog/topics/orders/billing";
     for (line, path, expected) in [
         ("Q.CONFIG shop/jobs shards 3", queue, r#""backlog":0"#),
         ("Q.PUSH shop/jobs VALUES a b c", queue, r#""backlog":3"#),

@@ -162,7 +162,8 @@ async fn until_repaired_or_scrubbed(cluster: &Cluster, node: usize) -> bool {
 /// whether it repaired itself.
 async fn survives(kind: Kind, how: Damage, order: [usize; 3]) -> bool {
     let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
-    let (data, older) = (cluster.data(DAMAGED), cluster.data(DAMAGED).with_extension("older"));
+    let data = cluster.data(DAMAGED);
+    let older = cluster.data(DAMAGED).with_extension("older");
     write(&cluster, INTACT, "old").await;
     cluster.kill(BEHIND);
     write_again(&cluster, "old").await;
@@ -253,7 +254,8 @@ async fn leader_that_cannot_read_a_snapshot_lets_an_intact_node_send_it_and_is_r
     let mut cluster = Cluster::start(3, 1, &SETTINGS).await;
     cluster.regroup(1).await;
     let leader = cluster.leader(0).await;
-    let (intact, replaced) = ((leader + 1) % 3, (leader + 2) % 3);
+    let intact = (leader + 1) % 3;
+    let replaced = (leader + 2) % 3;
     write(&cluster, leader, "old").await;
     cluster.terminate(leader).await;
     damage(&cluster.data(leader), Path::new(""), BLOBS, Damage::Flipped);
@@ -356,8 +358,10 @@ async fn only_copy_of_the_data_is_kept_and_serves_what_it_can() {
     let mut cluster = Cluster::start(1, 1, &SETTINGS).await;
     write(&cluster, 0, "old").await;
     cluster.terminate(0).await;
-    let (data, none) = (cluster.data(0), Path::new(""));
-    let (current, blobs) = (last_file(&data, CURRENT), last_file(&data, BLOBS));
+    let data = cluster.data(0);
+    let none = Path::new("");
+    let current = last_file(&data, CURRENT);
+    let blobs = last_file(&data, BLOBS);
     let name = fs::read(&current).expect("a file");
 
     damage(&data, none, CURRENT, Damage::Deleted);

@@ -30,7 +30,8 @@ impl Drop for Exporter {
 }
 
 async fn scrape(address: &str) -> io::Result<String> {
-    let (mut stream, mut text) = (TcpStream::connect(address).await?, String::new());
+    let mut stream = TcpStream::connect(address).await?;
+    let mut text = String::new();
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
     stream.read_to_string(&mut text).await?;
     Ok(text)

@@ -98,7 +98,8 @@ async fn leader_runs_the_scripts_and_transactions_of_a_pipeline_in_order() {
 async fn reply_has_the_protocol_of_the_client() {
     let nodes = Nodes::start().await;
     let mut wire = Wire::connect(nodes.cluster.resp_address(nodes.follower).parse().unwrap()).await;
-    let (script, name) = ("EVAL return{map={a={double=1.5}}} 1 k", Value::text("a"));
+    let script = "EVAL return{map={a={double=1.5}}} 1 k";
+    let name = Value::text("a");
     wire.send(format!("{script}\r\nHELLO 3\r\n{script}\r\n")).await;
     assert_eq!(wire.reply().await, Some(Value::Array(vec![name.clone(), Value::text("1.5")])));
     wire.reply().await;
@@ -127,7 +128,8 @@ async fn messages_of_scripts_from_two_nodes_arrive_in_the_order_of_their_counts(
     let nodes = Nodes::start().await;
     let mut subscriber = nodes.subscribe(nodes.third()).await;
     let script = "redis.call('PUBLISH', 'news', redis.call('INCR', KEYS[1]))";
-    let (cluster, request) = (&nodes.cluster, &format!(r#"EVAL "{script}" 1 k"#));
+    let cluster = &nodes.cluster;
+    let request = &format!(r#"EVAL "{script}" 1 k"#);
     let publish = |node: usize| async move {
         let mut wire = connect(cluster, node).await;
         for _ in 0..EACH {

@@ -20,7 +20,8 @@ async fn ask<T: FromRedisValue>(
 async fn whatever_setbit_makes_can_be_combined_appended_to_dumped_and_restored() {
     let cluster = Cluster::start(3, 8, &[]).await;
     for (node, bytes) in [(0, 25_000_000_u64), (1, (512 << 20) - 1)] {
-        let (redis, last_bit) = (&mut cluster.redis(node).await, 8 * bytes - 1);
+        let redis = &mut cluster.redis(node).await;
+        let last_bit = 8 * bytes - 1;
         let () = ask(redis, "DEL a b", "restored").await;
         for (key, bit) in [("a", 7), ("a", last_bit), ("b", 40_000), ("b", last_bit)] {
             let () = ask(redis, &format!("SETBIT {key} {bit}"), 1).await;
@@ -40,7 +41,8 @@ async fn whatever_setbit_makes_can_be_combined_appended_to_dumped_and_restored()
 #[ignore = "needs running nodes"]
 async fn payload_longer_than_any_other_argument_is_restored() {
     let cluster = Cluster::start(1, 8, &[]).await;
-    let (redis, bytes) = (&mut cluster.redis(0).await, 40_000_000_u64);
+    let redis = &mut cluster.redis(0).await;
+    let bytes = 40_000_000_u64;
     let () = ask(redis, &format!("SETBIT zeros {}", 8 * bytes - 1), 0).await;
     assert_eq!(ask::<u64>(redis, "BITOP NOT ones", "zeros").await, bytes);
 
@@ -90,8 +92,10 @@ async fn whole_pops_of_large_collections_lose_nothing_beside_a_writer() {
     let cluster = Cluster::start(3, 8, &[]).await;
     let kinds = [("RPUSH", "LPOP", 1), ("SADD", "SPOP", 1), ("ZADD", "ZPOPMIN", 2)];
     for (node, (add, pop, words)) in (0..3).flat_map(|node| kinds.map(|kind| (node, kind))) {
-        let (redis, writer) = (&mut cluster.redis(node).await, &mut cluster.redis(0).await);
-        let (add, pop) = (format!("{add} key"), format!("{pop} key"));
+        let redis = &mut cluster.redis(node).await;
+        let writer = &mut cluster.redis(0).await;
+        let add = format!("{add} key");
+        let pop = format!("{pop} key");
         let elements = (0..ELEMENTS).flat_map(|number| vec![number; words]);
         let () = ask(redis, &add, Vec::from_iter(elements)).await;
 

@@ -172,7 +172,8 @@ async fn get_under_lease(cluster: &Cluster, leader: usize, key: &str) -> String 
     // Less than a lease lasts.
     const PATIENCE: Duration = Duration::from_millis(250);
 
-    let (request, deadline) = (format!("GET {key}"), Instant::now() + TIMEOUT);
+    let request = format!("GET {key}");
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let get = async { connect(cluster, leader).await.ask(&request).await };
         if let Ok(reply) = timeout(PATIENCE, get).await {
@@ -226,7 +227,8 @@ async fn write_behind_a_stalled_drain_moves_the_leadership_and_fails_no_probe() 
     let mut cluster = new_cluster();
     let drains = Drains::of(&mut cluster);
     let leader = form(&mut cluster).await;
-    let (mut writer, redis) = (connect(&cluster, leader).await, cluster.redis(leader).await);
+    let mut writer = connect(&cluster, leader).await;
+    let redis = cluster.redis(leader).await;
     let term = latest_term(&cluster).await;
 
     drains.stall(leader);
@@ -308,7 +310,8 @@ async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("it is allowed");
 
     // The harness asks without TLS, so that is optional.
-    let (pem, files) = (certificate(), tempfile::tempdir().expect("a directory"));
+    let pem = certificate();
+    let files = tempfile::tempdir().expect("a directory");
     pem.write(files.path(), Mode::Optional).expect("files");
     let mut cluster = new_cluster();
     for node in 0..NODES {
@@ -316,7 +319,8 @@ async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
     }
     let leader = form(&mut cluster).await;
     let connector = Connector::from_ca_pem(&pem.ca).expect("a CA");
-    let (address, term) = (cluster.resp_address(leader), latest_term(&cluster).await);
+    let address = cluster.resp_address(leader);
+    let term = latest_term(&cluster).await;
 
     let wave = async {
         let mut clients = JoinSet::new();

@@ -150,7 +150,8 @@ impl Recorded {
         assert!(self.acknowledged.len() >= KEYS_WRITTEN_MIN, "the writer wrote");
         for (key, acknowledged) in &self.acknowledged {
             let found: Option<usize> = retried(|| {
-                let (mut redis, key) = (redis.clone(), key.clone());
+                let mut redis = redis.clone();
+                let key = key.clone();
                 async move { redis.get(key).await }
             })
             .await;

@@ -11,7 +11,8 @@ async fn monitor_sees_the_requests_to_other_nodes_until_it_is_reset() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
     let connect = |node| Wire::connect(cluster.resp_address(node).parse().unwrap());
-    let (mut monitor, mut other) = (connect(0).await, connect(1).await);
+    let mut monitor = connect(0).await;
+    let mut other = connect(1).await;
     assert_eq!(monitor.ask("MONITOR").await, "OK");
     assert!(connect(0).await.ask("CLIENT LIST").await.contains("flags=O"));
     // Nodes that have just started may not be connected yet.

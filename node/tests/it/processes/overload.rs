@@ -75,10 +75,12 @@ struct Bystander {
 impl Bystander {
     /// Writes one small key and reads it back, again and again.
     async fn start(address: SocketAddr) -> Self {
-        let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let stop = Arc::new(AtomicBool::new(false));
+        let served = Arc::new(AtomicUsize::new(0));
         let mut wire = Wire::connect(address).await;
         let work = tokio::spawn({
-            let (stop, served) = (stop.clone(), served.clone());
+            let stop = stop.clone();
+            let served = served.clone();
             async move {
                 let mut number = 0;
                 while !stop.load(Ordering::Relaxed) {
@@ -97,7 +99,8 @@ impl Bystander {
 
     /// Waits until it was served once more, from beginning to end.
     async fn served_again(&self) {
-        let (before, deadline) = (self.served.load(Ordering::Relaxed), Instant::now() + TIMEOUT);
+        let before = self.served.load(Ordering::Relaxed);
+        let deadline = Instant::now() + TIMEOUT;
         while self.served.load(Ordering::Relaxed) < before + 2 {
             assert!(Instant::now() < deadline, "the bystander is not served");
             tokio::time::sleep(PAUSE).await;
@@ -123,7 +126,8 @@ async fn largest_values_of_many_clients_at_once_fit_into_the_memory_of_a_node() 
     let together = Arc::new(Barrier::new(CLIENTS));
     let mut clients = JoinSet::new();
     for client in 0..CLIENTS {
-        let (mut wire, together) = (Wire::connect(address).await, together.clone());
+        let mut wire = Wire::connect(address).await;
+        let together = together.clone();
         clients.spawn(async move {
             let key = format!("large-{client}");
             let write = request(&[b"SET", key.as_bytes(), &value(client, LARGE)]);
@@ -211,7 +215,8 @@ async fn refusal_of_large_transaction(memory: &'static str) -> String {
     let mut wire = Wire::connect(address).await;
     assert_eq!(wire.ask("MULTI").await, "OK");
 
-    let (large, mut replies) = (value(7, MIB), Vec::new());
+    let large = value(7, MIB);
+    let mut replies = Vec::new();
     for number in 1..=300 {
         let key = format!("large-{number}");
         wire.send(request(&[b"SET", key.as_bytes(), &large])).await;

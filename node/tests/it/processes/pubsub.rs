@@ -74,10 +74,12 @@ async fn keyspace_events_come_once_and_stay_enabled_after_a_restart() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
     cluster.wait_for(0, |answer| settled(answer, 3)).await;
-    let (mut writer, mut subscriber) = (connect(&cluster, 0).await, connect(&cluster, 1).await);
+    let mut writer = connect(&cluster, 0).await;
+    let mut subscriber = connect(&cluster, 1).await;
     subscriber.ask("SUBSCRIBE __keyspace@0__:k").await;
     wait_for_reply(&mut writer, "CONFIG SET notify-keyspace-events KEA", "OK").await;
-    let (get, enabled) = ("CONFIG GET notify-*", r#"["notify-keyspace-events" "AKE"]"#);
+    let get = "CONFIG GET notify-*";
+    let enabled = r#"["notify-keyspace-events" "AKE"]"#;
     for node in 0..3 {
         wait_for_reply(&mut connect(&cluster, node).await, get, enabled).await;
     }

@@ -20,9 +20,12 @@ async fn transfer_until(
     mut redis: MultiplexedConnection,
     stop: Arc<AtomicBool>,
 ) -> (i64, Duration) {
-    let (mut count, mut last_id, mut longest) = (0, 0, Duration::ZERO);
+    let mut count = 0;
+    let mut last_id = 0;
+    let mut longest = Duration::ZERO;
     while !stop.load(Relaxed) {
-        let (mut transfer, sent) = (redis::cmd("EVAL"), Instant::now());
+        let mut transfer = redis::cmd("EVAL");
+        let sent = Instant::now();
         transfer.arg(TRANSFER).arg(3).arg(&["a", "b", "journal"]);
         let id: u64 = transfer.query_async(&mut redis).await.expect("no client notices");
         assert!(id > last_id, "message {id} follows {last_id}");

@@ -145,7 +145,8 @@ async fn partitions_without_any_replica_begin_empty_and_the_others_keep_their_ke
     for i in 0..1_000 {
         let key = format!("k{i}");
         let found: Option<String> = retried(|| {
-            let (mut redis, key) = (redis.clone(), key.clone());
+            let mut redis = redis.clone();
+            let key = key.clone();
             async move { redis.get(key).await }
         })
         .await;

@@ -75,7 +75,8 @@ async fn a_node_that_was_away_until_all_it_knew_were_gone_finds_the_others() {
     cluster.ask(absent, |answer| answer.members.len() == 2).await;
     cluster.ready().await;
     cluster.kill(absent);
-    let (founder, absentee) = (cluster.member(0, 0).await, cluster.member(0, absent).await);
+    let founder = cluster.member(0, 0).await;
+    let absentee = cluster.member(0, absent).await;
 
     let stays = cluster.add();
     cluster.ask(stays, |answer| answer.members.len() == 3).await;

@@ -21,13 +21,15 @@ async fn backlog_of_70_mb_is_taken_away_from_a_writer_that_keeps_pushing() {
     let cluster = Cluster::start(1, 8, &[]).await;
     cluster.ready().await;
     cluster.wait_for(0, |answer| settled(answer, 1)).await;
-    let (mut redis, mut writer) = (cluster.redis(0).await, cluster.redis(0).await);
+    let mut redis = cluster.redis(0).await;
+    let mut writer = cluster.redis(0).await;
     let value = |number: usize| format!("{number}{}", "x".repeat(100_000));
     for number in 0..VALUES {
         redis.rpush::<_, _, ()>("a", value(number)).await.expect("RPUSH");
     }
 
-    let (pushed, is_renamed) = (Cell::new(0), Cell::new(false));
+    let pushed = Cell::new(0);
+    let is_renamed = Cell::new(false);
     let push = async {
         while !is_renamed.get() {
             match writer.rpush::<_, _, ()>("a", "more").await {

@@ -31,7 +31,8 @@ async fn only_drains_flushes_and_compactions_have_a_lower_priority() {
 #[ignore = "needs running nodes"]
 async fn bulk_script_leaves_the_only_loop_to_others_and_can_be_killed() {
     let cluster = Cluster::start(1, 1, &[("event-loops", "1")]).await;
-    let (mut busy, mut other) = (connect(&cluster, 0).await, connect(&cluster, 0).await);
+    let mut busy = connect(&cluster, 0).await;
+    let mut other = connect(&cluster, 0).await;
     let body = "for n = 1, 25000 do redis.call('SET', keys[1] .. n, n) end while true do end";
     let library =
         format!("#!lua name=lib\\nredis.register_function('f', function(keys) {body} end)");

@@ -191,7 +191,8 @@ async fn new_node_gets_one_large_group_although_its_sender_is_killed_half_way() 
     let mut cluster = Cluster::start(3, 64, &[]).await;
     cluster.regroup(1).await;
     let sender = cluster.leader(0).await;
-    let (stays, leaves) = ((sender + 1) % 3, (sender + 2) % 3);
+    let stays = (sender + 1) % 3;
+    let leaves = (sender + 2) % 3;
     let mut redis = cluster.redis(sender).await;
     for chunk in numbers.chunks(128) {
         let mut pipe = redis::pipe();
@@ -201,7 +202,8 @@ async fn new_node_gets_one_large_group_although_its_sender_is_killed_half_way() 
 
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write_until(cluster.redis(stays).await, stop.clone()));
-    let (began, node) = (Instant::now(), cluster.add());
+    let began = Instant::now();
+    let node = cluster.add();
     cluster.member(stays, node).await;
     cluster.drain(stays, &[cluster.member(stays, leaves).await.node_id]).await;
     for tenths in 1..=5 {

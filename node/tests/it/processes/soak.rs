@@ -69,7 +69,8 @@ async fn maximum_rate(plan: Plan, soak_time: Duration) -> f64 {
 
 /// The longest time that one more client waits for a few writes, within the next report interval.
 async fn longest_wait(probe: &mut MultiplexedConnection) -> Duration {
-    let (end, mut longest) = (Instant::now() + REPORT_INTERVAL, Duration::ZERO);
+    let end = Instant::now() + REPORT_INTERVAL;
+    let mut longest = Duration::ZERO;
     for round in (0_u32..).take_while(|_| Instant::now() < end) {
         let mut writes = redis::pipe();
         for key in 0..PROBE_KEYS {
@@ -92,12 +93,14 @@ async fn report(
     progress: watch::Receiver<Option<Progress>>,
     rate: u32,
 ) -> Duration {
-    let (mut longest, mut before) = (Duration::ZERO, (0.0, 0.0, 0));
+    let mut longest = Duration::ZERO;
+    let mut before = (0.0, 0.0, 0);
     while progress.has_changed().is_ok() {
         let wait = longest_wait(&mut probe).await;
         longest = longest.max(wait);
         let Some(Progress { elapsed, answered, slow, .. }) = *progress.borrow() else { continue };
-        let (seconds, answered) = (elapsed.as_secs_f64(), answered as f64);
+        let seconds = elapsed.as_secs_f64();
+        let answered = answered as f64;
         println!(
             "{seconds:5.0} s: {:6.0} requests/s, backlog {:5.1} s, longest wait {:4} ms, {:5} slow",
             (answered - before.1) / (seconds - before.0),
@@ -129,11 +132,13 @@ async fn node_that_was_away_catches_up_from_the_log_under_steady_load() {
     let mut cluster = Cluster::start(3, 64, &[("memory-bytes", "1GiB")]).await;
     let leader = cluster.leader(0).await;
     // Clients use the node that stays, so every error and every wait is the cluster's.
-    let (follower, entry) = ((leader + 1) % 3, (leader + 2) % 3);
+    let follower = (leader + 1) % 3;
+    let entry = (leader + 2) % 3;
     let plan = Plan { servers: vec![cluster.resp_address(entry)], ..plan(&cluster, time, None) };
     // At a higher rate a node misses more than a log of the default budget keeps.
     let rate = ((maximum_rate(plan.clone(), time).await * LOAD_SHARE) as u32).min(20_000);
-    let (begin, (load, progress)) = (Instant::now(), start_load(Plan { rate: Some(rate), ..plan }));
+    let begin = Instant::now();
+    let (load, progress) = start_load(Plan { rate: Some(rate), ..plan });
     let report = tokio::spawn(report(cluster.redis(entry).await, progress, rate));
     for (minute, node) in (1..minutes).step_by(10).zip([leader, follower].into_iter().cycle()) {
         sleep_until(begin + Duration::from_secs(60 * minute)).await;

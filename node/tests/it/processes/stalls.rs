@@ -35,7 +35,8 @@ async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_
     let bytes = (VALUES * VALUE_BYTES) as u64;
     cluster.ask(0, |answer| answer.raft_groups[0].bytes > bytes / 2).await;
     cluster.slow(0, 256 << 10).await;
-    let (leaves, node) = ((cluster.leader(0).await + 1) % 3, cluster.add());
+    let leaves = (cluster.leader(0).await + 1) % 3;
+    let node = cluster.add();
     let to = cluster.member(0, node).await.node_id;
     let replaces = cluster.member(0, leaves).await.node_id;
     cluster.drain(0, &[replaces]).await;

@@ -84,10 +84,11 @@ pub fn follow_until(
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_again() {
-    let ((old, old_remote, old_redis), folder) =
-        (start(1, PARTITIONS).await, tempfile::tempdir().unwrap());
+    let (old, old_remote, old_redis) = start(1, PARTITIONS).await;
+    let folder = tempfile::tempdir().unwrap();
     let (mut new, new_remote, new_redis) = start_standby(3).await;
-    let (repository, reads) = (encrypted(folder.path()), [&READS[..], &format_4::READS].concat());
+    let repository = encrypted(folder.path());
+    let reads = [&READS[..], &format_4::READS].concat();
     let archive = (&repository, &old_remote);
     let mut follower = Follower::new(&repository, None, (&new_remote, None), folder.path());
     say_all(&old_redis, &WRITES).await;
@@ -97,7 +98,8 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
     assert_refuses(&new_redis, "is a standby").await;
 
     let acknowledged = Arc::new(AtomicUsize::new(0));
-    let (count, mut redis) = (acknowledged.clone(), old_redis.clone());
+    let count = acknowledged.clone();
+    let mut redis = old_redis.clone();
     let load = tokio::spawn(async move {
         loop {
             let transfer = command(&format!("{TRANSFER} {}", count.load(SeqCst)));
@@ -158,8 +160,8 @@ async fn planned_switch_under_load_loses_nothing_and_the_old_source_takes_over_a
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
 async fn planned_promotion_does_not_take_a_demotion_that_was_undone() {
-    let ((source, remote, redis), folder) =
-        (start(1, PARTITIONS).await, tempfile::tempdir().unwrap());
+    let (source, remote, redis) = start(1, PARTITIONS).await;
+    let folder = tempfile::tempdir().unwrap();
     let (standby, standby_remote, standby_redis) = start_standby(1).await;
     let repository = Repository::new(Folder::new(folder.path()));
     let mut follower = Follower::new(&repository, None, (&standby_remote, None), folder.path());

@@ -17,7 +17,8 @@ async fn next(wire: &mut Wire) -> String {
 /// Plays a scenario, in which `K` stands for `key`. Returns the first difference, which a change of
 /// leaders can cause too.
 async fn play(cluster: &Cluster, scenario: &str, key: &str) -> Result<(), String> {
-    let (mut cache, mut writer) = (connect(cluster, 1).await, connect(cluster, 0).await);
+    let mut cache = connect(cluster, 1).await;
+    let mut writer = connect(cluster, 0).await;
     cache.ask("HELLO 3").await;
     for step in scenario.replace(" K", &format!(" {key}")).split(" | ") {
         let (reply, expected) = match step.split_once(' ') {
@@ -71,7 +72,8 @@ async fn clients_are_told_of_the_keys_that_their_mode_selects() {
 async fn receiver_of_a_redirect_is_told_to_flush_when_its_node_is_cut_off() {
     let mut cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
-    let (mut receiver, mut cache) = (connect(&cluster, 1).await, connect(&cluster, 1).await);
+    let mut receiver = connect(&cluster, 1).await;
+    let mut cache = connect(&cluster, 1).await;
     let request =
         format!("CLIENT TRACKING ON BCAST REDIRECT {}", &receiver.ask("CLIENT ID").await[1..]);
     receiver.ask("SUBSCRIBE __redis__:invalidate").await;
@@ -86,7 +88,8 @@ async fn receiver_of_a_redirect_is_told_to_flush_when_its_node_is_cut_off() {
 async fn user_tracks_only_its_own_keys_for_its_own_connections() {
     let cluster = Cluster::start(1, 1, &[]).await;
     cluster.ready().await;
-    let (mut admin, mut user) = (connect(&cluster, 0).await, connect(&cluster, 0).await);
+    let mut admin = connect(&cluster, 0).await;
+    let mut user = connect(&cluster, 0).await;
     assert_eq!(admin.ask("ACL SETUSER ada on nopass +@all ~ada:* ~b").await, "OK");
     assert_eq!(user.ask("AUTH ada any").await, "OK");
     let redirect = format!("REDIRECT {}", &admin.ask("CLIENT ID").await[1..]);

@@ -80,7 +80,8 @@ async fn flushes_through_one_node_leave_the_transactions_of_another_whole() {
     let cluster = Cluster::start(3, 8, &[]).await;
     cluster.ready().await;
     cluster.wait_for(0, |answer| settled(answer, 3)).await;
-    let (writer, flusher) = (cluster.redis(0).await, cluster.redis(1).await);
+    let writer = cluster.redis(0).await;
+    let flusher = cluster.redis(1).await;
     // Where a partition has a script, its keys are removed one by one.
     ask::<String>(&writer, redis::cmd("SCRIPT").arg(&["LOAD", TRANSFER])).await;
     let keys: Vec<_> = (0..40).map(|number| format!("key:{number}")).collect();

@@ -24,7 +24,8 @@ async fn serve_without(cluster: &mut Cluster, nodes: usize, zone: usize) {
     let mut redis = cluster.redis((zone + 1) % ZONES).await;
     let prefix = format!("{nodes}-{zone}-");
     for i in 0..KEYS {
-        let (key, value) = (format!("{prefix}{i}"), format!("value-{i}"));
+        let key = format!("{prefix}{i}");
+        let value = format!("value-{i}");
         retried(|| async { redis.clone().set::<_, _, ()>(&key, &value).await }).await;
     }
     assert_keys(&mut redis, &prefix, KEYS).await;

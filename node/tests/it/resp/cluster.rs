@@ -85,7 +85,8 @@ async fn nodes_of_the_cluster_port_share_the_keys_between_them() {
     let filler = open(&cluster, 1, Mode::Proxy).await;
     let pairs: String = (0..100).map(|i| format!(" key:{i} {i}")).collect();
     Wire::connect(filler.address).await.ask(&format!("MSET{pairs}")).await;
-    let (mut counted, mut scanned) = (0, 0);
+    let mut counted = 0;
+    let mut scanned = 0;
     for port in &ports {
         let mut wire = Wire::connect(port.address).await;
         counted += wire.ask("DBSIZE").await[1..].parse::<u32>().unwrap();

@@ -60,7 +60,8 @@ fn parts(text: &str) -> impl Iterator<Item = &str> {
 async fn follow(page: &str) {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    let (mut examples, mut ids) = (0, BTreeMap::<String, String>::new());
+    let mut examples = 0;
+    let mut ids = BTreeMap::<String, String>::new();
     let here = |text: &str, ids: &BTreeMap<String, String>| -> String {
         parts(text).map(|part| ids.get(part).map_or(part, String::as_str)).collect()
     };

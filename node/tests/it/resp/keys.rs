@@ -128,7 +128,9 @@ async fn commands_over_all_partitions_cover_them() {
 }
 
 async fn scan(wire: &mut Wire, options: &str) -> (Vec<String>, usize) {
-    let (mut found, mut calls, mut cursor) = (Vec::new(), 0, "0".to_owned());
+    let mut found = Vec::new();
+    let mut calls = 0;
+    let mut cursor = "0".to_owned();
     loop {
         wire.send(format!("SCAN {cursor}{options}\r\n")).await;
         let flin_resp::Value::Array(page) = wire.reply().await.unwrap() else { panic!("no page") };

@@ -62,7 +62,8 @@ pub async fn open_with(
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (stats, shutdown) = (options.stats.clone(), CancellationToken::new());
+    let stats = options.stats.clone();
+    let shutdown = CancellationToken::new();
     let services = node.services.clone();
     let serving = tokio::spawn(serve(listener, services, options, shutdown.clone()));
     let _stop = shutdown.clone().drop_guard();

@@ -15,7 +15,8 @@ const NOSCRIPT: &str = "-NOSCRIPT No matching script. Please use EVAL.";
 async fn two_nodes() -> ([Port; 2], Wire, Wire) {
     let (cluster, second) = follower(Layout::ONE_GROUP).await;
     let first = open(&cluster, 1, Mode::Proxy).await;
-    let (one, other) = (Wire::connect(first.address).await, Wire::connect(second.address).await);
+    let one = Wire::connect(first.address).await;
+    let other = Wire::connect(second.address).await;
     ([first, second], one, other)
 }
 
@@ -175,8 +176,8 @@ async fn a_script_beyond_a_limit_writes_nothing() {
 #[tokio::test]
 async fn an_endless_function_holds_up_nobody_and_can_be_killed() {
     let (_cluster, port) = proxy().await;
-    let (mut busy, mut other) =
-        (Wire::connect(port.address).await, Wire::connect(port.address).await);
+    let mut busy = Wire::connect(port.address).await;
+    let mut other = Wire::connect(port.address).await;
     busy.ask(&load_library("redis.call('set', 'a', 9) while true do end")).await;
     busy.send("FCALL f 0\r\n").await;
     ask_until(&mut other, "FUNCTION STATS", "duration_ms").await;

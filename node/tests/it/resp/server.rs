@@ -7,7 +7,8 @@ use super::wire::{Wire, converse};
 async fn each_read_is_one_hit_or_miss() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    let (mut hits, mut misses) = (0, 0);
+    let mut hits = 0;
+    let mut misses = 0;
     for (requests, new_hits, new_misses) in [
         ("SET a 1;INCR a;LLEN a;PING;DBSIZE", 0, 0),
         ("GET a;TTL a;EXISTS a", 3, 0),

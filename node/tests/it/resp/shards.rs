@@ -172,7 +172,8 @@ async fn group_finds_its_shard_through_a_node_that_has_not_heard_of_it() {
 async fn client_of_a_cluster_pushes_and_publishes_at_the_node_of_the_name() {
     let (_cluster, ports) = cluster_ports().await;
     let at = |name| Wire::connect(ports[usize::from(partition(name).0 % 3)].address);
-    let (mut jobs, mut orders) = (at("jobs").await, at("orders").await);
+    let mut jobs = at("jobs").await;
+    let mut orders = at("orders").await;
     assert_eq!(jobs.ask("Q.CONFIG jobs shards 4").await, "OK");
     assert_eq!(orders.ask("T.CREATE orders 4").await, ":1");
     for number in 0..8 {

@@ -122,7 +122,8 @@ async fn a_shard_belongs_to_one_member_at_a_time() {
         )
     };
     let ada = wire.ask("T.JOIN orders billing ada SESSION 5000").await;
-    let (first, second) = (generation(&ada, 0), generation(&ada, 1));
+    let first = generation(&ada, 0);
+    let second = generation(&ada, 1);
     let both = format!("[{} {}]", share(0, &first, "0-0", 0), share(1, &second, "0-0", 0));
     assert_eq!(ada, both);
     assert_eq!(wire.ask("T.JOIN orders billing bob").await, "[]", "it has to wait");

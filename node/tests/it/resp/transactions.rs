@@ -196,7 +196,8 @@ async fn a_transaction_that_writes_more_than_64_mib_to_one_partition_is_refused(
 #[tokio::test]
 async fn large_pop_that_is_late_returns_to_the_executor() {
     let members = Vec::from_iter((0..20_000).map(|number| number.to_string()));
-    let (push, popped) = (format!("RPUSH l {}", members.join(" ")), members.join(r#"" ""#));
+    let push = format!("RPUSH l {}", members.join(" "));
+    let popped = members.join(r#"" ""#);
     let alone = [("LPOP l 20000", format!(r#"["{popped}"]"#))];
     let in_multi = [
         ("MULTI", "OK".to_owned()),
@@ -207,8 +208,8 @@ async fn large_pop_that_is_late_returns_to_the_executor() {
     for requests in [&alone[..], &in_multi] {
         let cluster = TestCluster::start(Layout::ONE_GROUP).await;
         let port = open(&cluster, 1, Mode::Proxy).await;
-        let (mut wire, runs) =
-            (Wire::connect(port.address).await, || cluster.node(1).transaction_runs());
+        let mut wire = Wire::connect(port.address).await;
+        let runs = || cluster.node(1).transaction_runs();
         wire.send(encode(&Vec::from_iter(push.split(' ')))).await;
         assert_eq!(shown(&wire.reply().await.unwrap()), ":20000");
 

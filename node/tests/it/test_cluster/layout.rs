@@ -87,7 +87,8 @@ pub(super) fn prefer_leaders(state: &ClusterState, leaders: Leaders) -> Change {
 
 pub(super) fn apply(state: &mut ClusterState, change: Change) {
     let entry = Committed { index: LogIndex(1), term: Term(1), content: Content::Command(change) };
-    let (mut group, mut batch) = (GroupState::default(), WriteBatch::default());
+    let mut group = GroupState::default();
+    let mut batch = WriteBatch::default();
     let mut cluster = Some(state.clone());
     let mut results = apply_cluster(&mut group, &mut cluster, &[entry], &mut batch);
     results.remove(0).expect("the change is valid");

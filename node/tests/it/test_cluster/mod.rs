@@ -109,7 +109,8 @@ impl TestCluster {
     /// From now on `node` knows no leader of `partition`: it has heard of a later term, but not of
     /// its leader.
     pub fn forget_leader(&self, node: u64, partition: PartitionId) {
-        let (group, view) = (self.state().group_of(partition), &self.node(node).cluster_view);
+        let group = self.state().group_of(partition);
+        let view = &self.node(node).cluster_view;
         view.update_leader(group, Term(view.leadership(group).term.0 + 1), None);
     }
 

@@ -142,7 +142,8 @@ impl Forward for Network {
             Some(Fault::LoseReply) | None => None,
         };
 
-        let (groups, Forwarded { group, run, answer }) = (self.mailboxes[&node].clone(), request);
+        let groups = self.mailboxes[&node].clone();
+        let Forwarded { group, run, answer } = request;
         // The task ends with the runtime of the test at the latest.
         self.runtime.spawn(async move {
             if let Some(mut faults) = held_by {

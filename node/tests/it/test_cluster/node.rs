@@ -58,7 +58,8 @@ impl TestNode {
         clock: Arc<dyn Clock>,
         network: Arc<Network>,
     ) -> TestNode {
-        let (groups, broker) = (mailbox.groups.clone(), Arc::<Broker>::default());
+        let groups = mailbox.groups.clone();
+        let broker = Arc::<Broker>::default();
         groups.set_event_sink(broker.clone());
         let deps = dependencies(cluster_view.clone(), clock.clone(), network.clone());
         let metrics = deps.metrics.clone();
@@ -98,7 +99,8 @@ impl TestNode {
 
     /// How often it has begun a transaction, repeated runs included.
     pub fn transaction_runs(&self) -> u64 {
-        let (mut registry, mut text) = (Registry::default(), String::new());
+        let mut registry = Registry::default();
+        let mut text = String::new();
         self.transaction_metrics.register(&mut registry);
         encode(&mut text, &registry).unwrap();
         let runs = text.lines().find_map(|line| line.strip_prefix("transaction_runs_total "));

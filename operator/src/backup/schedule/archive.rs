@@ -48,7 +48,8 @@ pub(super) async fn reconcile(
     until: &mut Option<Time>,
     now: Timestamp,
 ) -> Result<ArchiveHealth> {
-    let (client, namespace) = (applier.client, namespace_of(schedule));
+    let client = applier.client;
+    let namespace = namespace_of(schedule);
     let name = unique_name(schedule, "-archive");
     let observed = read::<Deployment>((client, namespace), name.clone()).await?;
     let (archive, settings) = match (goal, &observed) {

@@ -66,7 +66,8 @@ impl PodSettings<'_> {
         name: &str,
         arguments: Vec<String>,
     ) -> apply::Result<Deployment> {
-        let (store, patch) = (&schedule.spec.store, self.patch);
+        let store = &schedule.spec.store;
+        let patch = self.patch;
         let task = Task { name, store, arguments, patch, scratch: None };
         deployment(schedule, self.pods, task, self.fingerprint)
     }
@@ -163,7 +164,8 @@ async fn find_source(
     context: &Context,
     schedule: &FlinBackupSchedule,
 ) -> Result<Result<Source, String>> {
-    let (namespace, cluster) = (namespace_of(schedule), &schedule.spec.cluster);
+    let namespace = namespace_of(schedule);
+    let cluster = &schedule.spec.cluster;
     let pods = match context.find_cluster(namespace, cluster).await? {
         Ok(pods) => pods,
         Err(problem) => return Ok(Err(problem)),

@@ -48,7 +48,8 @@ pub(super) struct Plan<'a> {
 /// Missed times lead to one backup.
 pub(super) fn plan<'a>(input: &PlanInput<'a>) -> Plan<'a> {
     let PlanInput { schedule, backups, now, .. } = *input;
-    let (spec, mut status) = (&schedule.spec, input.status_with_results());
+    let spec = &schedule.spec;
+    let mut status = input.status_with_results();
     let due = match &status.last_schedule_time {
         Some(last) => cron::next_after(&spec.schedule, last.0),
         None => cron::next_after(&spec.schedule, now)
@@ -139,7 +140,8 @@ impl<'a> PlanInput<'a> {
     /// A backup with a mistyped Secret or too few resources does not succeed, so a correction
     /// replaces it.
     fn is_outdated(&self, backup: &FlinBackup) -> bool {
-        let (own, present) = (&backup.spec, &self.schedule.spec);
+        let own = &backup.spec;
+        let present = &self.schedule.spec;
         !self.is_current(backup)
             || own.store != present.store
             || own.pod_template != present.pod_template

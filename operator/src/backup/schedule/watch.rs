@@ -30,7 +30,8 @@ pub(super) async fn reconcile(
     schedule: &FlinBackupSchedule,
     goal: Option<(&str, PodSettings<'_>)>,
 ) -> Result<bool> {
-    let (client, namespace) = (applier.client, namespace_of(schedule));
+    let client = applier.client;
+    let namespace = namespace_of(schedule);
     let name = unique_name(schedule, "-watch");
     let observed = read::<Deployment>((client, namespace), name.clone()).await?;
     let Some((backup, settings)) = goal.filter(|(_, settings)| can_watch(settings)) else {

@@ -59,8 +59,8 @@ impl Planner<'_> {
 
     pub(super) fn check_can_change_replication_factor(&self) -> Result<(), UnmetPrecondition> {
         self.check_is_healthy()?;
-        let (current, replication_factor) =
-            (self.report.replication_factor, self.input.replication_factor);
+        let current = self.report.replication_factor;
+        let replication_factor = self.input.replication_factor;
         let nodes =
             self.remaining_members().filter(|member| member.state() == State::Serving).count();
         if replication_factor as usize > nodes {
@@ -74,8 +74,8 @@ impl Planner<'_> {
 
     fn check_capacity(&self) -> Result<(), UnmetPrecondition> {
         let remaining: Vec<_> = self.remaining_members().collect();
-        let (replicas, replication_factor) =
-            (self.input.spec_replicas, self.input.replication_factor);
+        let replicas = self.input.spec_replicas;
+        let replication_factor = self.input.replication_factor;
         let distribution = Distribution { replication_factor, ..Distribution::of(self.report) };
         let rejection = |shortage| Rejection::Capacity { replicas, replication_factor, shortage };
         let checked = capacity::check(self.report, &remaining, distribution);
@@ -84,9 +84,11 @@ impl Planner<'_> {
 
     /// A wait whose message begins with the difference between spec and cluster.
     fn waiting_for(&self, what: &str) -> UnmetPrecondition {
-        let (spec_replicas, current) = (self.input.spec_replicas, self.current());
+        let spec_replicas = self.input.spec_replicas;
+        let current = self.current();
         let change = if spec_replicas == current {
-            let (wanted, current) = (self.input.replication_factor, self.report.replication_factor);
+            let wanted = self.input.replication_factor;
+            let current = self.report.replication_factor;
             format!("spec.replicationFactor is {wanted} and each partition has {current} replicas")
         } else {
             format!("spec.replicas is {spec_replicas} and there are {current} nodes")

@@ -23,7 +23,8 @@ async fn finished() -> TestCluster {
 
 /// What Velero keeps of an object.
 fn saved(object: &Value) -> Value {
-    let (labels, annotations) = (&object["metadata"]["labels"], &object["metadata"]["annotations"]);
+    let labels = &object["metadata"]["labels"];
+    let annotations = &object["metadata"]["annotations"];
     json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": object["spec"]})
 }
 

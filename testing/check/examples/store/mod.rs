@@ -88,7 +88,8 @@ fn plan(
     client: u32,
     planned: &mut Vec<(Option<u64>, Operation)>,
 ) {
-    let (mut now_us, mut free_us) = (prng.below(workload.pause_us), 0);
+    let mut now_us = prng.below(workload.pause_us);
+    let mut free_us = 0;
     // The last effect of this client on each object: later operations take effect later.
     let mut last = BTreeMap::<u32, u64>::new();
     for _ in 0..workload.operations / workload.clients as usize {
@@ -124,7 +125,8 @@ fn action(workload: &Workload, prng: &mut Prng, object: u32) -> Action {
         false => prng.below(4) as Value,
     };
     if prng.percent(workload.ttl_percent) {
-        let (value, ttl_us) = (value(prng), 1 + prng.below(workload.ttl_us));
+        let value = value(prng);
+        let ttl_us = 1 + prng.below(workload.ttl_us);
         return Action::PutWithTtl { key, value, ttl_us };
     }
     let all = || (0..keys).collect::<Vec<Key>>();
@@ -211,7 +213,8 @@ pub fn corrupt(history: &mut Vec<Operation>, prng: &mut Prng) {
     match prng.below(9) {
         0 => drop(history.remove(at)),
         1 => {
-            let (from_us, to_us) = (history[other].from_us, history[other].to_us);
+            let from_us = history[other].from_us;
+            let to_us = history[other].to_us;
             if let (Some(_), Some(to_us)) = (history[at].to_us, to_us) {
                 history[at].from_us = from_us;
                 history[at].to_us = Some(to_us);

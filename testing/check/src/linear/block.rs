@@ -169,7 +169,8 @@ impl Blocks<'_> {
     }
 
     fn commute(&self, first: usize, second: usize) -> bool {
-        let (first, second) = (&self.object.pending[first], &self.object.pending[second]);
+        let first = &self.object.pending[first];
+        let second = &self.object.pending[second];
         let effects = (&first.effect, &second.effect);
         let add = matches!(effects, (Effect::Adds { .. }, Effect::Adds { .. }));
         !first.keys.meets(second.keys) || (add && self.object.sums_fit)

@@ -122,7 +122,8 @@ impl Model {
                 true
             }
             Effect::WritesWithTtl { key, value, ttl_us } => {
-                let (earliest_put_us, latest_put_us) = (op.invoked_us(), op.completed_us());
+                let earliest_put_us = op.invoked_us();
+                let latest_put_us = op.completed_us();
                 let expiry = Expiry { earliest_put_us, latest_put_us, ttl_us: *ttl_us };
                 next.entries[*key] = Entry::Expiring(*value, expiry);
                 true

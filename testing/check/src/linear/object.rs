@@ -66,7 +66,8 @@ impl<'a> Object<'a> {
     pub fn view(&self, linearized: &BitSet, used: &BitSet, first: usize) -> View {
         let is_left = |number: &usize| !linearized.contains(*number);
         let first = (first..self.completed.len()).find(is_left).unwrap_or(self.completed.len());
-        let (mut next_completed_us, mut others_completed_us) = (u64::MAX, u64::MAX);
+        let mut next_completed_us = u64::MAX;
+        let mut others_completed_us = u64::MAX;
         let mut candidates = Vec::new();
         // For each client, its first operation that is not linearized.
         let mut first_of_clients: Vec<&ModelOp> = Vec::new();

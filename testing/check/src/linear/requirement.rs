@@ -115,7 +115,9 @@ impl Requirement {
         }
         let mut starts = vec![entry.value()];
         starts.extend(entry.may_expire().then_some(None));
-        let (mut less, mut more, mut adds) = (0_i128, 0_i128, false);
+        let mut less = 0_i128;
+        let mut more = 0_i128;
+        let mut adds = false;
         for effect in left {
             match effect {
                 Effect::Writes(pairs) => {

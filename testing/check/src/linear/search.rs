@@ -124,7 +124,8 @@ impl Search<'_> {
             } else if frame.is_closed {
                 self.backtrack();
             } else {
-                let (object, model) = (self.object, self.model);
+                let object = self.object;
+                let model = self.model;
                 let blocks = Blocks { object, model, state: &frame.state, view: &frame.view };
                 let partial_blocks = frame.partial_blocks.get_or_insert_with(|| blocks.begin_all());
                 let mut transitions = blocks.find(partial_blocks, &mut self.budget)?;

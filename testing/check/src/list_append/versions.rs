@@ -27,7 +27,8 @@ impl<'a> Versions<'a> {
 
     /// Adds the operations of a transaction.
     pub fn add(&mut self, position: usize) -> Result<(), Anomaly> {
-        let (transaction, key) = (&self.history[position], self.key);
+        let transaction = &self.history[position];
+        let key = self.key;
         for operation in transaction.operations.iter().filter(|operation| operation.key() == key) {
             match operation {
                 Operation::Append(_, value) => {

@@ -18,7 +18,8 @@ fn step() -> impl Strategy<Value = Step> {
     let outcome = prop_oneof![
         8 => Just(Outcome::Acknowledged), 2 => Just(Outcome::Unknown), 1 => Just(Outcome::Failed)
     ];
-    let (key, margin) = (0_u8..5, || 0_u64..35);
+    let key = 0_u8..5;
+    let margin = || 0_u64..35;
     prop_oneof![
         6 => (key.clone(), outcome, any::<bool>(), margin(), margin()).prop_map(
             |(key, outcome, applied, before, after)| Step::Put { key, outcome, applied, before, after }
@@ -38,7 +39,8 @@ fn simulate(steps: &[Step]) -> History {
         let effect_at = 100 + 10 * i as u64;
         match step {
             Step::Put { key, outcome, applied, before, after } => {
-                let (key, value) = (format!("k{key}"), format!("v{i}"));
+                let key = format!("k{key}");
+                let value = format!("v{i}");
                 let done = match outcome {
                     Outcome::Acknowledged => true,
                     Outcome::Unknown => *applied,
@@ -47,13 +49,15 @@ fn simulate(steps: &[Step]) -> History {
                 if done {
                     state.insert(key.clone(), value.clone());
                 }
-                let (from, to) = (effect_at - before, effect_at + after);
+                let from = effect_at - before;
+                let to = effect_at + after;
                 history.push(Write { key, value: Some(value), from, to, outcome: *outcome });
             }
             Step::Remove { key, before, after } => {
                 let key = format!("k{key}");
                 state.remove(&key);
-                let (from, to) = (effect_at - before, effect_at + after);
+                let from = effect_at - before;
+                let to = effect_at + after;
                 let outcome = Outcome::Acknowledged;
                 history.push(Write { key, value: None, from, to, outcome });
             }

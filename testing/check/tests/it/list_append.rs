@@ -33,7 +33,8 @@ fn assert_finds(kind: AnomalyKind, history: &[Transaction]) {
 #[test]
 fn reads_of_versions_that_never_committed_are_rejected() {
     let read = |values: &[u64]| ok(&[Read(X, values.to_vec())]);
-    let (one, two) = (ok(&[Append(X, 1)]), ok(&[Append(X, 2)]));
+    let one = ok(&[Append(X, 1)]);
+    let two = ok(&[Append(X, 2)]);
     let both = ok(&[Append(X, 1), Append(X, 2)]);
     assert_finds(AnomalyKind::GarbageRead, &[read(&[1])]);
     assert_finds(AnomalyKind::AbortedRead, &[with(Failed, &[Append(X, 1)]), read(&[1])]);
@@ -112,7 +113,8 @@ fn execute(lists: &mut Lists, operations: &[Operation]) -> Vec<Operation> {
 fn histories(length: usize, lag_max: usize) -> impl Strategy<Value = Vec<Transaction>> {
     let transaction = (vec((X..=Y, any::<bool>()), 1..4), 0..8_u8, 0..=lag_max, 0..3_u64, 0..3_u64);
     let histories = vec(transaction, 1..length).prop_map(|planned| {
-        let (mut history, mut snapshots) = (Vec::new(), vec![Lists::default()]);
+        let mut history = Vec::new();
+        let mut snapshots = vec![Lists::default()];
         for (position, (steps, fate, lag, before_us, after_us)) in planned.into_iter().enumerate() {
             let at_us = 3 + position as u64;
             let operation =
@@ -145,7 +147,8 @@ fn has_serial_order(lists: &Lists, left: &[Transaction]) -> bool {
     let acknowledged = left.iter().filter(|transaction| transaction.outcome == Acknowledged);
     let Some(end_us) = acknowledged.map(|transaction| transaction.to_us).min() else { return true };
     (0..left.len()).any(|position| {
-        let (mut lists, mut left) = (lists.clone(), left.to_vec());
+        let mut lists = lists.clone();
+        let mut left = left.to_vec();
         let Transaction { from_us, outcome, operations, .. } = left.remove(position);
         let fits = execute(&mut lists, &operations) == operations || outcome == Unknown;
         fits && outcome != Failed && from_us <= end_us && has_serial_order(&lists, &left)

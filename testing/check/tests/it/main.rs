@@ -11,7 +11,8 @@ use flin_check::{Outcome, Read, Write};
 
 /// An acknowledged write of `k`.
 fn put(value: &str, from: u64, to: u64) -> Write {
-    let (key, value) = ("k".to_owned(), Some(value.to_owned()));
+    let key = "k".to_owned();
+    let value = Some(value.to_owned());
     Write { key, value, from, to, outcome: Outcome::Acknowledged }
 }
 

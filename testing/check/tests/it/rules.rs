@@ -85,7 +85,8 @@ fn write_of_unknown_outcome_may_take_effect_after_a_later_one() {
 
 #[test]
 fn write_of_unknown_outcome_counts_once_it_was_read() {
-    let (a, maybe) = (put("a", 1, 2), with(Outcome::Unknown, put("b", 3, 4)));
+    let a = put("a", 1, 2);
+    let maybe = with(Outcome::Unknown, put("b", 3, 4));
     let seen = get(Some("b"), 5, 6);
     let back = [a.into(), maybe.clone().into(), seen.clone().into(), get(Some("a"), 7, 8).into()];
     assert_eq!(anomalies(back), [AnomalyKind::Stale]);

@@ -114,7 +114,8 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     fn new(plan: &'a Plan, traced: bool) -> Self {
         let mut prng = Prng::new(plan.seed ^ 0x5eed);
-        let (genesis, log_size) = (plan.genesis(), plan.log_size());
+        let genesis = plan.genesis();
+        let log_size = plan.log_size();
         let cluster_id = genesis.cluster_id;
         let mut simulator = Simulator::new(prng.fork(), genesis, log_size, Trace::new(traced));
         simulator.mixes_versions = plan.mixes_versions;
@@ -169,7 +170,9 @@ impl<'a> Run<'a> {
         }
         if self.has_queues() {
             self.run_to_end("create queues, a stream and a topic", |run| {
-                let (worker, reader, member) = (run.worker(), run.reader(0), run.member(0));
+                let worker = run.worker();
+                let reader = run.reader(0);
+                let member = run.member(0);
                 async move {
                     reader.prepare().await;
                     worker.prepare().await;
@@ -248,8 +251,9 @@ impl<'a> Run<'a> {
         }
         let workers = if self.has_queues() { self.plan.workers } else { 0 };
         for number in 0..u32::from(workers) {
-            let (worker, reader, member) =
-                (self.worker(), self.reader(number), self.member(number));
+            let worker = self.worker();
+            let reader = self.reader(number);
+            let member = self.member(number);
             spawner.spawn(Owner::External, worker.run());
             spawner.spawn(Owner::External, reader.run());
             spawner.spawn(Owner::External, member.run());
@@ -272,7 +276,8 @@ impl<'a> Run<'a> {
         spawner.spawn(Owner::External, self.order_client().run());
         self.simulator.schedule_faults(&self.plan.faults);
         self.simulator.control_plane.set_regroups(self.plan.regroups);
-        let (history, operations) = (self.key_history.clone(), self.plan.operations);
+        let history = self.key_history.clone();
+        let operations = self.plan.operations;
         let faults_end_us = self.simulator.time.now_us() + self.plan.last_fault_us();
         let end_us = faults_end_us + WORKLOAD_US;
         self.simulator.run_until(end_us, |simulator| {
@@ -289,7 +294,8 @@ impl<'a> Run<'a> {
     /// replicas.
     fn await_convergence(&mut self) {
         let start_us = self.simulator.time.now_us();
-        let (running, stalls) = (self.coordinators.running.clone(), self.plan.stalls_coordinators);
+        let running = self.coordinators.running.clone();
+        let stalls = self.plan.stalls_coordinators;
         let error = |simulator: &Simulator| {
             (!running.is_idle())
                 .then(|| "a transaction still runs".to_owned())
@@ -347,7 +353,8 @@ impl<'a> Run<'a> {
         task: impl FnOnce(&mut Self) -> F,
     ) {
         let done = CancellationToken::new();
-        let (task, token) = (task(self), done.clone());
+        let task = task(self);
+        let token = done.clone();
         self.simulator.spawner().spawn(Owner::External, async move {
             task.await;
             token.cancel();

@@ -198,11 +198,13 @@ impl PopClient {
 
     async fn push(&mut self) {
         let number = self.history.0.borrow().pushes.len();
-        let (text, sent_us) = (number.to_string(), self.client.time.now_us());
+        let text = number.to_string();
+        let sent_us = self.client.time.now_us();
         let push = Push { sent_us, outcome: PushOutcome::Unknown, found: 0 };
         self.history.0.borrow_mut().pushes.push(push);
 
-        let (value, list) = (text.as_str(), LISTS[usize::from(self.client.prng.percent(50))]);
+        let value = text.as_str();
+        let list = LISTS[usize::from(self.client.prng.percent(50))];
         let words = match self.client.prng.percent(SORTED_PERCENT) {
             true => vec!["zadd", SORTED_SET, value, value],
             false => vec!["rpush", list, value],

@@ -95,7 +95,8 @@ impl Client {
             return Outcome::Failed;
         };
         let partition = self.partitioner.partition_of(key);
-        let (time, spawner) = (&self.time, &self.spawner);
+        let time = &self.time;
+        let spawner = &self.spawner;
         let connection = Connection { time, spawner, machine_id, endpoint };
         match connection.request(&mut self.prng, partition, request).await {
             Some(Ok(replies)) => replies.into_iter().next().map_or(Outcome::Unknown, Outcome::Ok),

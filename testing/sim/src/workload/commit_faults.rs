@@ -112,7 +112,8 @@ impl FaultInjector {
     pub fn start(mut self, spawner: &Spawner, owner: Owner) -> FaultyRouter {
         let (messages, mut sent) = mpsc::channel(64);
         let router = FaultyRouter { router: self.router.clone(), messages };
-        let (deliveries, guard) = (spawner.clone(), self.killed.clone().drop_guard());
+        let deliveries = spawner.clone();
+        let guard = self.killed.clone().drop_guard();
         spawner.spawn(owner, async move {
             let _guard = guard;
             while let Some((batch, reply)) = sent.recv().await {

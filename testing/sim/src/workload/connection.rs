@@ -99,7 +99,8 @@ impl Connection<'_> {
     ) -> Option<Result<Vec<Reply>, RequestError>> {
         self.time.sleep(1 + prng.below(LATENCY_US)).await;
         let (reply, result) = oneshot::channel();
-        let (way, endpoint) = (Way::random(prng), self.endpoint);
+        let way = Way::random(prng);
+        let endpoint = self.endpoint;
         self.spawner.spawn(Owner::Process(self.machine_id), async move {
             let _ = reply.send(request.send(&endpoint, partition, way).await);
         });

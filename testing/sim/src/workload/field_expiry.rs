@@ -133,11 +133,13 @@ impl FieldClient {
     /// Returns whether the field is known to have got a time to live.
     async fn expire(&mut self, number: usize) -> bool {
         let ttl_ms = self.client.prng.range(1, TTL_MS_MAX);
-        let (members, at) = (vec![name(number)], ExpireTime::In(ttl_ms.cast_signed()));
+        let members = vec![name(number)];
+        let at = ExpireTime::In(ttl_ms.cast_signed());
         let write = MembersWrite::Expire { members, at, condition: ExpireCondition::Always };
         let (outcome, (from_us, to_us)) = self.write(number, write).await;
         // One clock sets the expiry, and another one may judge it.
-        let (ttl_us, slack_us) = (ttl_ms * 1_000, 2 * self.clock_error_us);
+        let ttl_us = ttl_ms * 1_000;
+        let slack_us = 2 * self.clock_error_us;
         let is_set = is_found(&outcome);
         self.history.update(number, |field| {
             is_set.inspect(|is_set| field.observe((from_us, to_us), *is_set));
@@ -186,7 +188,8 @@ impl FieldClient {
 
     /// Returns whether it got a reply.
     async fn read(&mut self, hash: usize) -> bool {
-        let (key, read) = (key(hash), MembersRead::All { part: MemberPart::Member });
+        let key = key(hash);
+        let read = MembersRead::All { part: MemberPart::Member };
         let request = Request::Read(Read::Members { key, kind: Kind::Hash, read });
         let (Outcome::Ok(Reply::Array(found)), times) = self.request(hash, request).await else {
             return false;

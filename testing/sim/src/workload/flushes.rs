@@ -155,9 +155,12 @@ impl FlushClient {
         database: Database,
         keys: Vec<Bytes>,
     ) -> impl FnOnce(Result<(), RequestError>) + use<> {
-        let (history, time) = (self.history.0.clone(), self.client.time.clone());
-        let (position, from_us) = (history.borrow().len(), time.now_us());
-        let (outcome, found) = (Outcome::Unknown, None);
+        let history = self.history.0.clone();
+        let time = self.client.time.clone();
+        let position = history.borrow().len();
+        let from_us = time.now_us();
+        let outcome = Outcome::Unknown;
+        let found = None;
         history.borrow_mut().push(Sent { database, keys, from_us, to_us: from_us, outcome, found });
         move |result| {
             let sent = &mut history.borrow_mut()[position];

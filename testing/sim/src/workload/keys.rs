@@ -240,8 +240,10 @@ impl KeyClient {
             return false;
         };
         let from_us = self.time.now_us();
-        let (partition, request) = (self.keyspace.partition(object), request(object, &action));
-        let (time, spawner) = (&self.time, &self.spawner);
+        let partition = self.keyspace.partition(object);
+        let request = request(object, &action);
+        let time = &self.time;
+        let spawner = &self.spawner;
         let connection = Connection { time, spawner, machine_id, endpoint };
         let result = connection.request(&mut self.prng, partition, request).await;
         self.record(object, action, from_us, result)
@@ -273,7 +275,8 @@ impl KeyClient {
         if !is_completed && matches!(action, Action::Get(_)) {
             return false;
         }
-        let (client, to_us) = (self.number, is_completed.then_some(to_us));
+        let client = self.number;
+        let to_us = is_completed.then_some(to_us);
         state.operations.push(Operation { client, object, from_us, to_us, action, response });
         is_completed
     }

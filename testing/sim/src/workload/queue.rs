@@ -126,7 +126,9 @@ impl QueueWorker {
     }
 
     fn record(&self, queue: &str, message: &str, from: u64, action: Action) {
-        let (queue, message, to) = (queue.into(), message.into(), self.client.time.now_us());
+        let queue = queue.into();
+        let message = message.into();
+        let to = self.client.time.now_us();
         let record = Record { queue, message, from, to, action };
         self.history.0.borrow_mut().history.records.push(record);
     }
@@ -146,7 +148,8 @@ impl QueueWorker {
         let group = GROUPS[number as usize % GROUPS.len()].map(Bytes::from);
         let mut message = Message { payload, headers: Vec::new(), deduplication, group };
         while !self.client.activity.is_stopped() {
-            let (from, messages) = (self.client.time.now_us(), vec![message.clone()]);
+            let from = self.client.time.now_us();
+            let messages = vec![message.clone()];
             let push =
                 QueueWrite::Push { messages, priority, delay_ms, ttl_ms: None, to_shard: false };
             let request = Request::Write(queue_write(queue, push));
@@ -217,7 +220,8 @@ impl QueueWorker {
     }
 
     async fn return_to_queue(&mut self, queue: &str, message: Leased) {
-        let (delay_ms, reason) = (self.client.prng.below(500), Bytes::from("not now"));
+        let delay_ms = self.client.prng.below(500);
+        let reason = Bytes::from("not now");
         let write = QueueWrite::Return { receipts: vec![message.receipt], delay_ms, reason };
         self.finish(queue, message, write, |delivery, accepted| Action::Return {
             delivery,

@@ -35,9 +35,11 @@ pub(super) async fn run(
     requests: Vec<RedisRequest>,
 ) -> Vec<Result<Value, RequestError>> {
     let user = User::default().with(&["~*", "&*", "+@all"]).expect("the rules are valid");
-    let (client, memory) = (DefaultUser(user), ClientMemory::new(u64::MAX).reservation());
+    let client = DefaultUser(user);
+    let memory = ClientMemory::new(u64::MAX).reservation();
 
-    let (mut requests, mut out) = (requests.into_iter().peekable(), BytesMut::new());
+    let mut requests = requests.into_iter().peekable();
+    let mut out = BytesMut::new();
     while requests.peek().is_some() {
         let mut pipeline = Pipeline::new(Mode::Proxy, endpoint.services.clone());
         while !pipeline.is_closed()

@@ -123,7 +123,8 @@ impl RenameClient {
             }
             self.client.pause(REQUEST_PAUSE_US).await;
         }
-        let (entries, outcome) = (Vec::new(), Outcome::Failed);
+        let entries = Vec::new();
+        let outcome = Outcome::Failed;
         self.history.0.borrow_mut().push(Race {
             keys,
             entries,

@@ -143,8 +143,8 @@ impl SortedSetClient {
     }
 
     async fn pop(&mut self) {
-        let (count, before) =
-            (self.client.prng.range(1, 4) as u32, self.history.0.borrow().before());
+        let count = self.client.prng.range(1, 4) as u32;
+        let before = self.history.0.borrow().before();
         let outcome =
             self.write(SortedSetWrite::Pop { count, direction: Direction::Ascending }).await;
         let mut state = self.history.0.borrow_mut();
@@ -163,7 +163,8 @@ impl SortedSetClient {
 
     /// Returns whether it got a reply.
     async fn read(&mut self) -> bool {
-        let (range, direction) = (SortedRange::ALL, Direction::Ascending);
+        let range = SortedRange::ALL;
+        let direction = Direction::Ascending;
         let read = SortedSetRead::Range { range, direction, offset: 0, limit: u64::MAX };
         let before = self.history.0.borrow().before();
         let request = Request::Read(Read::SortedSet { key: KEY, read });

@@ -143,7 +143,8 @@ impl StreamReader {
     pub async fn drain(mut self) {
         let consumer = self.consumer();
         loop {
-            let (consumer, count) = (consumer.clone(), 100);
+            let consumer = consumer.clone();
+            let count = 100;
             let deliver = ConsumerGroupWrite::Deliver { consumer, count, acknowledged: true };
             let found = entries(self.client.write_until_ok(&STREAM, &group_write(deliver)).await);
             if found.is_empty() {
@@ -169,7 +170,8 @@ impl StreamReader {
                 }
             }
         }
-        let (from, to) = (EntryId::default(), EntryId::MAX);
+        let from = EntryId::default();
+        let to = EntryId::MAX;
         let read = StreamRead::Range { from, to, count: None, reversed: false };
         let stream = loop {
             let read = Read::Stream { key: STREAM, read: read.clone() };

@@ -77,7 +77,8 @@ impl TransactionClient {
 
     /// Sends bursts until it is stopped.
     pub async fn run(mut self) {
-        let (mut first_key, mut racing_key) = (0, FIRST_RACING_KEY);
+        let mut first_key = 0;
+        let mut racing_key = FIRST_RACING_KEY;
         while !self.client.activity.is_stopped() {
             self.load_script();
             for _ in 0..self.client.prng.range(2, 16) {
@@ -239,7 +240,8 @@ impl TransactionClient {
         }
         let Some((machine_id, endpoint)) = self.client.prng.pick(&nodes).cloned() else { return };
 
-        let (mut requests, mut completions) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut completions = Vec::new();
         for _ in 0..self.client.prng.range(1, 2) {
             let appends_percent = if self.client.prng.percent(50) { 0 } else { 60 };
             let mut operations =
@@ -295,8 +297,10 @@ impl TransactionClient {
 
     /// Records a transaction, whose outcome is unknown until the returned function is called.
     fn invoke(&self, operations: Vec<Operation>) -> impl FnOnce(BatchResult) + use<> {
-        let (history, time) = (self.history.transactions.clone(), self.client.time.clone());
-        let (position, from_us) = (history.borrow().len(), time.now_us());
+        let history = self.history.transactions.clone();
+        let time = self.client.time.clone();
+        let position = history.borrow().len();
+        let from_us = time.now_us();
         let invoked =
             Transaction { from_us, to_us: from_us, outcome: Outcome::Unknown, operations };
         history.borrow_mut().push(invoked);

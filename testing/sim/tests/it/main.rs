@@ -17,7 +17,8 @@ const AFTER_20_SECONDS: PlannedFault =
 fn two_runs_of_a_seed_have_the_same_trace() {
     for seed in [1, 2, 3] {
         let plan = Plan::from_seed(seed, SMALL);
-        let (one, other) = (run(&plan, true), run(&plan, true));
+        let one = run(&plan, true);
+        let other = run(&plan, true);
         assert_eq!(one.trace.lines(), other.trace.lines(), "seed {seed}");
         assert_eq!(one.trace.fingerprint(), other.trace.fingerprint(), "seed {seed}");
         assert_eq!(one.counts, other.counts, "seed {seed}");
@@ -134,7 +135,8 @@ fn flushes_leave_transactions_whole_under_faults() {
 
 #[test]
 fn renames_in_pages_lose_and_leave_nothing_with_every_fault_of_a_page() {
-    let (mut acknowledged, mut coverage) = (0, CommitCoverage::new());
+    let mut acknowledged = 0;
+    let mut coverage = CommitCoverage::new();
     let is_covered = (1..=100).any(|seed| {
         let plan = Plan { mixes_versions: false, renames: true, ..Plan::from_seed(seed, SMALL) };
         let outcome = run(&plan, false);

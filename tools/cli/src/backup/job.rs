@@ -41,7 +41,8 @@ impl Job {
             Task::Restore { follow: true, scratch, .. } => self.follow(&scratch.folder())?,
             Task::Promote { force, scratch } => self.promote(*force, &scratch.folder())?,
             Task::Restore { name, time, scratch, .. } => {
-                let (selection, scratch) = (options.selection(name.as_ref()), scratch.folder());
+                let selection = options.selection(name.as_ref());
+                let scratch = scratch.folder();
                 // A wrong path is found without a cluster.
                 repository.store.check_exists()?;
                 let restored = repository.restore(
@@ -127,7 +128,8 @@ impl Job {
 
     fn archive(&self, every_ms: u64) -> Result<Report> {
         let cluster = self.connect()?;
-        let (mut archiver, mut archived_until) = (Archiver::new(&self.repository, &cluster), None);
+        let mut archiver = Archiver::new(&self.repository, &cluster);
+        let mut archived_until = None;
         loop {
             let begun = Instant::now();
             match archiver.round(|reason| eprintln!("making a full backup: {reason}")) {

@@ -51,9 +51,10 @@ pub(crate) fn run(target: Target, output: Format, options: Options) -> Result<()
 }
 
 async fn supervise(job: Job) -> Result<Report> {
-    let (mut terminate, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let (progress, output) = (job.repository.progress.clone(), job.output);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let progress = job.repository.progress.clone();
+    let output = job.output;
     let work = tokio::task::spawn_blocking(move || job.run());
     let interrupted = async {
         tokio::select! {
@@ -72,7 +73,8 @@ async fn supervise(job: Job) -> Result<Report> {
 
 /// Shows each change, and never returns.
 async fn show(progress: &Progress, output: Format) {
-    let (mut line, mut shown) = (ProgressLine::new(), Counts::default());
+    let mut line = ProgressLine::new();
+    let mut shown = Counts::default();
     loop {
         tokio::time::sleep(PROGRESS_INTERVAL).await;
         let counts = progress.counts();

@@ -93,10 +93,12 @@ pub(super) struct Backup {
 
 impl Backup {
     pub fn new(manifest: Manifest, until_ms: Option<u64>) -> Backup {
-        let (partitions, encrypted) = (manifest.partitions(), manifest.is_encrypted());
+        let partitions = manifest.partitions();
+        let encrypted = manifest.is_encrypted();
         let Manifest { name, cluster_id, time_ms, keys, users, data_bytes, stored_bytes, .. } =
             manifest;
-        let (time, restorable_until) = (rfc_3339(time_ms), until_ms.map(rfc_3339));
+        let time = rfc_3339(time_ms);
+        let restorable_until = until_ms.map(rfc_3339);
         Backup {
             name,
             cluster_id,

@@ -37,8 +37,8 @@ impl Job {
     }
 
     pub fn promote(&self, is_forced: bool, scratch: &Path) -> Result<Report> {
-        let (cluster, begun_ms) =
-            (self.connect()?, Timestamp::now().as_millisecond().unsigned_abs());
+        let cluster = self.connect()?;
+        let begun_ms = Timestamp::now().as_millisecond().unsigned_abs();
         let mut follower = self.follower(&cluster, scratch);
         if follower.has_begun_promotion()? {
             return promoted(&mut follower);
@@ -64,8 +64,8 @@ impl Job {
     }
 
     fn follower<'a>(&'a self, cluster: &'a Cluster, scratch: &'a Path) -> Follower<'a> {
-        let (source, user) =
-            (self.options.cluster_id.clone(), self.target.user().map(str::to_owned));
+        let source = self.options.cluster_id.clone();
+        let user = self.target.user().map(str::to_owned);
         Follower::new(&self.repository, source, (cluster, user), scratch)
     }
 
@@ -112,7 +112,8 @@ impl Job {
 
     /// The store repeats a request for minutes, and the thread may stay behind.
     fn probe_store(&self) -> flin_backup::Result<()> {
-        let (store, (sender, answer)) = (self.repository.store.clone(), sync_channel(1));
+        let store = self.repository.store.clone();
+        let (sender, answer) = sync_channel(1);
         thread::spawn(move || sender.send(store.list("").map(drop)));
         let away = || Error::Storage { act: "read the store".into(), reason: "no answer".into() };
         answer.recv_timeout(STORE_TIMEOUT).unwrap_or_else(|_| Err(away()))
@@ -121,7 +122,8 @@ impl Job {
 
 fn promoted(follower: &mut Follower<'_>) -> Result<Report> {
     let moment = follower.promote()?;
-    let (source, data_time) = (Some(moment.cluster_id), Some(rfc_3339(moment.time_ms)));
+    let source = Some(moment.cluster_id);
+    let data_time = Some(rfc_3339(moment.time_ms));
     Ok(Report::Standby(Standby { promoted: true, source, data_time, ..state(follower, None) }))
 }
 

@@ -27,7 +27,8 @@ struct Demotion {
 /// # Errors
 /// Those of the connection, and a refusal of a standby or of an older cluster.
 pub(crate) async fn run(connection: &Connection, format: Format, options: &Options) -> Result<()> {
-    let (mut node, demoted) = (BackupClient::new(connection.channel()), !options.undo);
+    let mut node = BackupClient::new(connection.channel());
+    let demoted = !options.undo;
     connection.answer(node.set_demoted(SetDemotedRequest { demoted }).await)?;
     print(&Demotion { demoted }, format)
 }

@@ -200,7 +200,8 @@ impl Printable for Drained {
             ("serving", _) => format!("node {node_id} ({name}) is filled again\n"),
             (_, 0) => format!("node {node_id} ({name}) is empty\n"),
             (_, holds) => {
-                let (replicas, data) = (counted(holds.into(), "replica"), bytes(self.data_bytes));
+                let replicas = counted(holds.into(), "replica");
+                let data = bytes(self.data_bytes);
                 format!("node {node_id} ({name}) is being emptied, {replicas} ({data}) left\n")
             }
         }

@@ -133,7 +133,8 @@ impl RaftGroupsStatus {
 }
 
 fn describe(handover: &Handover) -> String {
-    let (source, target) = (handover.source, handover.target);
+    let source = handover.source;
+    let target = handover.target;
     if handover.is_merge {
         return format!("merging group {source} into {target}");
     }
@@ -184,8 +185,10 @@ fn ranges(numbers: &[u32]) -> String {
 impl Printable for Listing {
     fn table(&self) -> String {
         let status = &self.status;
-        let (splits, merges) = (counted(status.splits, "split"), counted(status.merges, "merge"));
-        let (spanning, all) = (status.spanning_per_second, status.transactions_per_second);
+        let splits = counted(status.splits, "split");
+        let merges = counted(status.merges, "merge");
+        let spanning = status.spanning_per_second;
+        let all = status.transactions_per_second;
         let mut lines = status.lines();
         lines.push(("Finished", format!("{splits}, {merges}")));
         lines.push(("Spanning", format!("{spanning} of {all} transactions a second")));

@@ -241,7 +241,8 @@ mod tests {
     }
 
     fn transfer() -> Transfer {
-        let (bytes_done, bytes_total) = (1 << 30, 4 << 30);
+        let bytes_done = 1 << 30;
+        let bytes_total = 4 << 30;
         Transfer { raft_group: 7, from: 1, to: 3, bytes_done, bytes_total, ..Default::default() }
     }
 

@@ -18,8 +18,8 @@ pub(super) struct NamedTransfer {
 
 impl NamedTransfer {
     pub(super) fn of(cluster: &Cluster, transfer: Transfer) -> NamedTransfer {
-        let (from_name, to_name) =
-            (cluster.node_name(transfer.from), cluster.node_name(transfer.to));
+        let from_name = cluster.node_name(transfer.from);
+        let to_name = cluster.node_name(transfer.to);
         NamedTransfer { transfer, from_name, to_name }
     }
 

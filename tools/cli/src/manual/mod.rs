@@ -73,7 +73,8 @@ fn options(commands: &[&Command], is_meant: impl Fn(&Arg) -> bool) -> String {
             else {
                 continue;
             };
-            let (name, help) = (option_name(option, name), option_help(option));
+            let name = option_name(option, name);
+            let help = option_help(option);
             match rows.iter_mut().find(|row| (&row.0, &row.1) == (&name, &help)) {
                 Some(row) => row.2.push(command.get_name()),
                 None => rows.push((name, help, vec![command.get_name()])),

@@ -343,10 +343,13 @@ impl Redrive {
         let batch =
             self.rate.map_or(BATCH_MAX, |rate| (rate / BATCHES_A_SECOND).clamp(1, BATCH_MAX));
         // Messages that die again keep their ids, which are not looked at twice.
-        let (mut done, mut after, mut shard) = (0, 0, 0);
+        let mut done = 0;
+        let mut after = 0;
+        let mut shard = 0;
         while done < most {
             let count = u32::try_from(most - done).unwrap_or(batch).min(batch);
-            let (queue, reason) = (self.queue.0.clone(), self.reason.clone());
+            let queue = self.queue.0.clone();
+            let reason = self.reason.clone();
             let request = RedriveRequest { queue, count, reason, after, shard };
             let told = connection.answer(queues.redrive(request).await)?;
             (done, after, shard) = (done + told.count, told.next, told.shard);
@@ -369,7 +372,9 @@ mod tests {
     #[test]
     fn messages_without_room_are_named_with_the_reason() {
         let data = |text: &'static str| Data(text.into());
-        let (queue, three, four) = (data("jobs"), data("three"), data("four"));
+        let queue = data("jobs");
+        let three = data("three");
+        let four = data("four");
         let words = describe_refused(&queue, &[&three, &four], 3, 2);
         let expected =
             "queue `jobs` is full (max-length 2): 2 messages of 3 not added: `three`, `four`\n";

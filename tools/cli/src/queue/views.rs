@@ -63,7 +63,8 @@ pub(super) struct MessageRow {
 
 pub(super) fn rows(messages: Vec<ReceivedMessage>) -> Vec<MessageRow> {
     let row = |ReceivedMessage { id, receipt, deliveries, reason, payload, headers, .. }| {
-        let (payload, headers) = (Data(payload), headers.into_iter().collect());
+        let payload = Data(payload);
+        let headers = headers.into_iter().collect();
         MessageRow { id, receipt, deliveries, reason, payload, headers }
     };
     messages.into_iter().map(row).collect()

@@ -28,7 +28,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// [`Failure::Invalid`] for a quote that is not closed, and for commands whose replies never end.
 pub(super) fn words(line: &str) -> Result<Option<Vec<Bytes>>> {
     let mut plain = line.split_whitespace();
-    let (first, second) = (plain.next().unwrap_or_default(), plain.next().unwrap_or_default());
+    let first = plain.next().unwrap_or_default();
+    let second = plain.next().unwrap_or_default();
     let Some(command) = Command::find(first.as_bytes()) else { return Ok(None) };
     if let Some(own) = ShellLine::command().find_subcommand(first)
         && (own.find_subcommand(second).is_some()

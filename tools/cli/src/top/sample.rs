@@ -56,7 +56,8 @@ impl Sample {
     }
 
     pub(super) fn summary(&self) -> Summary {
-        let (members, partitions) = (|| self.cluster.members.iter(), || self.partitions.iter());
+        let members = || self.cluster.members.iter();
+        let partitions = || self.partitions.iter();
         let mut gaps = self.backlog.gaps.clone();
         if self.backlog.queues.len() >= BACKLOG_ROWS as usize {
             gaps.push(format!("Only the first {BACKLOG_ROWS} queues are counted."));
@@ -92,7 +93,9 @@ impl Summary {
 impl Printable for Summary {
     fn table(&self) -> String {
         let Summary { time, ready_messages: ready, dead_messages: dead, .. } = self;
-        let (load, lag, health) = (self.load(), seconds(self.lag_ms / 1_000), self.health());
+        let load = self.load();
+        let lag = seconds(self.lag_ms / 1_000);
+        let health = self.health();
         let line = format!("{time}  {load}  ready {ready}  dead {dead}  lag {lag}  {health}");
         format!("{}\n", [line, self.gaps.join(" ").replace('\n', "; ")].join("  ").trim_end())
     }

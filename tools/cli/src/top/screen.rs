@@ -68,7 +68,8 @@ impl Screen {
 
     /// Breaks when the user quits.
     pub(super) fn press(&mut self, key: KeyEvent) -> ControlFlow<()> {
-        let (view, tables) = (self.selected, self.views.len());
+        let view = self.selected;
+        let tables = self.views.len();
         let view = &mut self.views[view];
         match key.code {
             KeyCode::Char('c') if key.modifiers == KeyModifiers::CONTROL => {

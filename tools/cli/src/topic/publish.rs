@@ -80,7 +80,8 @@ impl Publish {
         let file = source.open()?;
         self.check_lines(source, &file)?;
 
-        let (mut lines, mut entries) = (Lines::new(&file), Vec::new());
+        let mut lines = Lines::new(&file);
+        let mut entries = Vec::new();
         while let Some(line) = lines.next() {
             let (number, line) = line.map_err(|error| source.failure(error))?;
             let wrong = self.read_entry(&line).map(|entry| entries.push(entry)).err();

@@ -90,12 +90,14 @@ impl Cursor {
             StartPosition::After(id) => id.to_string(),
             StartPosition::Now => shard.last_id,
         };
-        let (connection, page) = (connection.clone(), VecDeque::new());
+        let connection = connection.clone();
+        let page = VecDeque::new();
         Cursor { connection, stream: shard.stream, after, last, page }
     }
 
     async fn fetch(&mut self, wait_ms: u64) -> Result<()> {
-        let (stream, after) = (self.stream.clone(), self.after.clone());
+        let stream = self.stream.clone();
+        let after = self.after.clone();
         let request = FetchRequest { stream, after, wait_ms, ..FetchRequest::default() };
         let mut streams = self.connection.streams();
         self.page = self.connection.answer(streams.fetch(request).await)?.entries.into();

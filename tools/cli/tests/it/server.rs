@@ -40,7 +40,8 @@ pub(crate) fn serve_resp(listener: &std::net::TcpListener) {
         let mut stream = stream.unwrap();
         std::thread::spawn(move || {
             let mut decoder = RequestDecoder::new(Limits::default());
-            let (mut input, mut value) = (BytesMut::new(), Value::Null);
+            let mut input = BytesMut::new();
+            let mut value = Value::Null;
             let mut piece = [0; 4096];
             while let Some(count) = stream.read(&mut piece).ok().filter(|count| *count > 0) {
                 input.extend_from_slice(&piece[..count]);

@@ -13,7 +13,8 @@ use super::{plan, run_plan};
 fn every_request_is_counted_once() {
     let server = Server::correct();
     let outcome = run_plan(&plan(&server.address, 10_001));
-    let (reads, writes) = (&outcome.measurements.reads, &outcome.measurements.writes);
+    let reads = &outcome.measurements.reads;
+    let writes = &outcome.measurements.writes;
     assert_eq!(reads.answered + writes.answered, 10_001);
     assert_eq!(reads.latency_ns.len() + writes.latency_ns.len(), 10_001);
     assert!(outcome.measurements.errors.is_empty() && outcome.seconds > 0.0);

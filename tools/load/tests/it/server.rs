@@ -45,10 +45,13 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let store = Arc::new(Mutex::new(Store::default()));
-        let (shared, rule): (_, Arc<Rule>) = (store.clone(), Arc::new(rule));
+        let shared: _ = store.clone();
+        let rule: Arc<Rule> = Arc::new(rule);
         thread::spawn(move || {
             for stream in listener.incoming() {
-                let (stream, store, rule) = (stream.unwrap(), shared.clone(), rule.clone());
+                let stream = stream.unwrap();
+                let store = shared.clone();
+                let rule = rule.clone();
                 thread::spawn(move || serve(stream, &store, &*rule));
             }
         });
@@ -59,7 +62,8 @@ impl Server {
 /// Serves a connection until the client closes it.
 fn serve(mut stream: TcpStream, store: &Mutex<Store>, rule: &Rule) -> Option<()> {
     let mut decoder = RequestDecoder::new(Limits::default());
-    let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
+    let mut input = BytesMut::new();
+    let mut output = BytesMut::new();
     loop {
         while let Some(request) = decoder.decode(&mut input).unwrap() {
             let mut store = store.lock().unwrap();

@@ -48,7 +48,8 @@ impl<'a> Checker<'a> {
         target: &'a Endpoint,
         monitor: &'a Monitor,
     ) -> Result<Self> {
-        let (mut lead_ms, mut has_exact_expiries) = (0, true);
+        let mut lead_ms = 0;
+        let mut has_exact_expiries = true;
         for server in sources.iter().chain([target]) {
             let mut client = Client::lazy(server);
             let time_ms = unix_ms(client.call(0, request!["TIME"])?).unwrap_or(0);
@@ -98,8 +99,11 @@ impl<'a> Checker<'a> {
     }
 
     fn work(&self, prints: Receiver<Fingerprint>) -> Result<Findings> {
-        let (mut client, mut findings) = (Client::lazy(self.target), Findings::default());
-        let (mut prints, mut batch, mut bytes) = (prints.into_iter().peekable(), Vec::new(), 0);
+        let mut client = Client::lazy(self.target);
+        let mut findings = Findings::default();
+        let mut prints = prints.into_iter().peekable();
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while let Some(print) = prints.next() {
             let ends_database =
                 prints.peek().is_none_or(|next| next.key.database != print.key.database);
@@ -128,7 +132,8 @@ impl<'a> Checker<'a> {
             return Ok(differences);
         };
 
-        let (source, database) = (&mut Client::lazy(source), batch[0].key.database);
+        let source = &mut Client::lazy(source);
+        let database = batch[0].key.database;
         let keys = scan::describe(source, database, &inexact)?;
         load(self.target, self.monitor, &|_| {}, |emit| {
             scan::read_described(source, database, keys, Form::Dump, emit)
@@ -146,7 +151,8 @@ impl<'a> Checker<'a> {
         let latest: HashMap<_, _> = batch.iter().map(|print| (&print.key.name, print)).collect();
         let keys = latest.into_values().map(describe).collect();
 
-        let (mut printer, mut actual) = (Fingerprinter::default(), HashMap::new());
+        let mut printer = Fingerprinter::default();
+        let mut actual = HashMap::new();
         scan::read_described(client, batch[0].key.database, keys, Form::Plain, &mut |event| {
             if let Some(print) = printer.push(&event) {
                 require_rights(self.target, &print)?;

@@ -97,7 +97,8 @@ impl Fingerprinter {
 /// The content and the details of a group.
 fn group_hashes(group: &Group) -> (u64, u64) {
     let seed = hash(0, [&group.name[..], &group.last_id.0.to_le_bytes()]);
-    let (mut content, mut details) = (seed, 0_u64);
+    let mut content = seed;
+    let mut details = 0_u64;
     for consumer in &group.consumers {
         for entry in &consumer.pending {
             let pending = hash(seed, [&consumer.name[..], &entry.id.0.to_le_bytes()]);
@@ -199,7 +200,8 @@ mod tests {
     fn values_are_compared_as_clients_see_them() {
         use Difference::{Content, Details, Kind};
         use Element::{Item, Member, Scored};
-        let (a, b) = (|| Bytes::from("a"), || Bytes::from("b"));
+        let a = || Bytes::from("a");
+        let b = || Bytes::from("b");
         for (source, target, expected) in [
             (vec![Member(a()), Member(b())], vec![Member(b()), Member(a())], None),
             (vec![Item(a()), Item(b())], vec![Item(b()), Item(a())], Some(Content)),

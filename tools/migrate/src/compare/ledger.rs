@@ -84,8 +84,9 @@ mod tests {
 
     #[test]
     fn fingerprints_return_as_they_were_recorded_also_from_the_disk() {
-        let (mut ledger, mut printer, mut expected) =
-            (Ledger::new(), Fingerprinter::default(), Vec::new());
+        let mut ledger = Ledger::new();
+        let mut printer = Fingerprinter::default();
+        let mut expected = Vec::new();
         for (database, expiry_ms, name_bytes) in
             [(0, None, 0), (1, Some(-5), MEMORY_BYTES_MAX), (2, Some(0), 3)]
         {

@@ -171,7 +171,8 @@ mod tests {
 
     #[test]
     fn keys_that_an_exported_file_lacks_or_changes_are_named() {
-        let (mut ledger, mut file) = (Ledger::new(), Vec::new());
+        let mut ledger = Ledger::new();
+        let mut file = Vec::new();
         events(&[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")])
             .for_each(|event| ledger.record(&event));
         let mut writer = FileWriter::new(Cursor::new(&mut file), Flavor::Any).unwrap();

@@ -77,7 +77,8 @@ impl PostponedExpiries {
 
     /// Gives all keys and fields of the target their real expiry.
     pub(super) fn restore(&self, target: &mut Client) -> Result {
-        let (of_keys, of_fields) = (self.of_keys.load(Relaxed), self.of_fields.load(Relaxed));
+        let of_keys = self.of_keys.load(Relaxed);
+        let of_fields = self.of_fields.load(Relaxed);
         if !of_keys && !of_fields {
             return Ok(());
         }
@@ -115,7 +116,8 @@ fn restore_fields(
     let mut hashes = scan::describe(reader, database, names)?;
     hashes.retain(|key| key.kind == "hash");
     let postponed = FIELD_DELAY_MS..FIELD_DELAY_MS + POSTPONED_FIELD_MS_MAX;
-    let (mut key, mut writes) = (Bytes::new(), Vec::new());
+    let mut key = Bytes::new();
+    let mut writes = Vec::new();
     scan::read_described(reader, database, hashes, Form::Plain, &mut |event| {
         match event {
             Event::Key(next) => key = next.name,

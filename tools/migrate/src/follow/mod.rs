@@ -50,7 +50,8 @@ impl<'a> Followers<'a> {
         let mut replica = Replica::start(source, true)?;
         self.monitor.set_source_stage(&source.address, Stage::Copying);
         let mut replayer = self.load_snapshot(source, &mut replica)?;
-        let (mut written_at, mut is_complete) = (Instant::now(), false);
+        let mut written_at = Instant::now();
+        let mut is_complete = false;
         while !is_complete || self.complete.load(SeqCst) < self.shards {
             let may_complete = !is_complete
                 && self.monitor.is_cutting_over()
@@ -126,7 +127,8 @@ impl<'a> Followers<'a> {
         let goal: u64 = info_field(&info, "master_repl_offset")
             .and_then(|text| text.parse().ok())
             .ok_or_else(|| Error::Diverged("its INFO has no replication offset".to_owned()))?;
-        let (start, mut has_changed) = (Instant::now(), false);
+        let start = Instant::now();
+        let mut has_changed = false;
         while replica.offset < goal || start.elapsed() < LAG_INTERVAL {
             self.monitor.check_aborted()?;
             let replayed = replayer.replay(replica.next_writes()?)?;

@@ -20,7 +20,8 @@ const BATCH_BYTES_MAX: u64 = 32 << 20;
 /// Copies some of the keys that are due. What cannot be copied stays stale and is not named,
 /// because it may be gone by the cut-over.
 pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
-    let (start, silent) = (Instant::now(), Monitor::default());
+    let start = Instant::now();
+    let silent = Monitor::default();
     while start.elapsed() < ROUND_TIME {
         let due = replayer.stale.take_due(SCAN_KEYS);
         if due.is_empty() {

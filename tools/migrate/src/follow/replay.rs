@@ -68,7 +68,8 @@ type Pipelines = BTreeMap<u64, Vec<Write>>;
 
 impl Replayer<'_> {
     pub(super) fn replay(&mut self, requests: Vec<Request>) -> Result<Replayed> {
-        let (mut pipelines, mut replayed) = (Pipelines::new(), Replayed::default());
+        let mut pipelines = Pipelines::new();
+        let mut replayed = Replayed::default();
         for request in requests {
             match &request[0].to_ascii_lowercase()[..] {
                 b"select" => self.database = database_number(request.get(1))?,
@@ -121,7 +122,8 @@ impl Replayer<'_> {
                     let chosen = all.filter(|(_, key_use)| key_use.writes() == are_written);
                     chosen.map(|(at, _)| request[at].clone()).collect()
                 };
-                let (mut written, mut read) = (keys(true), keys(false));
+                let mut written = keys(true);
+                let mut read = keys(false);
                 // A step that only reads checks the keys of the next one, which are stale if it
                 // fails.
                 if written.is_empty() {
@@ -189,7 +191,8 @@ impl Replayer<'_> {
         if transactions * WRITES_PER_TRANSACTION <= writes.len() {
             return self.target.attempt(database, requests);
         }
-        let (multi, exec) = (request!["MULTI"], request!["EXEC"]);
+        let multi = request!["MULTI"];
+        let exec = request!["EXEC"];
         let mut replies =
             self.target.attempt(database, [&multi].into_iter().chain(requests).chain([&exec]))?;
         Ok(match replies.iter().find(|reply| reply.is_error()) {

@@ -101,7 +101,9 @@ fn expiry_options(mut options: &[Bytes]) -> Option<Vec<Bytes>> {
 
 /// `[options] FIELDS count field value [field value ...] [options]`
 fn set_fields(key: &Bytes, mut arguments: &[Bytes]) -> Option<Vec<Step>> {
-    let (mut pairs, mut expiry_ms, mut keeps_expiry) = (None, None, false);
+    let mut pairs = None;
+    let mut expiry_ms = None;
+    let mut keeps_expiry = false;
     while let Some(name) = arguments.split_off_first() {
         match &name.to_ascii_lowercase()[..] {
             b"nx" | b"xx" | b"fnx" | b"fxx" => {}
@@ -144,7 +146,8 @@ struct StreamOptions<'a> {
 
 impl<'a> StreamOptions<'a> {
     fn parse(key: &Bytes, mut rest: &'a [Bytes]) -> Option<Self> {
-        let (mut trim, mut depends_on_groups) = (None, false);
+        let mut trim = None;
+        let mut depends_on_groups = false;
         while let [name, arguments @ ..] = rest {
             rest = match (&name.to_ascii_lowercase()[..], arguments) {
                 (b"maxlen" | b"minid", [sign, ..]) if sign == "~" => return None,

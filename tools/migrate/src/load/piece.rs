@@ -91,7 +91,8 @@ impl Splitter {
     }
 
     fn repeatable(&mut self, mut requests: Vec<Request>) -> Vec<Request> {
-        let (name, command) = (&self.key.name, requests[0][0].clone());
+        let name = &self.key.name;
+        let command = requests[0][0].clone();
         let entries = requests.iter().take_while(|request| request[0] == "XADD").count();
         let items = if command == "RPUSH" { requests[0].len() - 2 } else { 0 };
         if self.pieces == 0 && command != "SET" {
@@ -123,7 +124,8 @@ impl Splitter {
 /// Whether a node would close the connection because of this request.
 pub(crate) fn exceeds_limits(request: &[Bytes]) -> bool {
     const FRAMING_BYTES: usize = 16;
-    let (limits, lengths) = (Limits::default(), request.iter().map(Bytes::len));
+    let limits = Limits::default();
+    let lengths = request.iter().map(Bytes::len);
     let overhead = request.len() * (Limits::ARGUMENT_OVERHEAD_BYTES + FRAMING_BYTES);
     request.len() > limits.arguments_max
         || lengths.clone().any(|length| length > limits.bulk_bytes_max)

@@ -42,7 +42,9 @@ impl<'a> Worker<'a> {
         let Some(first) = pieces.first() else { return Ok(()) };
         let requests = pieces.iter().flat_map(|piece| &piece.requests);
         let replies = self.client.attempt(first.key.database, requests)?;
-        let (mut rest, mut result, mut is_left) = (&replies[..], Ok(()), Vec::new());
+        let mut rest = &replies[..];
+        let mut result = Ok(());
+        let mut is_left = Vec::new();
         for piece in pieces.iter() {
             let own = rest.split_off(..piece.requests.len()).expect("each request has a reply");
             let transient = own.iter().find_map(transient_error);

@@ -49,7 +49,8 @@ pub(super) fn read_all(client: &mut Client, form: Form, emit: Emit<'_>) -> Resul
 }
 
 fn parse(reply: Value) -> Option<(Bytes, Page)> {
-    let ([cursor, keys], mut page) = (reply::tuple(reply)?, Page::default());
+    let [cursor, keys] = reply::tuple(reply)?;
+    let mut page = Page::default();
     for key in reply::items(keys)? {
         let [name, kind, expiry, bytes, value] = reply::tuple(key)?;
         let name = reply::string(name)?;

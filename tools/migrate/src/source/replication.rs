@@ -96,7 +96,8 @@ impl Replica {
     }
 
     fn decode(&mut self) -> Result<Vec<Request>> {
-        let (input, mut requests) = (self.connection.input(), Vec::new());
+        let input = self.connection.input();
+        let mut requests = Vec::new();
         while requests.len() < REQUESTS_MAX {
             let before = input.len();
             let request =
@@ -145,7 +146,8 @@ fn handshake(connection: &mut Connection, follows: bool, psync: &Request) -> io:
 
 /// The next line with content. The source sends empty ones while it prepares a snapshot.
 fn line(connection: &mut Connection) -> io::Result<String> {
-    let (mut line, mut byte) = (String::new(), [0]);
+    let mut line = String::new();
+    let mut byte = [0];
     while line.len() < REDIS_LIMITS.inline_bytes_max {
         connection.read_exact(&mut byte)?;
         match byte {

@@ -83,7 +83,8 @@ pub(crate) fn read_described(
     strings_first(&mut keys);
 
     let mut reader = KeyReader { client, database, form, has_expire_time, emit };
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     for key in keys {
         bytes += key.bytes;
         batch.push(key);
@@ -161,7 +162,8 @@ impl KeyReader<'_> {
                 (_, Value::Integer(ms @ 0..)) => Some(base_ms.saturating_add(ms)),
                 _ => None,
             };
-            let (database, name) = (self.database, key.name.clone());
+            let database = self.database;
+            let name = key.name.clone();
             (self.emit)(Event::Key(Key { database, name, expiry_ms }))?;
             match self.read_value(key, value) {
                 Ok(()) => {}

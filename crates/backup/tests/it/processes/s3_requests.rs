@@ -21,7 +21,8 @@ fn store(
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let (mut stream, mut head) = (BufReader::new(stream.unwrap()), String::new());
+            let mut stream = BufReader::new(stream.unwrap());
+            let mut head = String::new();
             while stream.read_line(&mut head).unwrap() > "\r\n".len() {}
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             stream

@@ -30,7 +30,8 @@ fn lose_the_chunk_with_b(regions: &Regions) {
 #[test]
 fn standby_goes_on_in_the_log_of_a_new_backup_without_its_snapshots() {
     let regions = following();
-    let (source, mut follower) = (&regions.source, regions.follower());
+    let source = &regions.source;
+    let mut follower = regions.follower();
     let mut archiver = Archiver::new(&regions.repository, source);
     archiver.round(|gap| panic!("{gap}")).unwrap();
     source.at(20).write(Write::set("b", "1"));

@@ -75,8 +75,8 @@ impl Regions {
     /// Promotes the standby, compares it with a restore to its moment, and returns that.
     fn promote_and_compare(&self, case: &str) -> u64 {
         let time_ms = self.promote();
-        let (rows, restored) =
-            (self.standby.rows(), Cluster::restored(&self.repository, Until::Time(time_ms)));
+        let rows = self.standby.rows();
+        let restored = Cluster::restored(&self.repository, Until::Time(time_ms));
         assert!(rows == restored.rows(), "{case}: {} rows at {time_ms}", rows.len());
         assert!(![Space::Standby, Space::Intent].iter().any(|it| self.standby.has_rows_in(*it)));
         self.standby.assert_follower_agrees();

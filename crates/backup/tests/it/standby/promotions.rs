@@ -36,7 +36,8 @@ fn transaction_is_whole_wherever_the_cut_is_and_however_many_rounds_a_clock_hold
 #[test]
 fn flush_is_whole_wherever_the_snapshots_and_the_cut_are() {
     for (in_snapshots, cut) in [(0, 1), (0, 2), (0, 3), (1, 5), (3, 4), (3, 8)] {
-        let (source, steps) = (cluster_to_flush(), flush_steps(2));
+        let source = cluster_to_flush();
+        let steps = flush_steps(2);
         steps[..in_snapshots].iter().for_each(|step| take(&source, step));
         let regions = Regions::of(source);
         regions.follow();
@@ -142,7 +143,8 @@ fn standby_refuses_clients_and_restores_until_it_is_promoted() {
     assert!(regions.follower().promote().unwrap_err().to_string().contains("no standby"));
     regions.follow();
 
-    let (standby, refusal) = (&regions.standby, Reply::from(Refusal::Standby));
+    let standby = &regions.standby;
+    let refusal = Reply::from(Refusal::Standby);
     assert_eq!(standby.read(Read::Get { key: "a".into() }), refusal);
     assert_eq!(standby.write(Write::set("a", "2")), refusal);
     assert_eq!(standby.write_to(PartitionId(1), Write::Flush), refusal);
@@ -159,7 +161,8 @@ fn standby_refuses_clients_and_restores_until_it_is_promoted() {
 #[test]
 fn planned_switch_has_every_prepared_transaction_and_the_old_source_follows_the_new() {
     let regions = Regions::new();
-    let (source, mut new) = (&regions.source, regions.follower());
+    let source = &regions.source;
+    let mut new = regions.follower();
     source.write(Write::Delete { keys: vec!["c".into()] });
     steps(source, 1, ["a", "b"])[..2].iter().for_each(|step| take(source, step));
     for (partition, time_ms) in [(0, 10), (1, 20)] {

@@ -45,7 +45,8 @@ fn pages_show_only_what_is_run_here() {
         (include_str!("../../../../../docs/build/topics.md"), consumer_group),
     ];
     for (page, run) in pages {
-        let (page, run) = (flush_left(page), flush_left(run));
+        let page = flush_left(page);
+        let run = flush_left(run);
         let blocks: Vec<_> = page.split("```rust\n").skip(1).collect();
         assert!(!blocks.is_empty());
         for block in blocks {

@@ -13,7 +13,8 @@ const KEYS: [&str; 5] = ["ada", "bob", "eve", "joe", "zoe"];
 #[ignore = "needs running nodes"]
 async fn whoever_remembers_other_shards_publishes_all_the_same() {
     let (_cluster, client) = Cluster::client().await;
-    let (topic, other) = (client.topic("topics/anew"), client.topic("topics/anew"));
+    let topic = client.topic("topics/anew");
+    let other = client.topic("topics/anew");
     topic.create(8, Retention::default()).await.unwrap();
     for key in KEYS {
         let [place, again] = [&topic, &other].map(|topic| topic.publish(key, [("n", "1")]));

@@ -81,9 +81,11 @@ impl<P: Partitions> Listing<'_, P> {
             ahead.insert(0, first);
         }
         let mut position = (cursor % (1 << POSITION_BITS)) << DROPPED_BITS;
-        let (mut keys, mut visited) = (Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut visited = 0;
         while visited < ahead.len().min(VISITS_MAX) && keys.len() < count as usize {
-            let (missing, width) = (count - keys.len() as u32, (visited + 1).min(WIDTH_MAX));
+            let missing = count - keys.len() as u32;
+            let width = (visited + 1).min(WIDTH_MAX);
             let batch = ahead[visited..].iter().take(width);
             let pages = Vec::from_iter(batch.map(|it| self.advance(*it, position, missing)));
             for page in try_join_all(pages).await? {
@@ -108,7 +110,8 @@ impl<P: Partitions> Listing<'_, P> {
         position: u64,
         count: u32,
     ) -> Result<KeyPage, P::Error> {
-        let (mut keys, mut next) = (Vec::new(), Some(position));
+        let mut keys = Vec::new();
+        let mut next = Some(position);
         while let Some(from) = next.filter(|next| next >> DROPPED_BITS == position >> DROPPED_BITS)
         {
             let page = self.page(partition, from, count).await?;
@@ -120,7 +123,8 @@ impl<P: Partitions> Listing<'_, P> {
 
     /// All wanted keys.
     pub(super) async fn keys(&self) -> Result<Vec<Bytes>, P::Error> {
-        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut bytes = 0;
         for partition in self.partitions.included() {
             let mut next = Some(0);
             while let Some(position) = next {
@@ -167,7 +171,8 @@ impl<P: Partitions> Listing<'_, P> {
         included.shuffle(&mut rand::rng());
         for partition in included {
             for start in [rand::random_range(0..1 << HASH_BITS), 0] {
-                let (mut next, mut count) = (Some(start), CANDIDATES);
+                let mut next = Some(start);
+                let mut count = CANDIDATES;
                 while let Some(position) = next {
                     let page = self.page(partition, position, count).await?;
                     if let Some(key) = page.keys.choose(&mut rand::rng()) {

@@ -74,7 +74,8 @@ fn randomkey(tx: &mut Tx, args: &mut Args) -> Result {
 
 fn scan(tx: &mut Tx, args: &mut Args) -> Result {
     let cursor = parse_cursor(args.value()?)?;
-    let (mut options, mut type_name) = (ScanOptions { count: SCAN_COUNT, pattern: None }, None);
+    let mut options = ScanOptions { count: SCAN_COUNT, pattern: None };
+    let mut type_name = None;
     while let Some(name) = args.option() {
         match name.as_str() {
             "TYPE" => type_name = Some(args.value()?),
@@ -133,7 +134,8 @@ async fn remove_keys<P: Partitions>(
 ) -> Result<(), P::Error> {
     for database in Database::selected(only) {
         for partition in partitions.included() {
-            let (filter, mut next) = (Filter::all(database), Some(0));
+            let filter = Filter::all(database);
+            let mut next = Some(0);
             while let Some(position) = next {
                 let page = partitions.page(partition, &filter, position, FLUSH_STEP_KEYS).await?;
                 if !page.keys.is_empty() {

@@ -19,7 +19,8 @@ impl Filter {
 
     /// The read of a page.
     pub fn read(&self, position: u64, count: u32) -> Read {
-        let (pattern, kind) = (self.pattern.clone(), self.kind);
+        let pattern = self.pattern.clone();
+        let kind = self.kind;
         match self.database {
             Database::DEFAULT => Read::ScanByHash { position, count, pattern, kind },
             database => {

@@ -14,7 +14,8 @@ use crate::{Args, Mode, Result, Tx};
 const SAME_KEY: Value = constant("ERR source and destination objects are the same");
 
 pub(super) fn rename(tx: &mut Tx, args: &mut Args, replaces: bool) -> Result {
-    let (from, to) = (args.value()?, args.value()?);
+    let from = args.value()?;
+    let to = args.value()?;
 
     tx.begin()?;
     kind_of(tx, from)?.ok_or(Refusal::NoSuchKey)?;
@@ -23,7 +24,8 @@ pub(super) fn rename(tx: &mut Tx, args: &mut Args, replaces: bool) -> Result {
 }
 
 pub(super) fn move_to_database(tx: &mut Tx, args: &mut Args) -> Result {
-    let (from, database) = (args.value()?, numbered(args.value()?)?);
+    let from = args.value()?;
+    let database = numbered(args.value()?)?;
 
     tx.begin()?;
     if tx.environment()?.mode() == Mode::Redirect {
@@ -33,8 +35,10 @@ pub(super) fn move_to_database(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 pub(super) fn copy(tx: &mut Tx, args: &mut Args) -> Result {
-    let (from, to) = (args.value()?, args.value()?);
-    let (mut database, mut replaces) = (tx.database, false);
+    let from = args.value()?;
+    let to = args.value()?;
+    let mut database = tx.database;
+    let mut replaces = false;
     while let Some(name) = args.option() {
         match name.as_str() {
             "DB" => database = numbered(args.value()?)?,

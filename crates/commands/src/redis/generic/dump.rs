@@ -33,7 +33,8 @@ pub(super) fn dump(tx: &mut Tx, args: &mut Args) -> Result {
     }
 
     let has_expiring_fields = tx.transaction()?.has_expiring_fields(key)?;
-    let (now_ms, encoder) = (tx.transaction()?.now().0, ValueEncoder::default());
+    let now_ms = tx.transaction()?.now().0;
+    let encoder = ValueEncoder::default();
     let mut dump = Dump { tx, now_ms, has_expiring_fields, encoder, bytes: 0 };
     ValueReader::read(&mut dump, Database::split(key).1, kind.as_str())?;
     Ok(dump.encoder.into_payload().map_or(Value::Null, Value::Bulk))
@@ -95,8 +96,11 @@ impl ValueSource for Dump<'_, '_, '_> {
 }
 
 pub(super) fn restore(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, ttl, payload) = (args.value()?, args.value()?, args.value()?);
-    let (mut replaces, mut expire) = (false, "pexpire");
+    let key = args.value()?;
+    let ttl = args.value()?;
+    let payload = args.value()?;
+    let mut replaces = false;
+    let mut expire = "pexpire";
     while let Some(name) = args.option() {
         match name.as_str() {
             "REPLACE" => replaces = true,

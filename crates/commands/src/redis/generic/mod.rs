@@ -71,14 +71,19 @@ fn count(tx: &mut Tx, keys: &[Bytes], operation: fn(Vec<Bytes>) -> Operation) ->
 }
 
 fn expire(tx: &mut Tx, args: &mut Args, unit: TtlUnit, at: fn(i64) -> ExpireTime) -> Result {
-    let (key, time, condition) = (args.parse()?, args.value()?, expire_condition(args)?);
+    let key = args.parse()?;
+    let time = args.value()?;
+    let condition = expire_condition(args)?;
     let at = at(milliseconds(time, unit, args.name)?);
     tx.write(Write::Expire { key, at, condition }).map(plain)
 }
 
 /// `[NX|XX|GT|LT ...]`
 fn expire_condition(args: &mut Args) -> Result<ExpireCondition, Value> {
-    let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
+    let mut nx = false;
+    let mut xx = false;
+    let mut gt = false;
+    let mut lt = false;
     while let Some(given) = args.rest().first() {
         match args.option().as_deref() {
             Some("NX") => nx = true,

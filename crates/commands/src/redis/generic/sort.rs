@@ -33,7 +33,8 @@ enum Weight {
 }
 
 pub(super) fn sort(tx: &mut Tx, args: &mut Args, may_store: bool) -> Result {
-    let (key, sort) = (args.value()?, Sort::parse(args, may_store)?);
+    let key = args.value()?;
+    let sort = Sort::parse(args, may_store)?;
 
     tx.begin()?;
     tx.require_own_thread()?;
@@ -45,7 +46,8 @@ pub(super) fn sort(tx: &mut Tx, args: &mut Args, may_store: bool) -> Result {
         elements.reverse();
     }
 
-    let (mut values, mut bytes) = (Vec::new(), 0);
+    let mut values = Vec::new();
+    let mut bytes = 0;
     for element in elements.iter().skip(sort.offset).take(sort.count.unwrap_or(usize::MAX)) {
         for pattern in &sort.get {
             values.push(look_up(tx, pattern, element, &mut bytes)?);
@@ -74,7 +76,8 @@ pub(super) fn sort(tx: &mut Tx, args: &mut Args, may_store: bool) -> Result {
 
 /// In their own order; those of a set alphabetically.
 fn elements(tx: &mut Tx, key: &Bytes) -> Result<Vec<Bytes>> {
-    let (name, all) = (Database::split(key).1, ["0".into(), "-1".into()]);
+    let name = Database::split(key).1;
+    let all = ["0".into(), "-1".into()];
     Ok(match kind_of(tx, key)? {
         Some(Kind::Set) => {
             let mut members = strings(call(tx, "smembers", &name, [])?);
@@ -96,7 +99,8 @@ impl Sort {
                 "BY" => sort.by = Some(args.parse()?),
                 "GET" => sort.get.push(args.parse()?),
                 "LIMIT" => {
-                    let (offset, count) = (args.value()?, args.value()?);
+                    let offset = args.value()?;
+                    let count = args.value()?;
                     sort.offset = integer(offset)?.try_into().unwrap_or(0);
                     sort.count = integer(count)?.try_into().ok();
                 }
@@ -111,7 +115,8 @@ impl Sort {
     }
 
     fn sorted(&self, tx: &mut Tx, elements: Vec<Bytes>) -> Result<Vec<Bytes>> {
-        let (mut weighted, mut bytes) = (Vec::with_capacity(elements.len()), 0);
+        let mut weighted = Vec::with_capacity(elements.len());
+        let mut bytes = 0;
         for element in elements {
             let text = look_up(tx, self.by.as_deref().unwrap_or(b"#"), &element, &mut bytes)?;
             let weight = match self.is_alphabetic {

@@ -37,7 +37,8 @@ pub(super) const COMMANDS: &[Command] = {
 
 fn geoadd(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
-    let (mut condition, mut counts_updates) = (AddCondition::default(), false);
+    let mut condition = AddCondition::default();
+    let mut counts_updates = false;
     loop {
         match () {
             () if args.flag("nx") => condition.if_absent = true,
@@ -60,7 +61,8 @@ fn geoadd(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn geodist(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, members) = (args.value()?, vec![args.parse()?, args.parse()?]);
+    let key = args.value()?;
+    let members = vec![args.parse()?, args.parse()?];
     let unit_meters = match args.rest() {
         [] => 1.0,
         [unit] => values::unit_meters(unit)?,

@@ -48,7 +48,9 @@ struct Match {
 
 pub(super) fn geosearch(tx: &mut Tx, args: &mut Args, stores: bool) -> Result {
     let destination = if stores { Some(args.parse()?) } else { None };
-    let (key, mut center, mut area) = (args.parse()?, None, None);
+    let key = args.parse()?;
+    let mut center = None;
+    let mut area = None;
     let mut output = Output { destination, ..Output::default() };
     while let Some(name) = args.option() {
         match name.as_str() {
@@ -77,7 +79,9 @@ pub(super) fn georadius(
     parse_center: fn(&mut Args) -> Result<Center, Value>,
     may_store: bool,
 ) -> Result {
-    let (key, center, (shape, unit_meters)) = (args.parse()?, parse_center(args)?, circle(args)?);
+    let key = args.parse()?;
+    let center = parse_center(args)?;
+    let (shape, unit_meters) = circle(args)?;
     let mut output = Output::default();
     while let Some(name) = args.option() {
         match name.as_str() {
@@ -120,7 +124,8 @@ impl Search {
 
     fn matches(&self, tx: &mut Tx) -> Result<Vec<Match>> {
         let center = self.center(tx)?;
-        let (mut matches, mut bytes) = (Vec::new(), 0);
+        let mut matches = Vec::new();
+        let mut bytes = 0;
         for range in self.shape.cover(center) {
             let candidates = tx.read_sorted_set(&self.key, SortedSetRead::ascending(range))?;
             for (member, score) in scored_members(candidates) {
@@ -219,7 +224,8 @@ fn circle(args: &mut Args) -> Result<(Shape, f64), Value> {
 
 /// `width height unit`: the shape, and the meters of the unit.
 fn rectangle(args: &mut Args) -> Result<(Shape, f64), Value> {
-    let (width, height) = (length("width", args.value()?)?, length("height", args.value()?)?);
+    let width = length("width", args.value()?)?;
+    let height = length("height", args.value()?)?;
     if width < 0.0 || height < 0.0 {
         return Err(errors::constant("ERR height or width cannot be negative"));
     }

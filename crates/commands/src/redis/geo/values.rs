@@ -8,7 +8,8 @@ use crate::errors;
 use crate::redis::sorted_sets::scores::parse_score;
 
 pub(super) fn point(longitude: &Bytes, latitude: &Bytes) -> Result<Point, Value> {
-    let (longitude, latitude) = (parse_score(longitude)?.get(), parse_score(latitude)?.get());
+    let longitude = parse_score(longitude)?.get();
+    let latitude = parse_score(latitude)?.get();
     if longitude.abs() > LONGITUDE_MAX || latitude.abs() > LATITUDE_MAX {
         return Err(Value::error(format!(
             "ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}"

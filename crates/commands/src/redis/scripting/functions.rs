@@ -20,7 +20,8 @@ const DUMP_HEADER: &[u8] = b"FLINFN\x01";
 
 pub(super) fn fcall(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
     tx.begin()?;
-    let (request, catalog) = (*args, catalog::read(tx)?);
+    let request = *args;
+    let catalog = catalog::read(tx)?;
     let (library, function) =
         catalog.function(args.value()?).ok_or(constant("ERR Function not found"))?;
     let key_count = args.parse::<i64>().map_err(|_| constant("ERR Bad number of keys provided"))?;
@@ -36,7 +37,8 @@ pub(super) fn function(tx: &mut Tx, args: &mut Args) -> Result {
     tx.begin()?;
     tx.require_clients_node()?;
 
-    let (name, subcommand) = (&args.rest()[0], args.option().unwrap_or_default());
+    let name = &args.rest()[0];
+    let subcommand = args.option().unwrap_or_default();
     match (subcommand.as_str(), args.rest()) {
         ("LOAD", [options @ .., source]) => load(tx, options, source),
         ("DELETE", [library]) => delete(tx, &String::from_utf8_lossy(library)),
@@ -79,7 +81,9 @@ fn delete(tx: &mut Tx, name: &str) -> Result {
 }
 
 fn list(catalog: &Catalog, options: &[Bytes]) -> Result<Value, Value> {
-    let (mut options, mut with_code, mut pattern) = (options.iter(), false, None);
+    let mut options = options.iter();
+    let mut with_code = false;
+    let mut pattern = None;
     while let Some(option) = options.next() {
         match option.to_ascii_lowercase().as_slice() {
             b"withcode" if !with_code => with_code = true,

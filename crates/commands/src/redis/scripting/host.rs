@@ -71,7 +71,8 @@ pub(super) fn run(
         return Ok(constant("ERR Can not execute a script with write flag using *_ro command."));
     }
 
-    let (environment, selected) = (tx.environment()?, tx.database);
+    let environment = tx.environment()?;
+    let selected = tx.database;
     let long_run = matches!(environment.scheduling(), Scheduling::Alone | Scheduling::Bulk)
         .then(|| environment.scripting().running.begin(request));
     let mut host = TransactionHost {
@@ -167,7 +168,8 @@ impl Host for TransactionHost<'_, '_, '_> {
         // Waiting for rows or for a processor does not count: scripts that leave their batch
         // conflict with it, which would make a busy node busier. Reading the processor time is a
         // system call, so it counts only from the middle of the slice.
-        let (checks, used) = (self.checks.clone(), OnceCell::new());
+        let checks = self.checks.clone();
+        let used = OnceCell::new();
         Box::new(move || {
             checks.replace(checks.get() + 1) >= checks_max
                 || (began.elapsed() > slice / 2

@@ -40,7 +40,8 @@ pub(super) enum Retention {
 /// The stored script with `digest`.
 pub(super) fn find(tx: &mut Tx, digest: Digest) -> Result<Option<Script>> {
     let environment = tx.environment()?;
-    let (scripting, now_ms) = (environment.scripting(), environment.scripting().monotonic_ms());
+    let scripting = environment.scripting();
+    let now_ms = environment.scripting().monotonic_ms();
     let is_cache_valid = !SOURCES.is_used(tx)? && !environment.has_flushed_scripts();
     let cache = is_cache_valid.then_some(&scripting.scripts);
     if let Some(script) = cache.and_then(|cache| cache.get(digest, now_ms)) {
@@ -65,7 +66,8 @@ pub(super) fn contains(tx: &mut Tx, digest: Digest) -> Result<bool> {
 }
 
 pub(super) fn insert(tx: &mut Tx, script: &Script, retention: Retention) -> Result<()> {
-    let (digest, len) = (script.digest.as_str().as_bytes(), script.source.len() as i64);
+    let digest = script.digest.as_str().as_bytes();
+    let len = script.source.len() as i64;
     let is_new = integer(&SOURCES.call(tx, "hsetnx", &[digest, &script.source])?) == 1;
     match (retention, is_new) {
         (Retention::Evictable, true) => {

@@ -14,7 +14,8 @@ const NOSCRIPT: Value = errors::constant("NOSCRIPT No matching script. Please us
 
 pub(super) fn eval(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
     tx.begin()?;
-    let (request, source) = (*args, args.value()?);
+    let request = *args;
+    let source = args.value()?;
     let (keys, arguments) = host::split_keys(args.parse()?, args.rest())?;
 
     let script = match script_store::find(tx, Digest::of(source))? {
@@ -26,7 +27,8 @@ pub(super) fn eval(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
 
 pub(super) fn evalsha(tx: &mut Tx, args: &mut Args, access: Access) -> Result {
     tx.begin()?;
-    let (request, digest) = (*args, Digest::parse(args.value()?).ok_or(NOSCRIPT)?);
+    let request = *args;
+    let digest = Digest::parse(args.value()?).ok_or(NOSCRIPT)?;
     let (keys, arguments) = host::split_keys(args.parse()?, args.rest())?;
 
     let script = script_store::find(tx, digest)?.ok_or(NOSCRIPT)?;

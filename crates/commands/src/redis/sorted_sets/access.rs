@@ -35,7 +35,8 @@ impl Tx<'_, '_> {
     /// Replaces whatever `key` holds by these different members, and returns their number.
     pub(crate) fn store_sorted_set(&mut self, key: &Bytes, members: Vec<(Bytes, Score)>) -> Result {
         self.expect_elements(members.len())?;
-        let (count, condition) = (members.len() as i64, AddCondition::default());
+        let count = members.len() as i64;
+        let condition = AddCondition::default();
         self.write(Write::Delete { keys: vec![key.clone()] })?;
         self.write_sorted_set(key, SortedSetWrite::Add { members, condition })?;
         Ok(Value::Integer(count))

@@ -43,7 +43,8 @@ struct Input<'a> {
 type Scores = HashMap<Bytes, f64>;
 
 pub(super) fn combine(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
-    let (mut combination, mut with_scores) = (Combination::parse(args, operator)?, false);
+    let mut combination = Combination::parse(args, operator)?;
+    let mut with_scores = false;
     while let Some(name) = args.option() {
         match name.as_str() {
             "WITHSCORES" => with_scores = true,
@@ -56,7 +57,8 @@ pub(super) fn combine(tx: &mut Tx, args: &mut Args, operator: Operator) -> Resul
 }
 
 pub(super) fn store(tx: &mut Tx, args: &mut Args, operator: Operator) -> Result {
-    let (destination, mut combination) = (args.value()?, Combination::parse(args, operator)?);
+    let destination = args.value()?;
+    let mut combination = Combination::parse(args, operator)?;
     while let Some(name) = args.option() {
         combination.option(&name, args)?;
     }
@@ -141,7 +143,8 @@ impl<'a> Combination<'a> {
     }
 
     fn union(&self, tx: &mut Tx, inputs: &[Input<'_>]) -> Result<Scores> {
-        let (mut result, mut bytes) = (Scores::new(), 0);
+        let mut result = Scores::new();
+        let mut bytes = 0;
         for input in inputs {
             for (member, score) in input.all(tx)? {
                 let score = zero_if_nan(self.weighted(score, input));

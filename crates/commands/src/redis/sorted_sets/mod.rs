@@ -69,7 +69,8 @@ pub(super) const COMMANDS: &[Command] = {
 
 fn zadd(tx: &mut Tx, args: &mut Args, mut increments: bool) -> Result {
     let key = args.value()?;
-    let (mut condition, mut counts_updates) = (AddCondition::default(), false);
+    let mut condition = AddCondition::default();
+    let mut counts_updates = false;
     loop {
         match () {
             () if args.flag("nx") => condition.if_absent = true,
@@ -88,7 +89,8 @@ fn zadd(tx: &mut Tx, args: &mut Args, mut increments: bool) -> Result {
         let [[by, member]] = pairs else {
             return Ok(constant("ERR INCR option supports a single increment-element pair"));
         };
-        let (member, by) = (member.clone(), parse_score(by)?);
+        let member = member.clone();
+        let by = parse_score(by)?;
         let sum = tx.write_sorted_set(key, SortedSetWrite::Increment { member, by, condition })?;
         return Ok(score(Score::from_reply(&sum)));
     }
@@ -100,7 +102,8 @@ fn zadd(tx: &mut Tx, args: &mut Args, mut increments: bool) -> Result {
 }
 
 fn zrem(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, members) = (args.value()?, args.rest().to_vec());
+    let key = args.value()?;
+    let members = args.rest().to_vec();
     tx.write_sorted_set(key, SortedSetWrite::Remove { members }).map(plain)
 }
 
@@ -115,7 +118,8 @@ fn zmscore(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn zrank(tx: &mut Tx, args: &mut Args, direction: Direction) -> Result {
-    let (key, member) = (args.value()?, args.parse()?);
+    let key = args.value()?;
+    let member = args.parse()?;
     if args.rest().len() > 1 {
         return Ok(args.wrong_arity());
     }
@@ -126,11 +130,13 @@ fn zrank(tx: &mut Tx, args: &mut Args, direction: Direction) -> Result {
 }
 
 fn zrandmember(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, seed) = (args.value()?, rand::random());
+    let key = args.value()?;
+    let seed = rand::random();
     if args.rest().is_empty() {
         return tx.read_sorted_set(key, SortedSetRead::Random { count: 1, seed }).map(first);
     }
-    let (count, with_scores) = (args.parse()?, args.flag("withscores"));
+    let count = args.parse()?;
+    let with_scores = args.flag("withscores");
     args.end()?;
 
     let found = tx.read_sorted_set(key, SortedSetRead::Random { count, seed })?;
@@ -138,8 +144,10 @@ fn zrandmember(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn zscan(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, position) = (args.value()?, parse_cursor(args.value()?)?);
-    let (mut options, mut with_scores) = (ScanOptions { count: SCAN_COUNT, pattern: None }, true);
+    let key = args.value()?;
+    let position = parse_cursor(args.value()?)?;
+    let mut options = ScanOptions { count: SCAN_COUNT, pattern: None };
+    let mut with_scores = true;
     while let Some(name) = args.option() {
         match name.as_str() {
             "NOSCORES" => with_scores = false,

@@ -37,12 +37,14 @@ pub(super) fn zcard(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 pub(super) fn zcount(tx: &mut Tx, args: &mut Args, by: By) -> Result {
-    let (key, range) = (args.value()?, by.range(args.value()?, args.value()?)?);
+    let key = args.value()?;
+    let range = by.range(args.value()?, args.value()?)?;
     tx.read_sorted_set(key, SortedSetRead::Count { range }).map(plain)
 }
 
 pub(super) fn zremrange(tx: &mut Tx, args: &mut Args, by: By) -> Result {
-    let (key, range) = (args.value()?, by.range(args.value()?, args.value()?)?);
+    let key = args.value()?;
+    let range = by.range(args.value()?, args.value()?)?;
     tx.write_sorted_set(key, SortedSetWrite::RemoveRange { range }).map(plain)
 }
 
@@ -53,7 +55,8 @@ pub(super) fn zrange(tx: &mut Tx, args: &mut Args, implied: Implied) -> Result {
 }
 
 pub(super) fn zrangestore(tx: &mut Tx, args: &mut Args) -> Result {
-    let (destination, source) = (args.value()?, args.value()?);
+    let destination = args.value()?;
+    let source = args.value()?;
     let (read, _) = parse(args, None, false)?;
 
     tx.begin()?;
@@ -72,9 +75,12 @@ fn parse(
     implied: Implied,
     allows_scores: bool,
 ) -> Result<(SortedSetRead, bool), Value> {
-    let (start, stop) = (args.value()?, args.value()?);
+    let start = args.value()?;
+    let stop = args.value()?;
     let (mut by, mut direction) = implied.unzip();
-    let (mut offset, mut limit, mut with_scores) = (0, -1, false);
+    let mut offset = 0;
+    let mut limit = -1;
+    let mut with_scores = false;
     while let Some(name) = args.option() {
         match name.as_str() {
             "BYSCORE" if by.is_none() => by = Some(By::Score),
@@ -89,7 +95,8 @@ fn parse(
         }
     }
 
-    let (by, direction) = (by.unwrap_or(By::Rank), direction.unwrap_or(Direction::Ascending));
+    let by = by.unwrap_or(By::Rank);
+    let direction = direction.unwrap_or(Direction::Ascending);
     match by {
         By::Rank if limit != -1 => return Err(LIMIT_BY_RANK),
         By::Rank => offset = 0,

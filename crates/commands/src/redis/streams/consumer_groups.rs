@@ -16,9 +16,13 @@ use crate::{Args, Result, Tx};
 const AUTOCLAIM_COUNT: u32 = 100;
 
 pub(super) fn xgroup(tx: &mut Tx, args: &mut Args) -> Result {
-    let (name, subcommand) = (&args.rest()[0], args.option().unwrap_or_default());
-    let (key, group, argument) = (args.value()?, args.value()?, args.parse::<Bytes>().ok());
-    let (mut create, mut entries_read) = (false, None);
+    let name = &args.rest()[0];
+    let subcommand = args.option().unwrap_or_default();
+    let key = args.value()?;
+    let group = args.value()?;
+    let argument = args.parse::<Bytes>().ok();
+    let mut create = false;
+    let mut entries_read = None;
     while let Some(option) = args.option() {
         match (subcommand.as_str(), option.as_str()) {
             ("CREATE", "MKSTREAM") => create = true,
@@ -53,12 +57,16 @@ pub(super) fn xgroup(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 pub(super) fn xack(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, group, ids) = (args.value()?, args.value()?, ids(args.rest())?);
+    let key = args.value()?;
+    let group = args.value()?;
+    let ids = ids(args.rest())?;
     tx.write_group(key, group, ConsumerGroupWrite::Acknowledge { ids }).map(plain)
 }
 
 pub(super) fn xpending(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, group, given) = (args.value()?, args.parse()?, args.rest().len());
+    let key = args.value()?;
+    let group = args.parse()?;
+    let given = args.rest().len();
     if given == 0 {
         return tx.read_stream(key, StreamRead::Pending { group }).map(entries);
     }
@@ -66,16 +74,22 @@ pub(super) fn xpending(tx: &mut Tx, args: &mut Args) -> Result {
     let idle_ms: i64 = if given > 3 && args.flag("idle") { args.parse()? } else { 0 };
     // Redis ignores a few more arguments, too.
     let ([from, to, most, rest @ ..], ..=6) = (args.rest(), given) else { return Ok(SYNTAX) };
-    let (count, consumer) = (count(most)?, rest.first().cloned());
-    let (from, to, idle_ms) = (start(from)?, end(to)?, u64::try_from(idle_ms).unwrap_or(0));
+    let count = count(most)?;
+    let consumer = rest.first().cloned();
+    let from = start(from)?;
+    let to = end(to)?;
+    let idle_ms = u64::try_from(idle_ms).unwrap_or(0);
 
     let read = StreamRead::PendingRange { group, consumer, from, to, count, idle_ms };
     tx.read_stream(key, read).map(plain)
 }
 
 pub(super) fn xclaim(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, group, consumer) = (args.value()?, args.value()?, args.parse()?);
-    let (mut claim, mut last) = (idle_claim("XCLAIM", args.value()?)?, EntryId::default());
+    let key = args.value()?;
+    let group = args.value()?;
+    let consumer = args.parse()?;
+    let mut claim = idle_claim("XCLAIM", args.value()?)?;
+    let mut last = EntryId::default();
     let ids = Vec::from_iter(args.rest().iter().map_while(|it| EntryId::parse(it, 0).ok()));
     args.values(ids.len());
 
@@ -103,9 +117,12 @@ pub(super) fn xclaim(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 pub(super) fn xautoclaim(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, group, consumer) = (args.value()?, args.value()?, args.parse()?);
+    let key = args.value()?;
+    let group = args.value()?;
+    let consumer = args.parse()?;
     let mut claim = idle_claim("XAUTOCLAIM", args.value()?)?;
-    let (from, mut count) = (start(args.value()?)?, AUTOCLAIM_COUNT);
+    let from = start(args.value()?)?;
+    let mut count = AUTOCLAIM_COUNT;
     while !args.rest().is_empty() {
         if args.flag("count") {
             let Ok(most @ 1..) = integer(args.value()?) else {

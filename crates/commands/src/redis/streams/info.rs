@@ -13,7 +13,8 @@ use crate::{Args, Result, Tx};
 const COUNT: u32 = 10;
 
 pub(super) fn xinfo(tx: &mut Tx, args: &mut Args) -> Result {
-    let (name, subcommand) = (&args.rest()[0], args.option().unwrap_or_default());
+    let name = &args.rest()[0];
+    let subcommand = args.option().unwrap_or_default();
     let key = args.value()?;
     match (subcommand.as_str(), args.rest().len()) {
         ("STREAM", 0) => Ok(fields(tx.read_stream(key, StreamRead::Info)?, StreamRead::INFO)),
@@ -66,7 +67,9 @@ impl Description<'_, '_, '_> {
     fn stream(&mut self) -> Result {
         let names = StreamRead::INFO.iter().copied().take_while(|name| *name != "groups");
         let summary = names.zip(self.read(StreamRead::Info)?);
-        let (from, to, count) = (EntryId::default(), EntryId::MAX, Some(self.count));
+        let from = EntryId::default();
+        let to = EntryId::MAX;
+        let count = Some(self.count);
         let entries = self.read(StreamRead::Range { from, to, count, reversed: false })?;
         let lists = [("entries", Value::Array(entries)), ("groups", self.groups()?)];
         Ok(Value::map(summary.chain(lists)))
@@ -105,8 +108,11 @@ impl Description<'_, '_, '_> {
     }
 
     fn pending(&mut self, group: &Bytes, consumer: Option<Bytes>) -> Result {
-        let (group, count, is_of_group) = (group.clone(), self.count, consumer.is_none());
-        let (from, to) = (EntryId::default(), EntryId::MAX);
+        let group = group.clone();
+        let count = self.count;
+        let is_of_group = consumer.is_none();
+        let from = EntryId::default();
+        let to = EntryId::MAX;
         let read = StreamRead::PendingRange { group, consumer, from, to, count, idle_ms: 0 };
         let entries = self.rows(read)?.into_iter().map(|[id, consumer, idle, deliveries]| {
             let names = [id].into_iter().chain(is_of_group.then_some(consumer));

@@ -62,7 +62,9 @@ const LIMIT_NEEDS_TILDE: Value =
 const TRIMMED_ROUGHLY_MAX: u64 = 10_000;
 
 fn xadd(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, mut options, mut if_present) = (args.value()?, TrimOptions::default(), false);
+    let key = args.value()?;
+    let mut options = TrimOptions::default();
+    let mut if_present = false;
     loop {
         if args.flag("nomkstream") {
             if_present = true;
@@ -72,7 +74,8 @@ fn xadd(tx: &mut Tx, args: &mut Args) -> Result {
     }
 
     let id = new_id(args.value().map_err(|_| args.wrong_arity())?)?;
-    let (trim, fields) = (options.trim()?, args.rest());
+    let trim = options.trim()?;
+    let fields = args.rest();
     if trim.is_none() && options.limit.is_some() {
         return Ok(LIMIT_NEEDS_TILDE);
     }
@@ -83,7 +86,8 @@ fn xadd(tx: &mut Tx, args: &mut Args) -> Result {
         return Ok(constant("ERR The ID specified in XADD must be greater than 0-0"));
     }
 
-    let (fields, policy) = (fields.to_vec(), options.policy.unwrap_or_default());
+    let fields = fields.to_vec();
+    let policy = options.policy.unwrap_or_default();
     let Some(trim) = trim.filter(|trim| needs_transaction(trim, policy)) else {
         return tx.write_stream(key, StreamWrite::Add { id, fields, trim, if_present }).map(plain);
     };
@@ -95,7 +99,8 @@ fn xadd(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn xtrim(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, mut options) = (args.value()?, TrimOptions::default());
+    let key = args.value()?;
+    let mut options = TrimOptions::default();
     while options.take_next(args)? {}
     args.end()?;
     let Some(trim) = options.trim()? else {
@@ -119,9 +124,13 @@ fn xlen(tx: &mut Tx, args: &mut Args) -> Result {
 }
 
 fn range(tx: &mut Tx, args: &mut Args, reversed: bool) -> Result {
-    let (key, first, second) = (args.value()?, args.value()?, args.value()?);
+    let key = args.value()?;
+    let first = args.value()?;
+    let second = args.value()?;
     let (from, to) = if reversed { (second, first) } else { (first, second) };
-    let (from, to, mut most) = (start(from)?, end(to)?, None);
+    let from = start(from)?;
+    let to = end(to)?;
+    let mut most = None;
     while args.flag("count") {
         most = Some(count(args.value()?)?);
     }
@@ -131,8 +140,10 @@ fn range(tx: &mut Tx, args: &mut Args, reversed: bool) -> Result {
 }
 
 fn xsetid(tx: &mut Tx, args: &mut Args) -> Result {
-    let (key, last) = (args.value()?, id(args.value()?)?);
-    let (mut added, mut deleted) = (None, EntryId::default());
+    let key = args.value()?;
+    let last = id(args.value()?)?;
+    let mut added = None;
+    let mut deleted = EntryId::default();
     while let Some(name) = args.option() {
         match name.as_str() {
             "ENTRIESADDED" => {

@@ -19,7 +19,8 @@ pub(super) fn xread(tx: &mut Tx, args: &mut Args) -> Result {
     let options = ReadOptions::parse(args, false)?;
     read_streams(tx, args, options.timeout, |key, id| {
         if id == "+" {
-            let (from, to) = (EntryId::default(), EntryId::MAX);
+            let from = EntryId::default();
+            let to = EntryId::MAX;
             let last = StreamRead::Range { from, to, count: Some(1), reversed: true };
             return Ok(reading(key, from, last));
         }

@@ -66,7 +66,8 @@ fn delete(tx: &mut Tx, key: &Bytes, group: Option<&Bytes>, args: &mut Args) -> R
 
     tx.begin()?;
     let mut stream = Stream::open(tx, key, policy)?;
-    let (mut replies, mut deleted) = (Vec::new(), BTreeSet::new());
+    let mut replies = Vec::new();
+    let mut deleted = BTreeSet::new();
     for id in ids {
         replies.push(Value::Integer(match group {
             Some(group) if !stream.acknowledge(group, vec![id])? => ABSENT,
@@ -87,7 +88,8 @@ fn policy_and_ids(args: &mut Args) -> Result<(Policy, Vec<EntryId>), Value> {
     const NO_COUNT: Value = constant("ERR Number of IDs must be a positive integer");
     const TOO_FEW: Value =
         constant("ERR The `numids` parameter must match the number of arguments");
-    let (mut policy, mut listed) = (None, None);
+    let mut policy = None;
+    let mut listed = None;
     while !args.rest().is_empty() {
         if args.flag("ids") {
             let count = item_count(args.value()?).ok_or(NO_COUNT)?;
@@ -166,7 +168,9 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         end: EntryId,
         roughly: bool,
     ) -> Result<(Vec<EntryId>, usize)> {
-        let (mut ids, mut oldest, mut examined) = (Vec::new(), 0, 0);
+        let mut ids = Vec::new();
+        let mut oldest = 0;
+        let mut examined = 0;
         let mut after = EntryId::default();
         while (ids.len() as u64) < count && examined < ENTRIES_MAX as usize {
             // Pages grow, so that a trim of one entry reads little.
@@ -202,7 +206,8 @@ impl<'s, 'a, 't> Stream<'s, 'a, 't> {
         let mut ids = BTreeSet::new();
         if self.policy == Policy::OnlyAcknowledged {
             for (group, _) in self.groups.clone() {
-                let (consumer, count) = (None, u32::MAX);
+                let consumer = None;
+                let count = u32::MAX;
                 ids.extend(self.ids(StreamRead::PendingRange {
                     group,
                     consumer,

@@ -25,8 +25,12 @@ type Sum = (Option<Bytes>, [Value; 2]);
 
 pub(super) fn increx(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
-    let (mut by, mut expiry) = (Choice::default(), Choice::default());
-    let (mut least, mut most, mut saturates, mut keeps_expiry) = (None, None, false, false);
+    let mut by = Choice::default();
+    let mut expiry = Choice::default();
+    let mut least = None;
+    let mut most = None;
+    let mut saturates = false;
+    let mut keeps_expiry = false;
     while let Some(name) = args.option() {
         match name.as_str() {
             "BYINT" | "BYFLOAT" if by.name.is_empty() => by.choose(name, Some(args.value()?))?,
@@ -78,7 +82,8 @@ fn parse_integers(by: Option<&Bytes>, [least, most]: Bounds) -> Result<Increment
         text.map_or(Ok(default), integer).map_err(invalid)
     };
     let by = parse("Increment", by, 1)?;
-    let (least, most) = (parse("LBOUND", least, i64::MIN)?, parse("UBOUND", most, i64::MAX)?);
+    let least = parse("LBOUND", least, i64::MIN)?;
+    let most = parse("UBOUND", most, i64::MAX)?;
     if least > most { Err(CROSSED_BOUNDS) } else { Ok(Increment::Integer(by, [least, most])) }
 }
 

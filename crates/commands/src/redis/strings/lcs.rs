@@ -17,8 +17,12 @@ const CELLS_PER_STEP: usize = 256;
 type Match = [usize; 2];
 
 pub(super) fn lcs(tx: &mut Tx, args: &mut Args) -> Result {
-    let (first, second) = (args.value()?, args.value()?);
-    let (mut only_length, mut indexes, mut with_lengths, mut length_min) = (false, false, false, 0);
+    let first = args.value()?;
+    let second = args.value()?;
+    let mut only_length = false;
+    let mut indexes = false;
+    let mut with_lengths = false;
+    let mut length_min = 0;
     while let Some(name) = args.option() {
         match name.as_str() {
             "LEN" => only_length = true,
@@ -33,7 +37,8 @@ pub(super) fn lcs(tx: &mut Tx, args: &mut Args) -> Result {
     }
 
     tx.begin()?;
-    let (a, b) = (string(tx, first)?, string(tx, second)?);
+    let a = string(tx, first)?;
+    let b = string(tx, second)?;
     tx.transaction()?.spend(a.len().saturating_mul(b.len()) / CELLS_PER_STEP)?;
     let matches = subsequence(&a, &b)?;
 
@@ -73,7 +78,9 @@ fn subsequence(a: &[u8], b: &[u8]) -> Result<Vec<Match>, Value> {
         }
     }
 
-    let (mut i, mut j, mut matches) = (a.len(), b.len(), Vec::new());
+    let mut i = a.len();
+    let mut j = b.len();
+    let mut matches = Vec::new();
     while i > 0 && j > 0 {
         if a[i - 1] == b[j - 1] {
             (i, j) = (i - 1, j - 1);

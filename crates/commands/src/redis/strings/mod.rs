@@ -63,7 +63,8 @@ fn getex(tx: &mut Tx, args: &mut Args) -> Result {
         return get(tx, args);
     }
 
-    let (key, mut expiry) = (args.parse()?, Choice::default());
+    let key = args.parse()?;
+    let mut expiry = Choice::default();
     while let Some(name) = args.option() {
         match name.as_str() {
             "PERSIST" => expiry.choose(name, None)?,
@@ -76,7 +77,8 @@ fn getex(tx: &mut Tx, args: &mut Args) -> Result {
 
 fn getset(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, value) = args.parse()?;
-    let (expiry, condition) = (Expiry::None, Condition::Always);
+    let expiry = Expiry::None;
+    let condition = Condition::Always;
     tx.write(Write::Set { key, value, expiry, condition, return_old: true }).map(plain)
 }
 
@@ -88,13 +90,15 @@ fn setex(tx: &mut Tx, args: &mut Args, unit: TtlUnit) -> Result {
 
 fn setnx(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, value) = args.parse()?;
-    let (expiry, condition) = (Expiry::None, Condition::IfAbsent);
+    let expiry = Expiry::None;
+    let condition = Condition::IfAbsent;
     tx.write(Write::Set { key, value, expiry, condition, return_old: false }).map(one_or_zero)
 }
 
 fn set(tx: &mut Tx, args: &mut Args) -> Result {
     let (key, value) = args.parse()?;
-    let (mut expiry, mut condition) = (Choice::default(), Choice::default());
+    let mut expiry = Choice::default();
+    let mut condition = Choice::default();
     let mut return_old = false;
     while let Some(name) = args.option() {
         match name.as_str() {
@@ -199,7 +203,8 @@ fn mget(tx: &mut Tx, args: &mut Args) -> Result {
     let replies = tx.execute_each(reads.collect())?;
 
     // Each value goes to the position of its key.
-    let (mut values, mut bytes) = (vec![Value::Null; args.rest().len()], 0);
+    let mut values = vec![Value::Null; args.rest().len()];
+    let mut bytes = 0;
     for (part, reply) in parts.into_iter().zip(replies) {
         let Reply::Array(found) = reply else { continue };
         for ((position, _), reply) in part.into_iter().zip(found) {
@@ -232,7 +237,8 @@ fn msetnx(tx: &mut Tx, args: &mut Args) -> Result {
 fn msetex(tx: &mut Tx, args: &mut Args) -> Result {
     let count = item_count(args.value()?).ok_or(constant("ERR invalid numkeys value"))?;
     let pairs = args.values(2 * count).ok_or(constant("ERR wrong number of key-value pairs"))?;
-    let (mut expiry, mut condition) = (Choice::default(), Choice::default());
+    let mut expiry = Choice::default();
+    let mut condition = Choice::default();
     while let Some(name) = args.option() {
         match name.as_str() {
             "NX" | "XX" => condition.choose(name, None)?,
@@ -324,7 +330,8 @@ impl Comparison {
         if !matches!(name, "IFEQ" | "IFNE" | "IFDEQ" | "IFDNE") {
             return Err(constant("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"));
         }
-        let (is_digest, wants_equal) = (name.starts_with("IFD"), name.ends_with("EQ"));
+        let is_digest = name.starts_with("IFD");
+        let wants_equal = name.ends_with("EQ");
         Ok(Comparison { operand: operand.clone(), is_digest, wants_equal })
     }
 

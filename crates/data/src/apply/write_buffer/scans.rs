@@ -48,15 +48,16 @@ impl PartitionBuffer<'_> {
 
     /// Counts the bytes of the next keys, see [`DataSize`].
     pub fn count_bytes(&mut self) -> Result<()> {
-        let (from, end) = (self.ledger.size.counted_until, DataSize::end_of);
+        let from = self.ledger.size.counted_until;
+        let end = DataSize::end_of;
         let Some(database) = self.database_from(from) else {
             self.ledger.size.counted_until = u64::MAX;
             return Ok(());
         };
 
         // Keys with the same hash are counted in one step, however many they are.
-        let (first, mut limit) =
-            (from.saturating_sub(DataSize::position(database, 0)), COUNTED_KEYS_MAX);
+        let first = from.saturating_sub(DataSize::position(database, 0));
+        let mut limit = COUNTED_KEYS_MAX;
         let mut keys = self.keys_by_hash(database, first, limit)?;
         while keys.len() == limit && keys[0].0 == keys[limit - 1].0 {
             limit *= 2;
@@ -64,7 +65,8 @@ impl PartitionBuffer<'_> {
         }
         let incomplete = keys.get(limit - 1).map(|(hash, _)| *hash);
 
-        let (mut bytes, mut until) = (0, end(database));
+        let mut bytes = 0;
+        let mut until = end(database);
         for same in keys.chunk_by(|a, b| a.0 == b.0) {
             if Some(same[0].0) == incomplete || bytes >= COUNTED_BYTES_MAX {
                 until = DataSize::position(database, same[0].0);
@@ -119,7 +121,8 @@ impl PartitionBuffer<'_> {
         state: &PartitionState,
         limit: usize,
     ) -> Result<(usize, Timestamp)> {
-        let (from, now) = (state.due_from, state.last_time);
+        let from = state.due_from;
+        let now = state.last_time;
         let mut due: Vec<(Timestamp, Bytes, Record)> = Vec::new();
         for (key, buffered) in self.keys_at(&self.own.positions) {
             let Some(record) = &buffered.current else { continue };
@@ -185,7 +188,8 @@ impl PartitionBuffer<'_> {
         state: &PartitionState,
         limit: usize,
     ) -> Result<Vec<(Timestamp, Bytes)>> {
-        let (from, now) = (state.due_from, state.last_time);
+        let from = state.due_from;
+        let now = state.last_time;
         let mut due = Vec::new();
         if !self.own.flushed && from <= now {
             let (from, to) = timer_range(self.own.partition, from, now);

@@ -166,7 +166,8 @@ impl<'o> ExpiringHash<'o> {
         let Some(mut all) = self.collection.field_expiries else { return Ok(()) };
         let first = expiring(&self.collection, all.earliest..=all.latest, 1)?.pop();
         all.earliest = first.map_or(all.earliest, |(expires, _)| expires);
-        let (from, to) = (by_time(all.earliest, &[]), by_time(all.latest, RESERVED));
+        let from = by_time(all.earliest, &[]);
+        let to = by_time(all.latest, RESERVED);
         self.collection.visit_back(&from, &to, &mut |element, _| {
             all.latest = split_by_time(element).map_or(all.latest, |(expires, _)| expires);
             ControlFlow::Break(())

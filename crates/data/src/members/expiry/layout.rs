@@ -50,7 +50,8 @@ pub(super) fn expiring(
 ) -> Result<Vec<ExpiringField>> {
     let mut found = Vec::new();
     if !times.is_empty() && limit > 0 {
-        let (from, to) = (by_time(*times.start(), &[]), by_time(*times.end(), RESERVED));
+        let from = by_time(*times.start(), &[]);
+        let to = by_time(*times.end(), RESERVED);
         hash.visit_range(&from, Some(&to), &mut |element, _| {
             found.extend(split_by_time(element));
             continue_if(found.len() < limit)

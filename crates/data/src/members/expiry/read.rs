@@ -36,8 +36,10 @@ impl<'a> LiveMembers<'a> {
         stored: StoredCollection<'a>,
         named: &[Bytes],
     ) -> ReadResult<Self> {
-        let (expiries, now) = (FieldExpiries::parse(&stored.metadata), view.now);
-        let (mut expired, mut latest) = (0, None);
+        let expiries = FieldExpiries::parse(&stored.metadata);
+        let now = view.now;
+        let mut expired = 0;
+        let mut latest = None;
         let mut count = |expires: Option<Timestamp>| {
             if expires.is_some_and(|expires| expires <= now) {
                 (expired, latest) = (expired + 1, latest.max(expires));
@@ -49,7 +51,8 @@ impl<'a> LiveMembers<'a> {
                 count(expiry_of(&stored, &element_of(member))?);
             }
             if named.is_empty() {
-                let (from, to) = (by_time(earliest, &[]), by_time(now, RESERVED));
+                let from = by_time(earliest, &[]);
+                let to = by_time(now, RESERVED);
                 stored.visit_range(&from, Some(&to), &mut |element, _| {
                     count(split_by_time(element).map(|(expires, _)| expires));
                     ControlFlow::Continue(())
@@ -67,7 +70,8 @@ impl<'a> LiveMembers<'a> {
 
     /// Some stored fields with their values. An engine need not allow lookups during a scan.
     fn page(&self, from: &[u8], to: Option<&[u8]>) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
-        let (mut page, mut bytes) = (Vec::new(), 0);
+        let mut page = Vec::new();
+        let mut bytes = 0;
         self.stored.visit_range(from, to, &mut |field, value| {
             page.push((field.to_vec(), value.to_vec()));
             bytes += value.len();

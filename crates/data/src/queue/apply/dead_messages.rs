@@ -17,8 +17,11 @@ use flin_storage::engine::Result;
 
 impl Queue<'_> {
     pub(super) fn redrive(&mut self, count: u32, after: u64, reason_part: &[u8]) -> Result<Reply> {
-        let (mut found, count) = (Vec::new(), u64::from(count.min(MESSAGES_MAX)).min(self.room()));
-        let (mut examined, mut last, mut has_more) = (0, 0, false);
+        let mut found = Vec::new();
+        let count = u64::from(count.min(MESSAGES_MAX)).min(self.room());
+        let mut examined = 0;
+        let mut last = 0;
+        let mut has_more = false;
         let from = dead(after.saturating_add(1));
         self.elements.visit_prefix(b"D", &from, &mut |element, reason| {
             has_more = found.len() >= count as usize || examined >= DEAD_EXAMINED_MAX;

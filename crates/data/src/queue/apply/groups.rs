@@ -48,7 +48,8 @@ impl Queue<'_> {
                 self.elements.remove(fifo_group(number))?;
                 continue;
             };
-            let (from, mut id) = (blocked(number, group.first), 0);
+            let from = blocked(number, group.first);
+            let mut id = 0;
             let mut skips = is_active(Bug::ActivateOutOfOrder);
             self.elements.visit_prefix(&from[..=size_of::<u64>()], &from, &mut |element, _| {
                 id = id_of(element);

@@ -20,7 +20,8 @@ impl Queue<'_> {
         if self.now < self.state.next_timer {
             return Ok(());
         }
-        let (mut due, mut next) = (Vec::new(), u64::MAX);
+        let mut due = Vec::new();
+        let mut next = u64::MAX;
         let from = timer(self.state.timers_done_until, &Timer::EndWait(0));
         self.elements.visit_prefix(b"T", &from, &mut |element, _| {
             let Some((time, timer)) = parse_timer(element) else { return ControlFlow::Break(()) };

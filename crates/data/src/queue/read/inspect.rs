@@ -127,7 +127,8 @@ impl<'a> Page<'a> {
     /// Adds the messages that have a timer. Those that are ready follow all ranks, because times
     /// are greater than ranks.
     fn add_waiting(&mut self, wanted: MessageState, from: MessagePosition) -> Result<()> {
-        let (state, is_ready) = (self.state, wanted == MessageState::Ready);
+        let state = self.state;
+        let is_ready = wanted == MessageState::Ready;
         let (count, start) = match wanted {
             MessageState::Leased => (state.leased, self.now + 1),
             MessageState::Delayed => (state.delayed, self.now + 1),
@@ -157,7 +158,8 @@ impl<'a> Page<'a> {
 
     fn add_blocked(&mut self, from: MessagePosition) -> Result<()> {
         self.queue.visit_prefix(b"B", &blocked(from.order, from.id), &mut |element, _| {
-            let (order, id) = (id_of(&element[..element.len() - size_of::<u64>()]), id_of(element));
+            let order = id_of(&element[..element.len() - size_of::<u64>()]);
+            let id = id_of(element);
             self.examine(MessagePosition { order, id }, 0)?;
             self.found.push((id, None));
             ControlFlow::Continue(())
@@ -188,8 +190,10 @@ impl<'a> Page<'a> {
 }
 
 fn reasons(queue: &dyn Elements, part: &[u8]) -> Result<Reply> {
-    let (mut budget, mut is_complete) = (Budget::default(), true);
-    let (mut matching, mut counts) = (0, BTreeMap::<Bytes, u64>::new());
+    let mut budget = Budget::default();
+    let mut is_complete = true;
+    let mut matching = 0;
+    let mut counts = BTreeMap::<Bytes, u64>::new();
     queue.visit_prefix(b"D", b"D", &mut |_, reason| {
         is_complete = budget.admits(reason.len());
         if !is_complete {

@@ -22,8 +22,10 @@ const EXAMINED_MAX: u32 = 500;
 /// See [`DatabaseRead::Browse`](crate::operation::DatabaseRead::Browse). Records come with their
 /// values, so large ones end a page early.
 pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
-    let (mut left, mut bytes) = (request.count.clamp(1, EXAMINED_MAX), 0);
-    let (mut found, mut is_unreadable) = (Vec::new(), false);
+    let mut left = request.count.clamp(1, EXAMINED_MAX);
+    let mut bytes = 0;
+    let mut found = Vec::new();
+    let mut is_unreadable = false;
     let mut next = Some(request.from.clone().max(request.prefix.clone()));
     while left > 0
         && bytes < PAGE_BYTES_MAX
@@ -63,8 +65,10 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
 
 /// Visits the names with the prefix, from `from` on, and their records.
 fn scan(view: &PartitionView<'_>, request: &Browse, from: &Bytes, visit: Visit<'_>) -> Result<()> {
-    let (database, prefix) = (request.database, &request.prefix);
-    let (from, to) = (database.key(from), prefix_end(&database.key(prefix)));
+    let database = request.database;
+    let prefix = &request.prefix;
+    let from = database.key(from);
+    let to = prefix_end(&database.key(prefix));
     if to.as_ref().is_some_and(|to| from[..] >= to[..]) {
         return Ok(());
     }
@@ -81,7 +85,8 @@ fn scan(view: &PartitionView<'_>, request: &Browse, from: &Bytes, visit: Visit<'
 }
 
 fn folder_of<'n>(name: &'n [u8], request: &Browse) -> Option<&'n [u8]> {
-    let (start, delimiter) = (request.prefix.len(), request.delimiter?);
+    let start = request.prefix.len();
+    let delimiter = request.delimiter?;
     let at = name[start..].iter().position(|byte| *byte == delimiter)?;
     Some(&name[..=start + at])
 }

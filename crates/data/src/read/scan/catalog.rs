@@ -25,7 +25,10 @@ pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult {
     let (_, end) = space_range(view.partition, Space::DatabaseHash);
     let partition = crate::keys::prefix_of(view.partition);
     let from = [&partition[..], from].concat().clamp(start, end.clone());
-    let (mut examined, mut bytes, mut found, mut next) = (0, 0, Vec::new(), None);
+    let mut examined = 0;
+    let mut bytes = 0;
+    let mut found = Vec::new();
+    let mut next = None;
     view.reader.scan(&from, &end, &mut |engine_key, header| {
         if examined >= EXAMINED_MAX || found.len() >= FOUND_MAX || bytes >= PAGE_BYTES_MAX {
             next = Some(Bytes::copy_from_slice(&engine_key[partition.len()..]));

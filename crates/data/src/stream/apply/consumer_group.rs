@@ -32,7 +32,8 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
     /// Loads the group; `None` if there is none of this name.
     pub fn open(stream: &'s mut Stream<'o>, name: Bytes) -> Result<Option<Self>> {
         let Some(group) = load(&stream.elements, &group(&name))? else { return Ok(None) };
-        let (changed_consumers, empty_range) = (BTreeMap::new(), EntryId::MAX..=EntryId::default());
+        let changed_consumers = BTreeMap::new();
+        let empty_range = EntryId::MAX..=EntryId::default();
         let entry_cache = (empty_range, Vec::new());
         Ok(Some(ConsumerGroup { stream, name, group, changed_consumers, entry_cache }))
     }

@@ -166,7 +166,8 @@ impl ConsumerGroup<'_, '_> {
     fn deliver(&mut self, consumer: &Bytes, limit: ReadLimit, acknowledged: bool) -> Result<Reply> {
         let now_ms = self.stream.now_ms;
         let Some(from) = self.group.last.next() else { return Ok(Reply::Nil) };
-        let (state, range) = (self.stream.state.unwrap_or_default(), (from, EntryId::MAX));
+        let state = self.stream.state.unwrap_or_default();
+        let range = (from, EntryId::MAX);
         let (found, _) = entries(&self.stream.elements, &state, range, limit)?;
         let Some((last, _)) = found.last() else { return Ok(Reply::Nil) };
         self.group.last = *last;
@@ -190,15 +191,17 @@ impl ConsumerGroup<'_, '_> {
         acknowledged: bool,
         idle_ms: u64,
     ) -> Result<Reply> {
-        let (now_ms, state) = (self.stream.now_ms, self.stream.state.unwrap_or_default());
+        let now_ms = self.stream.now_ms;
+        let state = self.stream.state.unwrap_or_default();
         let with_history = |entry: Reply, numbers: [u64; 2]| {
             let parts = entry.into_array().unwrap_or_default().into_iter();
             Reply::Array(parts.chain(numbers.map(Reply::of_count)).collect())
         };
-        let (claim, until_ms) =
-            (Claim { idle_ms, ..Claim::default() }, now_ms.saturating_sub(idle_ms));
+        let claim = Claim { idle_ms, ..Claim::default() };
+        let until_ms = now_ms.saturating_sub(idle_ms);
         let mut replies = Vec::new();
-        let (elements, group) = (&self.stream.elements, (&self.name[..], &self.group));
+        let elements = &self.stream.elements;
+        let group = (&self.name[..], &self.group);
         for (id, old) in longest_idle(elements, &state, group, until_ms, limit.entries)? {
             if limit.bytes > 0
                 && let Claimed::Yes(entry) = self.claim(consumer, id, &claim)?
@@ -219,7 +222,8 @@ impl ConsumerGroup<'_, '_> {
         let delivered_ms = self.stream.now_ms;
         self.consumer(consumer)?.seen_ms = delivered_ms;
         let Some(from) = after.next() else { return Ok(Reply::Array(Vec::new())) };
-        let (mut replies, mut bytes) = (Vec::new(), 0);
+        let mut replies = Vec::new();
+        let mut bytes = 0;
         for id in self.pending_ids(Some(consumer), from, limit.entries)? {
             // The consumer gets the others with its next request.
             if bytes > limit.bytes {
@@ -273,7 +277,9 @@ impl ConsumerGroup<'_, '_> {
     ) -> Result<Reply> {
         let count = count.min(ENTRIES_MAX / EXAMINED_PER_CLAIM as u32) as usize;
         let examined_max = count * EXAMINED_PER_CLAIM;
-        let (mut claimed, mut deleted, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut claimed = Vec::new();
+        let mut deleted = Vec::new();
+        let mut bytes = 0;
         let mut next = EntryId::default();
         let ids = self.pending_ids(None, from, examined_max + 1)?;
         for (examined, id) in ids.into_iter().enumerate() {

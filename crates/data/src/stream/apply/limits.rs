@@ -94,7 +94,9 @@ impl Stream<'_> {
 
         let count = excess.count.min(self.removals_max);
         let Some(state) = self.state.as_mut().filter(|_| count > 0) else { return Ok(0) };
-        let (mut oldest, mut removed, mut freed) = (Vec::new(), 0, 0);
+        let mut oldest = Vec::new();
+        let mut removed = 0;
+        let mut freed = 0;
         let mut first = state.first;
         visit_ids(&self.elements, state.first, &mut |ids, bytes| {
             let old = if ids.first > end { 0 } else { ids.until(end).count() };
@@ -141,7 +143,9 @@ impl Stream<'_> {
     /// stay: emptying a stream of a million entries so holds up its Raft group for 2 ms, and
     /// reading the removed ones takes 100 ms for each 100,000.
     fn keep_newest(&mut self, state: StreamState, kept: u64) -> Result<u64> {
-        let (mut last_removed, mut entries, mut bytes) = (state.last, 0, 0);
+        let mut last_removed = state.last;
+        let mut entries = 0;
+        let mut bytes = 0;
         let end = successor(&entry(state.last));
         self.elements.visit_back(&entry(state.first), &end, &mut |element, value| {
             if entries == kept {
@@ -152,7 +156,8 @@ impl Stream<'_> {
             ControlFlow::Continue(())
         })?;
 
-        let (removed, freed) = (state.entries - entries, state.bytes.saturating_sub(bytes));
+        let removed = state.entries - entries;
+        let freed = state.bytes.saturating_sub(bytes);
         let range = entry(EntryId::default())..successor(&entry(last_removed)).into();
         self.elements.remove_range(range, removed, freed as usize);
         let first = last_removed.next().unwrap_or(EntryId::MAX);

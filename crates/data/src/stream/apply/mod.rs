@@ -81,7 +81,8 @@ fn update<T>(
     key: &Bytes,
     change: impl FnOnce(&mut Stream<'_>) -> Result<T>,
 ) -> Result<Option<T>> {
-    let (now_ms, allows_format_4) = (context.now().0, context.allows_format_4());
+    let now_ms = context.now().0;
+    let allows_format_4 = context.allows_format_4();
     let Some(elements) = context.collection(key, Kind::Stream)? else { return Ok(None) };
     let metadata = Some(elements.metadata.clone()).filter(|metadata| !metadata.is_empty());
     let state = metadata.map(StreamState::decode).transpose()?;
@@ -199,7 +200,8 @@ impl Stream<'_> {
 
     /// Adds an element with one entry or a batch, and counts its bytes.
     fn store(&mut self, id: EntryId, entries: StoredEntries) {
-        let (element, value) = (entry(id), entries.encode());
+        let element = entry(id);
+        let value = entries.encode();
         let state = self.state.get_or_insert_default();
         state.bytes += (element.len() + value.len()) as u64;
         self.elements.insert_new(element, value);

@@ -130,7 +130,8 @@ fn reads_of_queues_keep_their_bytes() {
 fn reads_of_streams_keep_their_bytes() {
     use StreamRead::*;
     let pin = |read, hex| pin_read(Read::Stream { key: k(), read }, hex);
-    let (from, to) = (id(5), id(7));
+    let from = id(5);
+    let to = id(7);
     pin(Length, "11016b01");
     pin(Last, "11016b02");
     pin(Range { from, to, count: Some(300), reversed: false }, "11016b030506070801ac0200");
@@ -162,7 +163,8 @@ fn reads_of_topics_keep_their_bytes() {
 fn reads_of_databases_keep_their_bytes() {
     use DatabaseRead::{Catalog, Count, Scan, Size, Statistics};
     let pin = |read, hex| pin_read(Read::Database(read), hex);
-    let (database, delimiter) = (Database::new(3).unwrap(), Some(200));
+    let database = Database::new(3).unwrap();
+    let delimiter = Some(200);
     let browse =
         Browse { database, prefix: a(), delimiter, from: b(), count: 300, with_values: true };
     pin(Count(database), "190103");

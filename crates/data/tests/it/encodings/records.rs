@@ -27,13 +27,15 @@ fn envelopes_keep_their_bytes() {
     let pin = |envelope, hex| pin(envelope, (&[], hex), Envelope::encode, Envelope::decode);
     let mut section = Section::new(PartitionId(300), LogIndex(5), Digest(0x0102), &[Write::Flush]);
     section.link = 7;
-    let (level, stamp) = (FeatureLevel::THIRD, Timestamp(9));
+    let level = FeatureLevel::THIRD;
+    let stamp = Timestamp(9);
     pin(
         Envelope { level, stamp, sections: vec![section], step: None },
         "030901ac0205070201000000000000010d",
     );
 
-    let (id, step) = (HandoverId(300), Envelope::of_step);
+    let id = HandoverId(300);
+    let step = Envelope::of_step;
     pin(
         step(HandoverStep::Freeze { id, target: GroupId(5), partitions: partitions(10) }),
         "030000ac020105020204",
@@ -56,7 +58,8 @@ fn record_of_a_group_keeps_its_bytes() {
         auto_leave: true,
         nodes: [(ReplicaId(6), NodeId(7))].into(),
     };
-    let (id, target) = (HandoverId(8), GroupId(300));
+    let id = HandoverId(8);
+    let target = GroupId(300);
     let ownership = Ownership {
         partitions: partitions(10),
         frozen: Some(Frozen { id, target, partitions: partitions(3), replicas: replicas(9) }),

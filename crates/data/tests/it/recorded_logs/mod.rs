@@ -142,7 +142,8 @@ impl Replica {
                 hash.update(u32::try_from(part.len()).expect("rows are short").to_be_bytes());
                 hash.update(part);
             }
-            let (letter, hash) = (char::from(space[0].0[2]), hex::encode(hash.finalize()));
+            let letter = char::from(space[0].0[2]);
+            let hash = hex::encode(hash.finalize());
             words.push(format!("{letter}:{}:{}", space.len(), &hash[..12]));
         }
         words.join(" ")
@@ -151,7 +152,8 @@ impl Replica {
 
 fn apply(run: &mut Apply<'_>, partition: PartitionId, entry: PartitionEntry, name: &str) {
     let state = run.state(partition).expect("the run has the partition");
-    let (index, term) = (state.applied.next(), state.applied_term);
+    let index = state.applied.next();
+    let term = state.applied_term;
     match entry {
         PartitionEntry::Bare(content) => {
             let entry = Committed { index, term, content };

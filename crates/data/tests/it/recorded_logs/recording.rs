@@ -44,7 +44,8 @@ impl Recording {
 
         let mut entries = Vec::new();
         while !log.is_empty() {
-            let (group, length) = (GroupId(log.get_u16()), log.get_u32() as usize);
+            let group = GroupId(log.get_u16());
+            let length = log.get_u32() as usize;
             entries.push((group, log.split_to(length)));
         }
         Recording { level, entries, rows: rows.expect("it has rows") }

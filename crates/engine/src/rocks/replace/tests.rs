@@ -59,7 +59,8 @@ fn install(engine: &RocksEngine, version: u8) {
 }
 
 fn install_with_first_value(engine: &RocksEngine, first: Bytes) {
-    let (mut stage, version) = (engine.stage("snapshot").unwrap(), first[0]);
+    let mut stage = engine.stage("snapshot").unwrap();
+    let version = first[0];
     stage.put(&key(REPLACED.start, 1), &first).unwrap();
     for key in REPLACED.skip(1).map(|partition| key(partition, 1)).chain([group_key(GROUP)]) {
         stage.put(&key, &value(version, 1_000)).unwrap();
@@ -75,7 +76,8 @@ fn install_nothing(engine: &RocksEngine) {
 
 /// The version of each row of a partition.
 fn versions(reader: &dyn Reader, partition: u16) -> flin_storage::engine::Result<Vec<u8>> {
-    let ((from, to), mut versions) = (partition_range(PartitionId(partition)), Vec::new());
+    let (from, to) = partition_range(PartitionId(partition));
+    let mut versions = Vec::new();
     reader.scan(&from, &to, &mut |_, value| {
         versions.push(value[0]);
         ControlFlow::Continue(())
@@ -239,7 +241,8 @@ fn large_values_of_dropped_partitions_are_not_copied_by_a_collection_that_is_goi
     };
     write(&engine, ALL, 1, 32 << 10);
     engine.flush().unwrap();
-    let (files, bytes) = (blob_files(), file_bytes(&engine));
+    let files = blob_files();
+    let bytes = file_bytes(&engine);
 
     engine.blob_gc.set_cutoff(&engine.db, 1.0);
     install_nothing(&engine);

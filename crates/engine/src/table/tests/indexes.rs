@@ -118,7 +118,8 @@ proptest! {
 
 #[test]
 fn key_that_comes_and_goes_between_two_drains_never_reaches_the_engine() {
-    let (table, plain) = (table_with_room(), MemoryEngine::new());
+    let table = table_with_room();
+    let plain = MemoryEngine::new();
     for expires in [Some(1), Some(2), None] {
         let record = expires.map(|at| {
             let mut bytes = Vec::new();

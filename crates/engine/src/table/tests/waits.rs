@@ -50,12 +50,14 @@ fn writer_on_an_event_loop_leaves_it_only_to_wait() {
 
 #[test]
 fn writer_pauses_only_while_a_drain_is_late_and_the_active_rows_are_half_full() {
-    let (index, mut dirty) = (Index::new(0), Generations::default());
+    let index = Index::new(0);
+    let mut dirty = Generations::default();
     let batch = || WriteBatch { edits: vec![Edit::Put { key: "a".into(), value: "1".into() }] };
     let last = dirty.write(&index, batch(), Sequence(0));
     assert!(dirty.seal(last));
     dirty.write(&index, batch(), last);
-    let (bytes, long) = (dirty.active.read().size_bytes(), Duration::from_secs(10));
+    let bytes = dirty.active.read().size_bytes();
+    let long = Duration::from_secs(10);
 
     dirty.sealed_at = Some(Instant::now() + long);
     assert_eq!(dirty.pause(0, bytes), Duration::ZERO, "the drain has just begun");

@@ -58,7 +58,8 @@ fn take_step(engine: &dyn Engine, number: usize) {
         edits.push(Edit::Delete { key: Bytes::from(format!("k{:02}", number % 31)) });
     }
     if number.is_multiple_of(29) {
-        let (from, to) = (Bytes::from_static(b"k10"), Bytes::from_static(b"k20"));
+        let from = Bytes::from_static(b"k10");
+        let to = Bytes::from_static(b"k20");
         edits.push(Edit::DeleteRange { from, to });
     }
     engine.write(WriteBatch { edits }).expect("write");

@@ -185,7 +185,8 @@ fn first_write_raises_the_format_and_old_keys_are_still_counted() {
 fn new_databases_have_the_content_of_stored_ones() {
     let directory = tempfile::tempdir().unwrap();
     let open = |name: &str| Flin::open(directory.path().join(name)).unwrap();
-    let (db, backups) = (open("closed"), Backups::folder(directory.path().join("backups")));
+    let db = open("closed");
+    let backups = Backups::folder(directory.path().join("backups"));
     content::write(&db).unwrap();
     db.backup(&backups).unwrap();
     drop(db);

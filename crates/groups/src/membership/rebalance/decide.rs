@@ -132,7 +132,8 @@ fn unexpected_voters(state: &ClusterState, observation: &Observation) -> Vec<Cha
         }
         let placed = state.replicas_of(*group);
         let is_same = placed.len() == voters.len() && placed.iter().all(|p| voters.contains(p));
-        let (voters, as_of) = (voters.to_vec(), known.as_of);
+        let voters = voters.to_vec();
+        let as_of = known.as_of;
         (!is_same).then_some(Change::AdoptVoters { group: *group, voters, as_of })
     };
     observation.groups.iter().filter_map(adopt).collect()

@@ -250,8 +250,8 @@ impl Balancer {
             Change::StartMoves { moves, .. } => {
                 for &Move { group, add, remove } in moves {
                     let from = remove.and_then(|replica| state.node_of(group, replica));
-                    let (to_node, from_node) =
-                        (add.unwrap_or_default().0, from.unwrap_or_default().0);
+                    let to_node = add.unwrap_or_default().0;
+                    let from_node = from.unwrap_or_default().0;
                     let bytes = observation.bytes(group);
                     info!(group = name(group), to_node, from_node, bytes, "moving a replica");
                 }
@@ -259,7 +259,8 @@ impl Balancer {
             Change::FinishMove { group, undone, bytes, .. } => {
                 let Some(job) = state.jobs.get(group) else { return };
                 self.metrics.record_move(*undone);
-                let (to_node, from_node) = (node_number(job.add), node_number(job.remove));
+                let to_node = node_number(job.add);
+                let from_node = node_number(job.remove);
                 let group = name(*group);
                 if *undone {
                     info!(group, to_node, from_node, bytes, "undid the move of a replica");
@@ -269,7 +270,8 @@ impl Balancer {
             }
             Change::FinishHandover { id, taken } => {
                 let Some(handover) = state.handovers.get(id) else { return };
-                let (is_merge, partitions) = (state.is_merge(handover), handover.partitions.len());
+                let is_merge = state.is_merge(handover);
+                let partitions = handover.partitions.len();
                 self.metrics.record_handover(is_merge, *taken);
                 let Handover { source, target, .. } = handover;
                 match (taken, is_merge) {
@@ -284,7 +286,8 @@ impl Balancer {
             }
             Change::UndoMove { group, .. } => {
                 let Some(job) = state.jobs.get(group) else { return };
-                let (to_node, from_node) = (node_number(job.add), node_number(job.remove));
+                let to_node = node_number(job.add);
+                let from_node = node_number(job.remove);
                 info!(group = name(*group), to_node, from_node, "undoing the move of a replica");
             }
             Change::SetLost { node, lost } => {

@@ -85,7 +85,8 @@ impl MoveRate {
     /// The seconds until `plan` is done, of which the `running` moves have copied so much; `None`
     /// if nothing was moved in the last minute.
     pub(super) fn seconds_left(&self, plan: &Plan, running: Copied) -> Option<u64> {
-        let (first, last) = (self.samples.front()?, self.samples.back()?);
+        let first = self.samples.front()?;
+        let last = self.samples.back()?;
         let done = last.work.minus(first.work);
         let left = Copied::whole(plan.replicas_left.into(), plan.bytes_left).minus(running);
         let at_rate = |left, done| Some(scaled(left, last.at_ms - first.at_ms, done)? / 1_000);
@@ -164,7 +165,8 @@ mod tests {
 
     #[test]
     fn large_transfer_that_begins_again_keeps_its_rate() {
-        let (mut move_rate, mut running) = (MoveRate::default(), Copied::default());
+        let mut move_rate = MoveRate::default();
+        let mut running = Copied::default();
         for (second, gib) in (0..).zip([0, 2, 4, 0, 2]) {
             running = Copied::default();
             running.add(gib << 30, 50 << 30, 1);

@@ -107,7 +107,8 @@ impl StallWatch {
         for group in now.state.groups() {
             let Some(reported) = now.cluster_view.transfers(group) else { continue };
             for report in &reported.reports {
-                let (key, term) = ((group, NodeId(report.node)), reported.term);
+                let key = (group, NodeId(report.node));
+                let term = reported.term;
                 let new = WatchedTransfer { term, advanced_ms: now.now_ms, ..Default::default() };
                 let watched = self.transfers.entry(key).or_insert(new);
                 watched.update(term, report.bytes_done, now.now_ms);
@@ -120,7 +121,8 @@ impl StallWatch {
 
     fn sample_call_offs(&mut self, now: Moment<'_>) {
         let regrouped = now.state.regrouped;
-        let (taken, called_off) = (regrouped.splits + regrouped.merges, regrouped.called_off);
+        let taken = regrouped.splits + regrouped.merges;
+        let called_off = regrouped.called_off;
         let Some(before) = self.ended.replace((taken, called_off)) else { return };
         let is_given_up = |call_offs: CallOffs| {
             now.state.handovers.is_empty() && call_offs.last_ms + RETRY_MS_MAX < now.now_ms
@@ -267,7 +269,8 @@ mod tests {
 
     impl Scene {
         fn idle() -> Scene {
-            let (mut state, cluster_view) = (cluster(5), ClusterView::new(NodeId(1)));
+            let mut state = cluster(5);
+            let cluster_view = ClusterView::new(NodeId(1));
             let placed = |id| Placement { replica: ReplicaId(id), node: NodeId(id) };
             *state.replicas_mut(GROUP).unwrap() = [1, 2, 3].map(placed).into();
             cluster_view.set_cluster(Arc::new(state.clone()));
@@ -293,7 +296,8 @@ mod tests {
         }
 
         fn transfer(&mut self, node: u64, done_mib: u64, stalled_seconds: u32, problem: &str) {
-            let (bytes_done, problem) = (done_mib * MIB, problem.to_owned());
+            let bytes_done = done_mib * MIB;
+            let problem = problem.to_owned();
             self.led.as_mut().unwrap().transfers = vec![TransferReport {
                 node,
                 bytes_done,

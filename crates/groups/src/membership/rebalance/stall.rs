@@ -32,8 +32,10 @@ pub fn describe_stalls(stalls: &[Stall]) -> String {
 
 impl Stall {
     pub(super) fn copying(now: Moment<'_>, transfer: &Transfer) -> Stall {
-        let (node, view) = (NodeId(transfer.to), now.cluster_view);
-        let (from, to) = (view.name_of(NodeId(transfer.from)), view.name_of(node));
+        let node = NodeId(transfer.to);
+        let view = now.cluster_view;
+        let from = view.name_of(NodeId(transfer.from));
+        let to = view.name_of(node);
         // The node's exact reserve is not known here. This only chooses the advice.
         let disk = view.disk(node);
         let needed_bytes = transfer.bytes_total - transfer.bytes_done + disk.total / 10;

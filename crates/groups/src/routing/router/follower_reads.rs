@@ -79,7 +79,8 @@ impl Router {
         };
 
         let done = self.groups.partitions.read(job, count, &ReadAccess::Positions(positions)).await;
-        let (progress, mut shared) = (done.progress(), lock(&self.follower_reads));
+        let progress = done.progress();
+        let mut shared = lock(&self.follower_reads);
         for position in 0..progress.done {
             let history = shared.partitions.entry(job.partition(position)).or_default();
             history.unreported_reads = history.unreported_reads.saturating_add(1);
@@ -99,7 +100,8 @@ impl Router {
         wanted: &BTreeSet<PartitionId>,
     ) -> Option<BTreeMap<PartitionId, Position>> {
         let (asked_before, last) = {
-            let (mut shared, now_ms) = (lock(&self.follower_reads), self.clock.monotonic_ms());
+            let mut shared = lock(&self.follower_reads);
+            let now_ms = self.clock.monotonic_ms();
             let is_worth_asking = |partition: &PartitionId| {
                 let history = shared.partitions.get(partition);
                 self.groups.partitions.may_have_position(*partition)

@@ -32,10 +32,13 @@ impl Router {
             (job.partition(0), job.request_bytes())
         };
 
-        let (queues, mut fetched) = (&self.groups.wait_queues, Vec::new());
+        let queues = &self.groups.wait_queues;
+        let mut fetched = Vec::new();
         while fetched.len() <= FETCHES_MAX {
-            let (first_push, (answer, outcome)) = (queues.next_push(), oneshot::channel());
-            let (job, known) = (job.clone(), fetched.clone());
+            let first_push = queues.next_push();
+            let (answer, outcome) = oneshot::channel();
+            let job = job.clone();
+            let known = fetched.clone();
             let submitted = SubmittedJob { job, partition, request_bytes, fetched: known, answer };
             self.groups.execute(Request::Job(submitted));
             let JobOutcome { progress, needed, awaited } =

@@ -51,7 +51,8 @@ impl Router {
         count: usize,
         access: ReadAccess,
     ) -> Result<JobProgress, RequestError> {
-        let (replicas, partition) = (&self.groups.partitions, job.partition(0));
+        let replicas = &self.groups.partitions;
+        let partition = job.partition(0);
         let done = replicas.read(job, count, &access).await;
         let ReadsDone::NotAllowed = done else { return Ok(done.progress()) };
         let Some(role) = replicas.role(partition) else { return Ok(done.progress()) };

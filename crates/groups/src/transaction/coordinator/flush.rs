@@ -21,7 +21,8 @@ impl<R: Requests> Coordinator<R> {
         let clock = &self.participants.clock;
         let partitions = self.participants.partitioner()?.partitions();
         let all: Vec<_> = (0..partitions).map(PartitionId).collect();
-        let (started, deadline_ms) = (clock.now(), clock.monotonic_ms() + CONFLICTS_TIME_MS);
+        let started = clock.now();
+        let deadline_ms = clock.monotonic_ms() + CONFLICTS_TIME_MS;
         let mut conflicts = 0;
         loop {
             match self.try_flush(self.next_id(started), &all, database).await {

@@ -49,7 +49,8 @@ impl Node {
         let engine = RocksEngine::open(folder.join("state"), options).expect("open the engine");
         let options = TableOptions { dirty_bytes: MEMTABLE_BYTES / 8, cache_bytes: 1 << 20 };
         let engine = Table::new(engine, options);
-        let (log, engine): (Arc<dyn Log>, Arc<dyn Engine>) = (Arc::new(log), Arc::new(engine));
+        let log: Arc<dyn Log> = Arc::new(log);
+        let engine: Arc<dyn Engine> = Arc::new(engine);
         let mut node = TestNode::with(NodeId(1), 1, log, engine);
         node.tell(Input::Cluster(node.state().into()));
         node.run_seconds(3);
@@ -147,7 +148,8 @@ fn node_does_not_start_without_a_flush_that_its_log_was_shortened_after() {
     node.node.compact_log();
     // The engine is closed, so that no compaction replaces files while they are copied.
     drop(node);
-    let (db, earlier) = (folder.path().join("state/db"), folder.path().join("earlier"));
+    let db = folder.path().join("state/db");
+    let earlier = folder.path().join("earlier");
     fs::create_dir(&earlier).expect("a folder");
     for file in fs::read_dir(&db).expect("list").flatten() {
         fs::copy(file.path(), earlier.join(file.file_name())).expect("copy");

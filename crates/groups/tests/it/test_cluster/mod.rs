@@ -138,8 +138,8 @@ impl TestCluster {
     }
 
     pub fn write(&mut self, node: usize, key: &'static str, value: &'static str, expiry: Expiry) {
-        let (key, value) =
-            (Bytes::from_static(key.as_bytes()), Bytes::from_static(value.as_bytes()));
+        let key = Bytes::from_static(key.as_bytes());
+        let value = Bytes::from_static(value.as_bytes());
         let set =
             Write::Set { key, value, expiry, condition: Condition::Always, return_old: false };
         let groups = self.nodes[node].groups.clone();

@@ -57,7 +57,8 @@ impl Clock for ManualClock {
     }
 
     fn sleep(&self, duration: Duration) -> Sleep {
-        let (now_us, end_us) = (self.0.clone(), self.monotonic_us() + duration.as_micros() as u64);
+        let now_us = self.0.clone();
+        let end_us = self.monotonic_us() + duration.as_micros() as u64;
         let has_ended = move || now_us.load(Ordering::Relaxed) >= end_us;
         Box::pin(std::future::poll_fn(
             move |_| if has_ended() { Poll::Ready(()) } else { Poll::Pending },
@@ -184,14 +185,17 @@ impl TestNode {
             replication_factor: if members < 3 { 1 } else { 3 },
             members: (1..=members).map(member).collect(),
         };
-        let (mailbox, cluster_view) = (Mailbox::new(1), ClusterView::new(node));
+        let mailbox = Mailbox::new(1);
+        let cluster_view = ClusterView::new(node);
         let clock = Arc::new(ManualClock::default());
-        let (groups, outbox) = (mailbox.groups.clone(), MemoryOutbox::default());
+        let groups = mailbox.groups.clone();
+        let outbox = MemoryOutbox::default();
         let mut deps = dependencies(cluster_view.clone(), clock.clone());
         deps.outbox = Box::new(outbox.clone());
         configure(&mut deps);
-        let (log, engine, log_budget_bytes) =
-            (deps.log.clone(), deps.engine.clone(), deps.log_budget_bytes);
+        let log = deps.log.clone();
+        let engine = deps.engine.clone();
+        let log_budget_bytes = deps.log_budget_bytes;
         let metrics = deps.metrics.clone();
         let stepper = RaftStore::open(deps, mailbox).expect("log and engine fit").stepper();
         TestNode {

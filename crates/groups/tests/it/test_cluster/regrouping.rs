@@ -63,7 +63,8 @@ impl Regrouping {
 
     /// Begins to hand [`OTHER`] over, to a new group if there is no `target`.
     pub fn begin(&mut self, target: Option<GroupId>) -> HandoverId {
-        let (id, source) = (self.state.next_handover_id, self.state.group_of(OTHER));
+        let id = self.state.next_handover_id;
+        let source = self.state.group_of(OTHER);
         let handovers = vec![PlannedHandover { source, target, partitions: [OTHER].into() }];
         self.change(Change::StartHandovers { based_on: self.state.revision, handovers });
         id
@@ -120,7 +121,8 @@ impl Regrouping {
     /// the freeze. Returns that node.
     pub fn freeze_without_a_follower(&mut self) -> (HandoverId, usize) {
         self.learn_health();
-        let (node, source) = (self.follower(), self.leader(OTHER_GROUP).expect("a leader"));
+        let node = self.follower();
+        let source = self.leader(OTHER_GROUP).expect("a leader");
         self.cluster.isolated = Some(node);
         let id = self.begin(Some(GROUP));
         self.run_until(|this| {
@@ -188,7 +190,8 @@ impl Regrouping {
 
     /// Starts a node again, without what its engine has not flushed.
     pub fn crash(&mut self, at: usize) {
-        let (engine, log) = (self.engines[at].clone(), self.cluster.nodes[at].log.clone());
+        let engine = self.engines[at].clone();
+        let log = self.cluster.nodes[at].log.clone();
         engine.crash(0);
         self.cluster.nodes[at] = TestNode::configured(NodeId(at as u64 + 1), 3, |deps| {
             (deps.engine, deps.log) = (engine, log)

@@ -58,7 +58,8 @@ pub fn report(
     transfer: &Transfer,
     result: Result<(), &str>,
 ) {
-    let (group, result) = (transfer.message.group, result.map_err(str::to_owned));
+    let group = transfer.message.group;
+    let result = result.map_err(str::to_owned);
     cluster.nodes[leader].tell(Input::SnapshotSent { group, transfer: transfer.id, result });
     cluster.settle();
 }

@@ -184,7 +184,8 @@ impl Simulation {
                 self.cluster.network.push(in_flight.clone());
             }
             let lost = self.rng.percent(4) || !self.connected(&in_flight);
-            let (to, snapshot) = (in_flight.message.to, in_flight.message.is_snapshot());
+            let to = in_flight.message.to;
+            let snapshot = in_flight.message.is_snapshot();
             if lost {
                 self.cluster.drop_message(in_flight);
                 continue;
@@ -306,7 +307,8 @@ impl Simulation {
         for placement in here {
             let known = self.replica_nodes.insert(placement.replica, node);
             if known.is_none() {
-                let (index, term) = (LogIndex(0), Term(0));
+                let index = LogIndex(0);
+                let term = Term(0);
                 self.cluster.add(placement.replica, index, term, Configuration::default());
             }
         }
@@ -319,7 +321,8 @@ impl Simulation {
         }
         let meta = self.meta_states[self.known_meta[&self.replica_nodes[&id]]].clone();
         let replica = self.cluster.replica(id);
-        let (status, configuration) = (replica.status(), replica.configuration().clone());
+        let status = replica.status();
+        let configuration = replica.configuration().clone();
         match next_move_step(&status, &configuration, id, meta.job.as_ref()) {
             MoveStep::Wait => {}
             MoveStep::Propose(change) => match replica.propose_configuration(&change) {

@@ -15,7 +15,8 @@ pub(super) fn decode(lua: &Lua, text: &[u8]) -> Result<()> {
     let lenient = Setting::DecodeInvalidNumbers.is_on(lua)?;
     let depth_max = Setting::DecodeDepth.get(lua)?.min(DEPTH_MAX);
 
-    let (mut lexer, meter) = (Lexer { text, at: 0, start: 0, lenient }, Meter::new(lua.limits()));
+    let mut lexer = Lexer { text, at: 0, start: 0, lenient };
+    let meter = Meter::new(lua.limits());
     let mut parser = Parser { lua, token: lexer.token(), lexer, depth_max, meter };
     parser.push_value(1)?;
     if parser.token == Token::End { Ok(()) } else { Err(parser.expected("the end")) }

@@ -39,7 +39,8 @@ impl Encoder<'_> {
             return Err(message(format!("Cannot serialise, excessive nesting ({depth})")));
         }
 
-        let (mut items, mut len) = (0, 0);
+        let mut items = 0;
+        let mut len = 0;
         let mut pairs = table.pairs()?;
         while let Some([key, _]) = pairs.advance() {
             self.out.meter.work(1)?;
@@ -68,7 +69,8 @@ impl Encoder<'_> {
 
     fn object(&mut self, table: Table, depth: i64) -> Result<()> {
         self.out.put(b"{")?;
-        let (mut pairs, mut first) = (table.pairs()?, true);
+        let mut pairs = table.pairs()?;
+        let mut first = true;
         while let Some([key, value]) = pairs.advance() {
             self.key(key, first)?;
             self.value(value, depth)?;

@@ -170,7 +170,8 @@ impl<'a> Subject<'a> {
     /// Runs a sequence on a random element, and returns the microseconds of each command.
     fn time(&mut self, sequence: &[&str]) -> Result<Vec<f64>> {
         let index = rand::random_range(0..self.key.len());
-        let (mut times, mut text) = (Vec::new(), String::new());
+        let mut times = Vec::new();
+        let mut text = String::new();
         for template in sequence {
             let command = self.key.command(template, index, &text);
             let began = Instant::now();

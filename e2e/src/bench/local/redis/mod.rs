@@ -154,7 +154,8 @@ fn ensure_slow(store: &Store) -> Result<()> {
 }
 
 fn measure(store: &Store, load: Load, options: &Options) -> Result<Sample> {
-    let (port, seconds) = (store.leader_port()?, options.local.seconds);
+    let port = store.leader_port()?;
+    let seconds = options.local.seconds;
     match load {
         Load::Requests { connections, pipeline, command } => {
             let send = |requests: u64| {
@@ -186,7 +187,9 @@ fn measure(store: &Store, load: Load, options: &Options) -> Result<Sample> {
 /// `redis-benchmark` takes a number of requests and no time. So `send`, which returns its rate,
 /// first gets `least` of them, and then as many as should fill the remaining time.
 fn send_for(seconds: f64, least: u64, send: impl Fn(u64) -> Result<f64>) -> Result<(f64, u64)> {
-    let (mut sent, mut elapsed, mut requests) = (0, 0.0, least);
+    let mut sent = 0;
+    let mut elapsed = 0.0;
+    let mut requests = least;
     while elapsed < seconds {
         let per_second = send(requests)?;
         sent += requests;
@@ -199,7 +202,8 @@ fn send_for(seconds: f64, least: u64, send: impl Fn(u64) -> Result<f64>) -> Resu
 /// Runs a load, which returns its rate and how many requests it has sent in all.
 fn sample(store: &Store, load: impl FnOnce() -> Result<(f64, u64)>) -> Result<Sample> {
     let leader = store.leader_process()?;
-    let (all_before, leader_before) = (store.usage()?, Usage::of(leader)?);
+    let all_before = store.usage()?;
+    let leader_before = Usage::of(leader)?;
 
     let (per_second, requests) = load()?;
 

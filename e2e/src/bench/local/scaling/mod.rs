@@ -93,7 +93,8 @@ fn run_all(options: &Options) -> Result<()> {
 
 fn measure(program: &Path, data: Data, options: &Options) -> Result<Run> {
     let Options { percent, connections, step_seconds, .. } = *options;
-    let (flin, is_release) = (version(program)?, options.released.is_some());
+    let flin = version(program)?;
+    let is_release = options.released.is_some();
     let logs = options.data.join(format!("scaling-logs/{}-{percent}-{flin}", data.name()));
     println!("{}, {percent}%, Flin {flin}; the logs are in {}", data.name(), logs.display());
     let nodes = Nodes::form(program, &options.data.join("scaling"), &logs)?;
@@ -105,10 +106,12 @@ fn measure(program: &Path, data: Data, options: &Options) -> Result<Run> {
         Steps::new(cluster, connections, Duration::from_secs(step_seconds), !is_release)?;
     let rest_on_three = rest(&mut steps)?;
     let nodes = &mut steps.cluster.nodes;
-    let (elections, peak_mib) = (print_elections(nodes)?, nodes.take_peak_mib()?);
+    let elections = print_elections(nodes)?;
+    let peak_mib = nodes.take_peak_mib()?;
     println!("  so far {elections} unplanned elections, and a peak of {peak_mib} MiB");
 
-    let (mut measured, mut rest_on_five) = (Vec::new(), None);
+    let mut measured = Vec::new();
+    let mut rest_on_five = None;
     let mut ends = |step: Step| {
         println!("{}", step.line(&rest_on_three));
         measured.push(step);
@@ -121,7 +124,8 @@ fn measure(program: &Path, data: Data, options: &Options) -> Result<Run> {
         }
     }
 
-    let (address, written) = (steps.entry_address(), steps.writers.acknowledged());
+    let address = steps.entry_address();
+    let written = steps.writers.acknowledged();
     let acknowledged = written.iter().map(|series| series.count).sum();
     series.extend(written);
     verify(&address, &series, &load_failures)?;
@@ -157,7 +161,8 @@ fn fill(cluster: &mut WatchedCluster, series: &[Series]) -> Result<(f64, Failure
 
 fn rest(steps: &mut Steps) -> Result<Writes> {
     let writes = steps.rest()?;
-    let (p99, longest) = (latency(writes.p99_us), latency(writes.longest_us));
+    let p99 = latency(writes.p99_us);
+    let longest = latency(writes.longest_us);
     println!("  at rest: {:.0} writes/s, p99 {p99}, longest wait {longest}", writes.per_second);
     Ok(writes)
 }

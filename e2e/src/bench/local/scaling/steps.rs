@@ -68,7 +68,8 @@ impl WatchedCluster {
         time_max: Duration,
         holds: impl Fn(&Cluster, &Nodes) -> bool,
     ) -> Result<(Wait, Cluster)> {
-        let (began, mut print_at) = (Instant::now(), PRINT_INTERVAL);
+        let began = Instant::now();
+        let mut print_at = PRINT_INTERVAL;
         loop {
             self.nodes.check_running()?;
             let cluster = self.admin.cluster();

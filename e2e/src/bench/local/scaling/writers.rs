@@ -69,7 +69,8 @@ impl Writers {
     /// # Errors
     /// Those of `work`, and when a write is refused or fails for minutes.
     pub(super) fn during<T>(&mut self, work: impl FnOnce() -> Result<T>) -> Result<(T, Writes)> {
-        let (runtime, (running, ended)) = (Handle::current(), oneshot::channel::<()>());
+        let runtime = Handle::current();
+        let (running, ended) = oneshot::channel::<()>();
         let measured = async { ended.await.unwrap_or_default() };
         let clients = std::mem::take(&mut self.0);
         let writing = runtime.spawn(ClosedLoop::default().run_until(clients, measured));
@@ -110,7 +111,8 @@ impl Requester for Writer {
     type Error = anyhow::Error;
 
     async fn request(&mut self) -> Result<Response> {
-        let (series, number) = (&self.acknowledged, self.acknowledged.count);
+        let series = &self.acknowledged;
+        let number = self.acknowledged.count;
         let words = [b"SET".to_vec(), series.key(number), series.value(number)];
         let began = Instant::now();
         self.client.call(series.tag(number), &words).await?;

@@ -79,7 +79,8 @@ impl Generator {
         let mut request = words(&info.name.replace('|', " "));
         let count = info.command.arity.unsigned_abs() as usize;
         request.resize_with(count, || self.pick(NAMES).into());
-        let (one, other) = (self.pick(NAMES), self.pick(NAMES));
+        let one = self.pick(NAMES);
+        let other = self.pick(NAMES);
         let more = match (info.name.as_str(), info.command.keys) {
             (name, Keys::BehindStreams) => {
                 request.truncate(1);
@@ -138,8 +139,8 @@ async fn users_have_the_rights_that_redis_7_gives_them() {
 
 async fn compare_rights(server: RedisServer, left_out: &[&str]) {
     let cluster = Cluster::start(1, 1, &[]).await;
-    let (mut redis, mut flin) =
-        (server.connect().await, Connection::tcp(&cluster.resp_address(0)).await);
+    let mut redis = server.connect().await;
+    let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     let known = names(&mut redis, "COMMAND LIST").await;
     let commands = Vec::from_iter(
         CommandInfo::all()

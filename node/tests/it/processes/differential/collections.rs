@@ -10,8 +10,11 @@ use super::requests::Requests;
 impl Requests {
     /// Commands that pick random members are asked for all of them.
     pub(super) fn about_collections(&mut self) -> Request {
-        let (key, member, value) = (self.key(), self.key(), self.value());
-        let (two, one) = (vec![key.clone(), member.clone()], vec![key.clone()]);
+        let key = self.key();
+        let member = self.key();
+        let value = self.value();
+        let two = vec![key.clone(), member.clone()];
+        let one = vec![key.clone()];
         let three = [&two[..], std::slice::from_ref(&value)].concat();
         let (name, rest) = match self.rng.random_range(0..44) {
             0..4 => ("HSET", three),
@@ -58,7 +61,8 @@ impl Requests {
             _ => {
                 // Of one slot, as they have to be.
                 let keys = ["{tag}a", "{tag}b"];
-                let (from, to) = (self.choice(&keys), self.choice(&keys));
+                let from = self.choice(&keys);
+                let to = self.choice(&keys);
                 let ends = ["LEFT", "right", "up"];
                 ("LMOVE", vec![from, to, self.choice(&ends), self.choice(&ends)])
             }

@@ -176,7 +176,8 @@ impl Comparison {
         self.look_at_every_key().await;
         let which = self.requests.rng.random_range(0..self.pairs.len());
         let Pair { redis, flin } = &mut self.pairs[which];
-        let (expected, found) = (walked(redis, options).await, walked(flin, options).await);
+        let expected = walked(redis, options).await;
+        let found = walked(flin, options).await;
         self.compared += 1;
         if expected != found {
             let options = shown(options);
@@ -251,7 +252,8 @@ fn sorted(value: &Value) -> Value {
 }
 
 async fn walked(connection: &mut Connection, options: &[Bytes]) -> Vec<Value> {
-    let (mut found, mut cursor) = (Vec::new(), Bytes::from("0"));
+    let mut found = Vec::new();
+    let mut cursor = Bytes::from("0");
     loop {
         let scan = [&[Bytes::from("SCAN"), cursor], options].concat();
         let (next, keys) = match connection.ask(&scan).await {

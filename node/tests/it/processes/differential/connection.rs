@@ -40,7 +40,8 @@ impl Connection {
 
     /// Everything that the server sends before its reply to a PING.
     pub async fn drain(&mut self) -> Vec<Value> {
-        let (ping, end) = (super::words("PING drained"), Value::text("drained"));
+        let ping = super::words("PING drained");
+        let end = Value::text("drained");
         self.send(std::slice::from_ref(&ping)).await;
         let mut values = Vec::new();
         loop {

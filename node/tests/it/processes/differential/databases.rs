@@ -9,8 +9,8 @@ use crate::processes::cluster::Cluster;
 
 async fn compare(script: &str) {
     let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(3, 8, &[]));
-    let (mut redis, mut flin) =
-        (server.connect().await, Connection::tcp(&cluster.resp_address(1)).await);
+    let mut redis = server.connect().await;
+    let mut flin = Connection::tcp(&cluster.resp_address(1)).await;
     for line in script.split([';', '\n']) {
         let request = request(&line.split_whitespace().collect::<Vec<_>>());
         let expected = match redis.ask(&request).await {
@@ -69,8 +69,8 @@ async fn transfer(from: &mut Connection, to: &mut Connection) {
 #[ignore = "needs a Redis server"]
 async fn values_travel_from_redis_and_back() {
     let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
-    let (mut redis, mut flin) =
-        (server.connect().await, Connection::tcp(&cluster.resp_address(0)).await);
+    let mut redis = server.connect().await;
+    let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     let words = |line: &str| {
         let line = line.replace("LONG", &"ab".repeat(100)).replace("HUGE", &"abc".repeat(7_000));
         request(&line.split(' ').collect::<Vec<_>>())

@@ -64,8 +64,8 @@ async fn fields_expire_as_in_redis() {
     let redis = RedisServer::start_recent("").await;
     let cluster = Cluster::start(1, 8, &[]).await;
     cluster.ready().await;
-    let (mut redis, mut flin) =
-        (redis.connect().await, Connection::tcp(&cluster.resp_address(0)).await);
+    let mut redis = redis.connect().await;
+    let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     let mut rng = StdRng::seed_from_u64(seed());
     let requests = std::iter::repeat_with(|| random_request(&mut rng)).take(3_000);
     for line in ["SET text 1".to_owned()].into_iter().chain(requests) {

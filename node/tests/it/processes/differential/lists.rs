@@ -11,8 +11,8 @@ use crate::processes::cluster::Cluster;
 /// Sends requests, which are separated by `|` or by lines, in both protocols.
 async fn compare(script: &str) {
     let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
-    let (mut redis, mut flin) =
-        (server.connect().await, Connection::tcp(&cluster.resp_address(0)).await);
+    let mut redis = server.connect().await;
+    let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         tokio::join!(redis.speak(protocol), flin.speak(protocol));
         for line in script.trim().split(['|', '\n']) {

@@ -68,14 +68,17 @@ async fn step(clients: &mut [Connection], sender: usize, request: &str) -> Vec<V
 async fn subscribers_get_what_they_get_from_redis() {
     let (redis, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
     cluster.ready().await;
-    let (mut expected, mut actual) = (Vec::new(), Vec::new());
+    let mut expected = Vec::new();
+    let mut actual = Vec::new();
     for _ in 0..4 {
         expected.push(redis.connect().await);
         actual.push(Connection::tcp(&cluster.resp_address(0)).await);
     }
-    let (mut rng, mut messages) = (StdRng::seed_from_u64(seed()), 0);
+    let mut rng = StdRng::seed_from_u64(seed());
+    let mut messages = 0;
     for _ in 0..1_500 {
-        let (sender, request) = (rng.random_range(0..4), random_request(&mut rng));
+        let sender = rng.random_range(0..4);
+        let request = random_request(&mut rng);
         let received = step(&mut expected, sender, &request).await;
         let answer = step(&mut actual, sender, &request).await;
         assert_eq!(answer, received, "client {sender}: {request}");

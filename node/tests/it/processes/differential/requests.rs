@@ -202,7 +202,8 @@ impl Requests {
     }
 
     fn about_values(&mut self) -> Request {
-        let (key, value) = (self.key(), self.value());
+        let key = self.key();
+        let value = self.value();
         match self.rng.random_range(0..32) {
             0..7 => {
                 let mut request = vec![Bytes::from("SET"), key, value];
@@ -354,7 +355,8 @@ impl Requests {
     }
 
     fn short_life(&mut self) -> Request {
-        let (key, value) = (self.key(), self.value());
+        let key = self.key();
+        let value = self.value();
         let ms: Bytes = self.rng.random_range(1..30).to_string().into();
         match self.rng.random_range(0..5) {
             0 => vec!["SET".into(), key, value, "PX".into(), ms],

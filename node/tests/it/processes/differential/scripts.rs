@@ -16,8 +16,8 @@ fn request(words: &[&str]) -> Request {
 /// Sends `requests` one by one in RESP2, and then as a pipeline in RESP3.
 async fn compare(requests: Vec<Request>) {
     let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
-    let (mut redis, mut flin) =
-        (server.connect().await, Connection::tcp(&cluster.resp_address(0)).await);
+    let mut redis = server.connect().await;
+    let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     let mut wrong = Vec::new();
     for (protocol, at_once) in [(Protocol::Resp2, 1), (Protocol::Resp3, 100)] {
         tokio::join!(redis.speak(protocol), flin.speak(protocol));

@@ -100,8 +100,8 @@ fn normalized(value: Value) -> Value {
 /// Sends `fill` with each of 300 members, then random `templates`.
 async fn compare(fill: &str, templates: &str) {
     let (server, cluster) = tokio::join!(RedisServer::start(), Cluster::start(1, 8, &[]));
-    let (mut redis, mut flin) =
-        (server.connect().await, Connection::tcp(&cluster.resp_address(0)).await);
+    let mut redis = server.connect().await;
+    let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     let rng = &mut StdRng::seed_from_u64(seed());
     let lines: Vec<&str> = templates.lines().collect();
     for protocol in [Protocol::Resp2, Protocol::Resp3] {

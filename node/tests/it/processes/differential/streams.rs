@@ -58,7 +58,8 @@ impl Requests {
     /// What a clock would decide is left out, or given.
     pub(super) fn about_streams(&mut self) -> Request {
         let key = self.choice(&["{tag}s", "{tag}t", "{tag}u", "a"]);
-        let (group, consumer) = (self.choice(GROUPS), self.choice(CONSUMERS));
+        let group = self.choice(GROUPS);
+        let consumer = self.choice(CONSUMERS);
         let named = vec![key.clone(), group.clone()];
         let (name, rest) = match self.rng.random_range(0..44) {
             0..12 => {

@@ -35,7 +35,8 @@ pub async fn write(redis: &mut MultiplexedConnection) {
     say(redis, "T.CREATE topic 4").await;
     say(redis, "T.CREATE compact 2 COMPACT 1").await;
     for i in 0..100 {
-        let (customer, once) = (i % 10, i + 1);
+        let customer = i % 10;
+        let once = i + 1;
         say(redis, &format!("T.PUBLISH topic key{customer} ONCE producer {once} n {i}")).await;
         say(redis, &format!("T.PUBLISH compact key{} n {i}", i % 5)).await;
     }
@@ -119,7 +120,8 @@ pub async fn write_late(redis: &mut MultiplexedConnection, numbers: impl Iterato
 
 /// A line for each key of the selected database, in the order of the keys.
 pub async fn read(redis: &mut MultiplexedConnection) -> Vec<String> {
-    let (mut keys, mut cursor) = (Vec::<Vec<u8>>::new(), 0_u64);
+    let mut keys = Vec::<Vec<u8>>::new();
+    let mut cursor = 0_u64;
     loop {
         let page: (u64, Vec<Vec<u8>>) =
             ask(redis, cmd("SCAN").arg(cursor).arg("COUNT").arg(500)).await;
@@ -180,7 +182,8 @@ async fn read_stream(redis: &mut MultiplexedConnection, key: &[u8]) -> String {
         list([value(id), list(fields)])
     }));
     let groups: Value = ask(redis, cmd("XINFO").arg("GROUPS").arg(key)).await;
-    let (mut about, mut pending) = (Vec::new(), Vec::new());
+    let mut about = Vec::new();
+    let mut pending = Vec::new();
     for group in items(&groups) {
         let field = |name: &str| {
             let mut fields = items(group).chunks(2);

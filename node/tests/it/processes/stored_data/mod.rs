@@ -184,7 +184,8 @@ async fn data_of_every_format_are_all_there_after_the_nodes_were_killed() {
         // The first thing that was written after the last start.
         expected.push(content::line(b"ready", b"string", -1, "b'1'"));
         expected.extend(LATE_KEYS.map(|number| {
-            let (key, value) = (format!("late:{number}"), format!("v{number}"));
+            let key = format!("late:{number}");
+            let value = format!("v{number}");
             content::line(key.as_bytes(), b"string", -1, &notation::bytes(value.as_bytes()))
         }));
         let mut found = read_stored(&extract(format, true), format, true).await;

@@ -102,7 +102,8 @@ impl Client {
                 response
             }
         };
-        let (is_answered, client) = (response.is_some(), self.number);
+        let is_answered = response.is_some();
+        let client = self.number;
         let to_us = is_answered.then_some(to_us);
         self.recorder.add(Operation { client, object, from_us, to_us, action, response });
         is_answered

@@ -168,7 +168,8 @@ impl Storm {
 
     /// Waits until something was answered about every object that was asked from now on.
     async fn served(&mut self) {
-        let (since_us, deadline) = (self.recorder.now_us(), Instant::now() + TIMEOUT);
+        let since_us = self.recorder.now_us();
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let unserved = self.recorder.unserved(self.objects.clone(), since_us);
             if unserved.is_empty() {

@@ -34,7 +34,8 @@ async fn node_refuses_to_grow_before_its_disk_is_full_and_grows_again_once_there
     let disk = Disk::make();
     let place = Place { data: Some(disk.data()), ..Place::default() };
     let mut cluster = Cluster::start_at(vec![place], 4, &SETTINGS).await;
-    let (mut redis, mut rng) = (cluster.redis(0).await, StdRng::seed_from_u64(1));
+    let mut redis = cluster.redis(0).await;
+    let mut rng = StdRng::seed_from_u64(1);
     let mut keys = 0;
     let refused = loop {
         match set(&mut redis, &mut rng, keys).await {

@@ -20,7 +20,8 @@ use crate::processes::soak;
 const PING: &str = "PING\r\nQUIT\r\n";
 
 async fn closed_node() -> (Cluster, Pem) {
-    let (cluster, pem) = (start(1).await, certificate());
+    let cluster = start(1).await;
+    let pem = certificate();
     cluster.configure(&[0], &pem, Mode::Required).await;
     (cluster, pem)
 }
@@ -40,7 +41,8 @@ async fn assert_reported(cluster: &Cluster, connector: &Connector, port: &str, r
 #[ignore = "needs redis-cli"]
 async fn clients_with_tls_are_served_beside_unfinished_handshakes() {
     let (cluster, _) = closed_node().await;
-    let ([resp, grpc, _, _, cluster_resp], tls) = (cluster.addresses(0), cluster.connector());
+    let [resp, grpc, _, _, cluster_resp] = cluster.addresses(0);
+    let tls = cluster.connector();
     let mut unfinished = Vec::new();
     for address in [&resp, &grpc].repeat(20) {
         let mut stream = TcpStream::connect(address).await.unwrap();
@@ -96,7 +98,8 @@ async fn pipeline_larger_than_the_buffers_of_sockets_is_answered_to_its_last_byt
 #[ignore = "needs running nodes"]
 async fn plain_clients_are_told_to_use_tls_except_for_health_checks() {
     let (cluster, _) = closed_node().await;
-    let ([resp, grpc, _, peer, cluster_resp], plain) = (cluster.addresses(0), Connector::plain());
+    let [resp, grpc, _, peer, cluster_resp] = cluster.addresses(0);
+    let plain = Connector::plain();
     let call = AdminClient::new(channel(&plain, &grpc)).get_node(GetNodeRequest {}).await;
     let join = PeerClient::new(channel(&plain, &peer)).join(JoinRequest::default()).await;
     for (port, answer) in [
@@ -116,8 +119,10 @@ async fn plain_clients_are_told_to_use_tls_except_for_health_checks() {
 #[ignore = "needs running nodes"]
 async fn wrong_certificates_are_refused_with_the_reason() {
     let (cluster, pem) = closed_node().await;
-    let ([resp, _, _, peer, _], tls) = (cluster.addresses(0), cluster.connector());
-    let (foreign, files) = (certificate(), tempfile::tempdir().unwrap());
+    let [resp, _, _, peer, _] = cluster.addresses(0);
+    let tls = cluster.connector();
+    let foreign = certificate();
+    let files = tempfile::tempdir().unwrap();
 
     foreign.write(files.path(), Mode::Required).unwrap();
     let client =
@@ -143,7 +148,9 @@ async fn wrong_certificates_are_refused_with_the_reason() {
 #[ignore = "needs running nodes"]
 async fn client_learns_that_tls_is_off_or_that_the_certificate_has_expired() {
     let cluster = start(1).await;
-    let (resp, tls, plain) = (cluster.resp_address(0), cluster.connector(), Connector::plain());
+    let resp = cluster.resp_address(0);
+    let tls = cluster.connector();
+    let plain = Connector::plain();
     assert_has(exchange(&tls, &resp, PING).await, "TLS seems to be off");
     assert_reported(&cluster, &plain, "resp", "tls_off").await;
     assert_has(exchange(&tls.clone().or_plain(), &resp, PING).await, "+PONG");

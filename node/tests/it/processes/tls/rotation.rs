@@ -14,7 +14,8 @@ const COUNTERS: usize = 12;
 /// Runs `change` while a client of each node increments counters, on a new connection for each
 /// pipeline. No request is repeated, and each must have exactly the expected reply.
 async fn under_load(cluster: &Cluster, connector: Connector, change: impl Future<Output = ()>) {
-    let (done, run) = (CancellationToken::new(), rand::random::<u64>());
+    let done = CancellationToken::new();
+    let run = rand::random::<u64>();
     let client = async |node: usize| {
         let counters = (0..COUNTERS).map(|counter| format!("INCR {run}/{node}/{counter}\r\n"));
         let pipeline = counters.collect::<String>() + "QUIT\r\n";
@@ -38,7 +39,8 @@ async fn under_load(cluster: &Cluster, connector: Connector, change: impl Future
 #[ignore = "needs running nodes"]
 async fn plain_cluster_is_closed_and_gets_a_new_ca_without_an_error() {
     let mut cluster = start(3).await;
-    let (old, new) = (certificate(), certificate());
+    let old = certificate();
+    let new = certificate();
     under_load(&cluster, Connector::plain(), async {
         cluster.configure(&[0], &old, Mode::Optional).await;
         cluster.configure(&ALL, &old, Mode::Optional).await;

@@ -38,8 +38,10 @@ impl Queues {
     /// Starts producers and workers.
     pub fn start(period: &str, client: &mut impl FnMut() -> Client) -> Self {
         let names: Vec<_> = (0..QUEUES).map(|number| format!("jobs-{period}-{number}")).collect();
-        let (is_stopped, is_drained) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
-        let (mut producers, mut workers) = (JoinSet::new(), JoinSet::new());
+        let is_stopped = Arc::<AtomicBool>::default();
+        let is_drained = Arc::<AtomicBool>::default();
+        let mut producers = JoinSet::new();
+        let mut workers = JoinSet::new();
         for name in &names {
             let mut recording = || RecordingClient {
                 client: client(),
@@ -164,7 +166,8 @@ impl RecordingClient {
     }
 
     fn record(&mut self, from: u64, message: &str, action: Action) {
-        let (queue, message) = (self.queue.clone(), message.to_owned());
+        let queue = self.queue.clone();
+        let message = message.to_owned();
         let to = self.client.recorder.now_us();
         self.history.records.push(Record { queue, message, from, to, action });
     }

@@ -25,7 +25,8 @@ pub struct Streams {
 impl Streams {
     /// Starts publishers and readers.
     pub fn start(period: &str, client: &mut impl FnMut() -> Client) -> Self {
-        let (mut tasks, is_stopped) = (JoinSet::new(), Arc::<AtomicBool>::default());
+        let mut tasks = JoinSet::new();
+        let is_stopped = Arc::<AtomicBool>::default();
         for number in 0..TOPICS {
             let topic = format!("events-{period}-{number}");
             let last = Arc::new(AtomicU64::new(UNKNOWN));
@@ -68,7 +69,8 @@ async fn publish(
 
 /// Reads a stream up to the last entry, and returns how many there were.
 async fn read(mut client: Client, stream: String, last: Arc<AtomicU64>) -> u64 {
-    let (mut position, mut seen) = ("0".to_owned(), 0);
+    let mut position = "0".to_owned();
+    let mut seen = 0;
     while seen != last.load(Ordering::Relaxed) {
         let mut request = redis::cmd("XREAD");
         request.arg(&["COUNT", "100", "BLOCK", "200", "STREAMS"]).arg(&stream).arg(&position);

@@ -45,7 +45,8 @@ impl Sample {
             let marks = &line[..line.len() - requests.len()];
             let mut preparation = Vec::from_iter(requests.split(" ; "));
             let request = preparation.pop().unwrap();
-            let (is_error, is_revealing) = (marks.contains('-'), marks.contains('!'));
+            let is_error = marks.contains('-');
+            let is_revealing = marks.contains('!');
             Sample { preparation, request, is_error, is_revealing }
         })
     }

@@ -41,7 +41,8 @@ async fn call(
     path: &str,
     messages: impl stream::Stream<Item = ()> + Send + 'static,
 ) -> Code {
-    let (mut client, codec) = (Grpc::new(channel), ProstCodec::<(), ()>::default());
+    let mut client = Grpc::new(channel);
+    let codec = ProstCodec::<(), ()>::default();
     client.ready().await.unwrap();
     code(client.client_streaming(sent_by("ada", messages), path.parse().unwrap(), codec).await)
 }

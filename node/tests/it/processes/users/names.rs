@@ -16,7 +16,8 @@ async fn fill(admin: &mut Wire) {
 }
 
 async fn console(cluster: &Cluster, name: &str, body: &Value) -> Value {
-    let (body, authorization) = (body.to_string(), basic("ada"));
+    let body = body.to_string();
+    let authorization = basic("ada");
     let request = format!(
         "POST /api/{name} HTTP/1.1\r\nHost: node\r\nConnection: close\r\nAuthorization: {authorization}\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
@@ -53,7 +54,8 @@ async fn ordered_walks_are_complete_and_their_cursors_name_no_forbidden_key() {
     let mut keys = KeysClient::new(cluster.channel(0));
     for patterns in ["~[^s]*", "~a* ~z:*"] {
         set_user(&mut admin, &format!("ada resetkeys {patterns}")).await;
-        let (mut found, mut next) = (Vec::new(), Some("".into()));
+        let mut found = Vec::new();
+        let mut next = Some("".into());
         while let Some(from) = next {
             let request = ScanRequest { from, limit: 1, ..ScanRequest::default() };
             let page = keys.scan(sent_by("ada", request)).await.unwrap().into_inner();
@@ -63,7 +65,8 @@ async fn ordered_walks_are_complete_and_their_cursors_name_no_forbidden_key() {
         }
         assert_eq!(found, ["a1", "a2", "z:1"], "{patterns}");
 
-        let (mut found, mut from) = (Vec::new(), json!(""));
+        let mut found = Vec::new();
+        let mut from = json!("");
         while !from.is_null() {
             let request = json!({"prefix": "", "delimiter": ":", "from": from});
             let mut page = console(&cluster, "keys", &request).await;

@@ -39,7 +39,8 @@ async fn changes_reach_every_node_and_close_connections_there() {
     }
     let everywhere =
         |password| join_all((0..4).map(move |node| log_in(cluster, node, "ada", password)));
-    let (old, mut new) = (everywhere("p0").await, everywhere("p1").await);
+    let old = everywhere("p0").await;
+    let mut new = everywhere("p1").await;
     set_user(&mut admin, "ada resetpass >p1").await;
     for (mut old, new) in old.into_iter().zip(&mut new) {
         assert_eq!(old.reply().await, None);
@@ -69,7 +70,8 @@ async fn node_that_missed_a_revocation_admits_only_built_in_users() {
         .await;
     let mut client = connect(&cluster, 2).await;
     expect(&mut client, "AUTH ada s3cret => -TRYAGAIN\nPING => -NOAUTH\nAUTH s3cret => OK").await;
-    let (cluster_id, lost_node_ids) = (CLUSTER_ID.into(), vec![1, 2]);
+    let cluster_id = CLUSTER_ID.into();
+    let lost_node_ids = vec![1, 2];
     let survey = RecoverRequest { cluster_id, lost_node_ids, accept_data_loss: false };
     AdminClient::new(cluster.channel(2)).recover(sent_by("flin-operator", survey)).await.unwrap();
 

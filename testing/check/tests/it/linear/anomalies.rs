@@ -23,17 +23,18 @@ fn stale_read_is_detected() {
 #[test]
 fn read_that_overlaps_a_write_may_return_either_value() {
     for seen in [7, 8] {
-        let (first, second) =
-            (completed(1, 1, 2, put(0, 7), Done), completed(1, 3, 9, put(0, 8), Done));
+        let first = completed(1, 1, 2, put(0, 7), Done);
+        let second = completed(1, 3, 9, put(0, 8), Done);
         assert_linearizable([first, second, read(2, 5, 6, seen)]);
     }
 }
 
 #[test]
 fn reads_that_disagree_about_overlapping_writes_are_detected() {
-    let (first, second) =
-        (completed(1, 1, 9, put(0, 7), Done), completed(2, 1, 9, put(0, 8), Done));
-    let (third, fourth) = (read(3, 2, 3, 7), read(3, 4, 5, 8));
+    let first = completed(1, 1, 9, put(0, 7), Done);
+    let second = completed(2, 1, 9, put(0, 8), Done);
+    let third = read(3, 2, 3, 7);
+    let fourth = read(3, 4, 5, 8);
     assert_linearizable([first.clone(), second.clone(), third.clone(), fourth.clone()]);
     assert_not_linearizable([first, second, third, fourth, read(3, 6, 7, 7)]);
 }
@@ -61,8 +62,8 @@ fn pending_increment_is_applied_at_most_once() {
 
 #[test]
 fn torn_batch_is_detected() {
-    let (first, second) =
-        (completed(1, 1, 2, put_both(1, 1), Done), completed(1, 3, 9, put_both(2, 2), Done));
+    let first = completed(1, 1, 2, put_both(1, 1), Done);
+    let second = completed(1, 3, 9, put_both(2, 2), Done);
     assert_linearizable([first.clone(), second.clone(), read_both(2, 4, 5, 2, 2)]);
     assert_not_linearizable([first.clone(), second, read_both(2, 4, 5, 2, 1)]);
     assert_not_linearizable([first, pending(1, 3, put_both(2, 2)), read_both(2, 4, 5, 1, 2)]);
@@ -70,7 +71,8 @@ fn torn_batch_is_detected() {
 
 #[test]
 fn pending_batch_may_be_partly_overwritten() {
-    let (batch, single) = (pending(1, 1, put_both(1, 2)), completed(2, 3, 4, put(0, 9), Done));
+    let batch = pending(1, 1, put_both(1, 2));
+    let single = completed(2, 3, 4, put(0, 9), Done);
     assert_linearizable([batch.clone(), single.clone(), read_both(2, 5, 6, 9, 2)]);
     assert_linearizable([batch.clone(), single.clone(), read_both(2, 5, 6, 1, 2)]);
     assert_not_linearizable([batch, single, read_both(2, 5, 6, 9, 3)]);
@@ -78,8 +80,8 @@ fn pending_batch_may_be_partly_overwritten() {
 
 #[test]
 fn deleted_value_that_is_read_again_is_detected() {
-    let (first, second) =
-        (completed(1, 1, 2, put(0, 7), Done), completed(1, 3, 4, delete(), Count(1)));
+    let first = completed(1, 1, 2, put(0, 7), Done);
+    let second = completed(1, 3, 4, delete(), Count(1));
     assert_linearizable([first.clone(), second.clone(), read(2, 5, 6, None)]);
     assert_not_linearizable([first, second, read(2, 5, 6, 7)]);
 }
@@ -154,7 +156,8 @@ fn completion_at_the_time_of_an_invocation_counts_as_overlap() {
 #[test]
 fn pending_write_may_take_effect_much_later() {
     let late = pending(1, 1, put(0, 7));
-    let (second, third) = (completed(2, 100, 110, put(0, 8), Done), read(2, 200, 210, 8));
+    let second = completed(2, 100, 110, put(0, 8), Done);
+    let third = read(2, 200, 210, 8);
     assert_linearizable([late, second, third, read(2, 300, 310, 7)]);
 }
 
@@ -169,8 +172,10 @@ fn pending_write_may_never_take_effect() {
 
 #[test]
 fn pending_write_takes_effect_at_most_once() {
-    let (late, second) = (pending(1, 1, put(0, 7)), completed(2, 30, 40, put(0, 8), Done));
-    let (first, third) = (read(2, 10, 20, 7), read(2, 50, 60, 7));
+    let late = pending(1, 1, put(0, 7));
+    let second = completed(2, 30, 40, put(0, 8), Done);
+    let first = read(2, 10, 20, 7);
+    let third = read(2, 50, 60, 7);
     assert_not_linearizable([late, first, second, third]);
 }
 
@@ -193,7 +198,8 @@ fn pending_operations_may_depend_on_each_other() {
 
 #[test]
 fn pending_delete_explains_an_absent_key() {
-    let (first, absent) = (completed(1, 1, 2, put(0, 7), Done), read(2, 5, 6, None));
+    let first = completed(1, 1, 2, put(0, 7), Done);
+    let absent = read(2, 5, 6, None);
     assert_not_linearizable([first.clone(), absent.clone()]);
     assert_linearizable([first, pending(1, 3, delete()), absent]);
 }

@@ -59,7 +59,8 @@ impl Attempt<'_> {
 
     /// Whether a completed operation must come before another one.
     fn is_before(&self, first: usize, second: usize) -> bool {
-        let (a, b) = (&self.history[first], &self.history[second]);
+        let a = &self.history[first];
+        let b = &self.history[second];
         let Some(to_us) = a.to_us else { return false };
         let sent_first = a.client == b.client && (a.from_us, first) < (b.from_us, second);
         to_us < b.from_us || sent_first
@@ -95,7 +96,8 @@ impl Attempt<'_> {
             return vec![self];
         };
         self.read_clock(i, key);
-        let (now, stamp) = (Time::Clock(i, key), Time::Clock(put, key));
+        let now = Time::Clock(i, key);
+        let stamp = Time::Clock(put, key);
         let mut expired = self.clone();
         self.bounds.push((now, stamp, ttl));
         expired.bounds.push((stamp, now, -ttl));
@@ -105,7 +107,8 @@ impl Attempt<'_> {
 
     /// Adds a clock reading between the invocation of `i` and its effect.
     fn read_clock(&mut self, i: usize, key: Key) {
-        let (clock, from) = (Time::Clock(i, key), self.history[i].from_us as i64);
+        let clock = Time::Clock(i, key);
+        let from = self.history[i].from_us as i64;
         self.bounds.push((Time::Zero, clock, self.error - from));
         self.bounds.push((clock, Time::Effect(i), self.error));
     }

@@ -23,16 +23,18 @@ fn client_does_not_read_its_later_writes() {
 
 #[test]
 fn reads_of_one_client_are_monotonic() {
-    let (first, second) =
-        (completed(1, 1, 2, put(0, 7), Done), completed(1, 3, 20, put(0, 8), Done));
-    let (new, old) = (read(2, 5, 15, 8), read(2, 6, 14, 7));
+    let first = completed(1, 1, 2, put(0, 7), Done);
+    let second = completed(1, 3, 20, put(0, 8), Done);
+    let new = read(2, 5, 15, 8);
+    let old = read(2, 6, 14, 7);
     assert_not_linearizable([first.clone(), second.clone(), new.clone(), old.clone()]);
     assert_linearizable([first, second, new, read(3, 6, 14, 7)]);
 }
 
 #[test]
 fn operations_invoked_at_the_same_time_keep_the_order_of_the_history() {
-    let (first, second) = (completed(1, 1, 9, add(1), Sum(1)), completed(1, 1, 9, add(1), Sum(2)));
+    let first = completed(1, 1, 9, add(1), Sum(1));
+    let second = completed(1, 1, 9, add(1), Sum(2));
     assert_linearizable([first.clone(), second.clone()]);
     assert_not_linearizable([second, first]);
 }

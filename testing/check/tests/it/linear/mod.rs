@@ -26,7 +26,8 @@ fn completed(
     action: Action,
     response: Response,
 ) -> Operation {
-    let (to_us, response) = (Some(to_us), Some(response));
+    let to_us = Some(to_us);
+    let response = Some(response);
     Operation { client, object: 0, from_us, to_us, action, response }
 }
 

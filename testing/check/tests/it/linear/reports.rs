@@ -13,8 +13,10 @@ fn only_failure(history: &[Operation], limits: &Limits) -> Failure {
 
 #[test]
 fn failure_shows_the_linearizable_prefix_and_the_candidates() {
-    let (first, lost) = (completed(1, 1, 2, put(0, 7), Done), pending(2, 3, add(1)));
-    let (seen, back) = (read(1, 5, 6, 8), read(1, 7, 8, 7));
+    let first = completed(1, 1, 2, put(0, 7), Done);
+    let lost = pending(2, 3, add(1));
+    let seen = read(1, 5, 6, 8);
+    let back = read(1, 7, 8, 7);
     let failure = only_failure(&[first.clone(), lost.clone(), seen.clone(), back.clone()], &LIMITS);
     assert_eq!(failure.kind, FailureKind::NotLinearizable);
     assert_eq!(failure.prefix, [first, lost, seen]);

@@ -48,7 +48,8 @@ fn value_near_its_deadline_may_be_present_or_expired() {
 
 #[test]
 fn expired_value_does_not_come_back() {
-    let (gone, there) = (read(2, 1_150, 1_160, None), read(2, 1_170, 1_180, 7));
+    let gone = read(2, 1_150, 1_160, None);
+    let there = read(2, 1_170, 1_180, 7);
     assert!(!is_allowed([put_7(), gone.clone(), there]));
     assert!(is_allowed([put_7(), read(2, 1_100, 1_110, 7), gone]));
 }
@@ -88,7 +89,8 @@ fn pending_put_expires_after_it_took_effect() {
 
 #[test]
 fn pending_put_that_expired_unread_explains_an_absent_key() {
-    let (first, gone) = (completed(1, 1, 2, put(0, 6), Done), read(2, 5_000, 5_010, None));
+    let first = completed(1, 1, 2, put(0, 6), Done);
+    let gone = read(2, 5_000, 5_010, None);
     assert!(!is_allowed([first.clone(), gone.clone()]));
     assert!(is_allowed([first, pending(1, 100, with_ttl(7)), gone]));
 }
@@ -108,8 +110,8 @@ fn increment_after_the_deadline_starts_from_zero_without_ttl() {
 
 #[test]
 fn increment_near_the_deadline_leaves_two_states() {
-    let (zero, sum) =
-        (completed(1, 100, 200, with_ttl(0), Done), completed(2, 1_150, 1_160, add(1), Sum(1)));
+    let zero = completed(1, 100, 200, with_ttl(0), Done);
+    let sum = completed(2, 1_150, 1_160, add(1), Sum(1));
     for seen in [Some(1), None] {
         assert!(is_allowed([zero.clone(), sum.clone(), read(2, 5_000, 5_100, seen)]));
     }
@@ -127,7 +129,8 @@ fn pending_increment_near_the_deadline_leaves_three_states() {
 
 #[test]
 fn pending_put_of_the_same_value_may_remove_the_ttl() {
-    let (again, sum) = (pending(2, 210, put(0, 7)), completed(3, 300, 310, add(1), Sum(8)));
+    let again = pending(2, 210, put(0, 7));
+    let sum = completed(3, 300, 310, add(1), Sum(8));
     let late = read(3, 5_000, 5_010, 8);
     assert!(is_allowed([put_7(), again, sum.clone(), late.clone()]));
     assert!(!is_allowed([put_7(), sum, late]));
@@ -135,10 +138,13 @@ fn pending_put_of_the_same_value_may_remove_the_ttl() {
 
 #[test]
 fn equal_pending_puts_may_take_effect_in_either_order() {
-    let (early, later) = (pending(1, 100, with_ttl(7)), pending(2, 5_000, with_ttl(7)));
-    let (seen, other) = (read(3, 5_050, 5_060, 7), completed(3, 5_100, 5_110, put(0, 8), Done));
+    let early = pending(1, 100, with_ttl(7));
+    let later = pending(2, 5_000, with_ttl(7));
+    let seen = read(3, 5_050, 5_060, 7);
+    let other = completed(3, 5_100, 5_110, put(0, 8), Done);
     // Only the put that was invoked early can expire right after it was read, so it came second.
-    let (again, gone) = (read(3, 5_200, 5_210, 7), read(3, 5_300, 5_310, None));
+    let again = read(3, 5_200, 5_210, 7);
+    let gone = read(3, 5_300, 5_310, None);
     assert!(is_allowed([early, later, seen, other, again, gone]));
 }
 

@@ -89,7 +89,8 @@ impl Queue {
     }
 
     fn record(&mut self, message: u8, from: u64, action: Action) {
-        let (queue, message) = ("jobs".to_owned(), format!("m{message}"));
+        let queue = "jobs".to_owned();
+        let message = format!("m{message}");
         self.history.records.push(Record { queue, message, from, to: self.now, action });
     }
 

@@ -21,7 +21,8 @@ fn around(boundary: usize) -> [usize; 3] {
 fn collections(name: &str, strings: &[String]) -> String {
     let each =
         |form: &dyn Fn(&String) -> String| Vec::from_iter(strings.iter().map(form)).join(" ");
-    let (all, pairs) = (strings.join(" "), each(&|one| format!("{one} {one}")));
+    let all = strings.join(" ");
+    let pairs = each(&|one| format!("{one} {one}"));
     let scored = each(&|one| format!("1.5 {one}"));
     format!(
         "RPUSH list-{name} {all} | SADD set-{name} {all} | HSET hash-{name} {pairs}
@@ -60,7 +61,8 @@ async fn fill(server: &mut Server) {
 
 async fn travel(product: Product) {
     let folder = tempfile::tempdir().unwrap();
-    let (folder, options) = (folder.path(), format!("--dir {} {PACKED}", folder.path().display()));
+    let folder = folder.path();
+    let options = format!("--dir {} {PACKED}", folder.display());
     let (mut source, mut flin) = tokio::join!(Server::start(product, &options), Server::flin());
     fill(&mut source).await;
     let digest = source.run("SAVE | DEBUG DIGEST").await;
@@ -109,7 +111,8 @@ async fn every_size_travels_from_and_to_valkey() {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn each_server_loads_its_file_with_fields_that_expire() {
-    let (folder, mut flin) = (tempfile::tempdir().unwrap(), Server::flin().await);
+    let folder = tempfile::tempdir().unwrap();
+    let mut flin = Server::flin().await;
     let read = "HPEXPIRETIME h FIELDS 2 f g";
     flin.run("HSET h f 1 g 2 | HPEXPIREAT h 4102444800123 FIELDS 1 g").await;
     for product in [Product::Redis7, Product::Redis8, Product::Valkey] {

@@ -9,8 +9,8 @@ use super::*;
 /// Passes requests on, but changes every `!` in them to `?`.
 async fn falsify(mut client: TcpStream, server: String) -> std::io::Result<()> {
     let mut server = TcpStream::connect(server).await?;
-    let ((mut requests, mut to_client), (mut replies, mut to_server)) =
-        (client.split(), server.split());
+    let (mut requests, mut to_client) = client.split();
+    let (mut replies, mut to_server) = server.split();
     let forward = async {
         let mut bytes = Vec::new();
         while requests.read_buf(&mut bytes).await? > 0 {
@@ -38,7 +38,8 @@ async fn values_that_change_on_their_way_are_named() {
     let script = "SET string a! | RPUSH list a b! | SADD set a b! | HSET hash f v! | ZADD zset 1 a!
         XADD stream 1-1 f v! | XGROUP CREATE groups g! 0 MKSTREAM | SET intact a | SAVE";
     redis.run(script).await;
-    let (proxy, mut target) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), flin.target());
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut target = flin.target();
     (target.endpoint.address, target.replace) = (proxy.local_addr().unwrap().to_string(), true);
     let mut connections = JoinSet::new();
     let serve = async {

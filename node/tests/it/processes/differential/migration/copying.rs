@@ -11,7 +11,8 @@ use super::*;
 #[ignore = "needs a Redis server"]
 async fn intact_file_is_imported_and_redis_loads_the_export() {
     let folder = tempfile::tempdir().unwrap();
-    let (folder, file) = (folder.path(), folder.path().join("dump.rdb"));
+    let folder = folder.path();
+    let file = folder.join("dump.rdb");
     let (mut redis, mut flin) = tokio::join!(Server::redis_in(folder), Server::flin());
     redis.fill().await;
     redis.fill_large().await;
@@ -117,7 +118,8 @@ async fn streams_travel_with_dump_and_restore() {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn fields_keep_their_expiry_through_files_and_payloads() {
-    let (folder, mut flin) = (tempfile::tempdir().unwrap(), Server::flin().await);
+    let folder = tempfile::tempdir().unwrap();
+    let mut flin = Server::flin().await;
     let read = "HPEXPIRETIME h FIELDS 2 f g";
     let before =
         flin.run(&format!("HSET h f 1 g 2 | HPEXPIREAT h 4102444800123 FIELDS 1 g | {read}")).await;
@@ -139,8 +141,8 @@ async fn lose_replies(
     losses: Arc<AtomicUsize>,
 ) -> std::io::Result<()> {
     let mut server = TcpStream::connect(server).await?;
-    let ((mut requests, mut to_client), (mut replies, mut to_server)) =
-        (client.split(), server.split());
+    let (mut requests, mut to_client) = client.split();
+    let (mut replies, mut to_server) = server.split();
     let mut first = (&mut requests).take(2_000_000);
     tokio::select! {
         sent = copy(&mut first, &mut to_server) => sent?,
@@ -160,9 +162,11 @@ async fn pieces_whose_replies_are_lost_take_effect_once() {
     let (mut redis, flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.fill().await;
     redis.fill_large().await;
-    let (proxy, mut target) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), flin.target());
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut target = flin.target();
     target.endpoint.address = proxy.local_addr().unwrap().to_string();
-    let (losses, mut connections) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+    let losses = Arc::new(AtomicUsize::new(0));
+    let mut connections = JoinSet::new();
     let serve = async {
         while let Ok((client, _)) = proxy.accept().await {
             connections.spawn(lose_replies(

@@ -99,7 +99,8 @@ impl Server {
 
     async fn at(address: String, process: Box<dyn Send>) -> Self {
         let connection = Connection::tcp(&address).await;
-        let (connector, reconnect_delay) = (Connector::plain(), Duration::ZERO);
+        let connector = Connector::plain();
+        let reconnect_delay = Duration::ZERO;
         let endpoint = Endpoint { address, user: None, password: None, connector, reconnect_delay };
         Self { endpoint, connection, _process: process }
     }

@@ -17,7 +17,8 @@ async fn assert_refused(source: &Server, flin: &Server, words: &str) {
 #[ignore = "needs a Redis server"]
 async fn sentinel_is_refused_with_the_address_of_its_primary() {
     let (primary, flin) = tokio::join!(Server::redis(""), Server::flin());
-    let (folder, address) = (tempfile::tempdir().unwrap(), &primary.endpoint.address);
+    let folder = tempfile::tempdir().unwrap();
+    let address = &primary.endpoint.address;
     let file = folder.path().join("sentinel.conf");
     for start_valkey in [false, true] {
         std::fs::write(&file, format!("sentinel monitor main {} 1", address.replace(':', " ")))
@@ -81,7 +82,8 @@ async fn cluster_that_lacks_slots_is_refused() {
 #[tokio::test]
 #[ignore = "needs a Redis server"]
 async fn client_certificate_is_presented_in_both_directions() {
-    let (folder, valid) = (tempfile::tempdir().unwrap(), || valid_for(Duration::from_secs(3_600)));
+    let folder = tempfile::tempdir().unwrap();
+    let valid = || valid_for(Duration::from_secs(3_600));
     let authority = Authority::generate("test", valid()).unwrap();
     for name in ["server", "client"] {
         let pem = authority.issue(&["127.0.0.1"], valid()).unwrap();

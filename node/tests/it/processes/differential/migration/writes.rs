@@ -38,7 +38,8 @@ const CLUSTER: &str = "--cluster-enabled yes --cluster-require-full-coverage no"
 
 /// The lines of [`WRITES`] for a server, each with the script that prepares its keys.
 fn lines(product: Product) -> Vec<(String, String)> {
-    let (mut lines, mut applies) = (Vec::new(), false);
+    let mut lines = Vec::new();
+    let mut applies = false;
     for (line, number) in WRITES.lines().zip(1..) {
         if line.starts_with('[') {
             applies = line.contains(&format!("{product:?}"));
@@ -55,8 +56,8 @@ fn lines(product: Product) -> Vec<(String, String)> {
 impl Server {
     /// The commands and subcommands with the flag `write`.
     async fn write_commands(&mut self) -> BTreeSet<String> {
-        let (mut commands, mut names) =
-            (reply::items(self.run("COMMAND").await).unwrap(), BTreeSet::new());
+        let mut commands = reply::items(self.run("COMMAND").await).unwrap();
+        let mut names = BTreeSet::new();
         while let Some(command) = commands.pop() {
             let [name, _, flags, .., subcommands] = reply::tuple::<10>(command).unwrap();
             if reply::list(flags, reply::string).unwrap().contains(&"write".into()) {
