@@ -181,7 +181,7 @@ impl AdminHandler {
     async fn role(&self, state: &ClusterState) -> &'static str {
         let groups = state.groups_on(self.cluster_view.node());
         let hosted = groups.filter_map(|(group, _)| state.partitions_of(group).first().copied());
-        let hosted = Vec::from_iter(hosted);
+        let hosted: Vec<_> = hosted.into_iter().collect();
         let engine = Arc::clone(&self.engine);
 
         // A replica that waits for its snapshot has no record yet.

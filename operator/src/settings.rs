@@ -86,7 +86,7 @@ impl Settings {
             concurrency: self.concurrency,
         };
         // Two controllers must never reconcile the same resource.
-        BTreeSet::from_iter(self.watch_namespace.split(',')).into_iter().map(options).collect()
+        self.watch_namespace.split(',').collect::<BTreeSet<_>>().into_iter().map(options).collect()
     }
 }
 

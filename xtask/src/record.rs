@@ -453,7 +453,7 @@ mod tests {
         assert!(conclusion.starts_with("The whole long tier has passed on commit "));
 
         checkout.resume().forget(&["soak"]).unwrap();
-        assert_eq!(Vec::from_iter(checkout.resume().passed().keys()), ["soak-more"]);
+        assert_eq!(checkout.resume().passed().keys().collect::<Vec<_>>(), ["soak-more"]);
     }
 
     #[test]

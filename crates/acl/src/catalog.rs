@@ -91,7 +91,7 @@ pub fn categories_of(command: &Command, container: Option<&Command>) -> Vec<&'st
         ("info", _) => vec!["dangerous"],
         ("lastsave" | "role", _) => vec!["admin", "dangerous"],
         ("sort" | "sort_ro", _) => vec!["set", "sortedset", "list", "dangerous"],
-        _ => Vec::from_iter(of_group(command.group)),
+        _ => of_group(command.group).into_iter().collect::<Vec<_>>(),
     };
     // What a script reads and writes is checked when it does.
     if command.group != Group::Scripting || container.is_some() {

@@ -88,7 +88,8 @@ impl Selector {
     }
 
     pub(crate) fn rules(&self) -> Vec<String> {
-        let reset = Vec::from_iter((self.channels != ["*"]).then(|| "resetchannels".to_owned()));
+        let reset: Vec<_> =
+            (self.channels != ["*"]).then(|| "resetchannels".to_owned()).into_iter().collect();
         [self.key_rules(), reset, self.channel_rules(), self.command_rules()].concat()
     }
 

@@ -129,7 +129,7 @@ impl<'a> Objects<'a> {
         let folder = format!("{}/log", self.folder);
         let after = format!("{sequence:010}");
         let names = self.store.list_after(&folder, &after)?;
-        let mut chunks = Vec::from_iter(names.iter().filter_map(|name| ChunkName::parse(name)));
+        let mut chunks: Vec<_> = names.iter().filter_map(|name| ChunkName::parse(name)).collect();
         chunks.sort_unstable();
         Ok(chunks)
     }

@@ -127,8 +127,8 @@ impl Repository {
         backups: &'a [Manifest],
         created: Option<&'a Manifest>,
     ) -> Result<Vec<&'a Manifest>> {
-        let mut known =
-            BTreeMap::from_iter(created.map(|backup| (&backup.id, Integrity::Restorable)));
+        let mut known: BTreeMap<_, _> =
+            created.map(|backup| (&backup.id, Integrity::Restorable)).collect();
         let mut newest = |least: Integrity, keys_min: u64| -> Result<Option<&'a Manifest>> {
             for backup in backups.iter().rev().filter(|backup| backup.keys >= keys_min) {
                 let needs_other_key = backup.is_encrypted() != self.passphrase.is_some();

@@ -12,7 +12,7 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 #[tokio::main]
 async fn main() -> Result {
-    let arguments = Vec::from_iter(std::env::args().skip(1));
+    let arguments: Vec<_> = std::env::args().skip(1).collect();
     let [role, name, process, count] = &arguments[..] else { return Err("four arguments".into()) };
     let client = Client::connect_from_env().await?;
     let queue = client.queue(format!("{name}-jobs"));

@@ -118,7 +118,7 @@ async fn settle(
         () = renew(&message, lease) => return tracing::warn!(id = message.id, "the lease of a job is lost"),
     };
 
-    let reason = outcome.err().map(|why| String::from_iter(why.chars().take(REASON_CHARS_MAX)));
+    let reason = outcome.err().map(|why| why.chars().take(REASON_CHARS_MAX).collect::<String>());
     let tell = async {
         loop {
             let told = match &reason {

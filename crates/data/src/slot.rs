@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn crc_of_any_length_is_that_of_a_division_bit_by_bit() {
-        let bytes = Vec::from_iter((0..1_000_u32).map(|number| (number * number / 7) as u8));
+        let bytes: Vec<_> = (0..1_000_u32).map(|number| (number * number / 7) as u8).collect();
         let mut expected = 0_u16;
         for (length, byte) in bytes.iter().enumerate() {
             assert_eq!(crc16(&bytes[..length]), expected, "{length} bytes");

@@ -59,7 +59,7 @@ impl Flin {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Bytes>>> {
-        let keys = Vec::from_iter(keys.into_iter().map(|key| record_key(key.as_ref())));
+        let keys: Vec<_> = keys.into_iter().map(|key| record_key(key.as_ref())).collect();
         self.database.get_many(&keys)
     }
 

@@ -161,7 +161,8 @@ impl PeerClocks {
             return last;
         }
 
-        let mut times = Vec::from_iter(self.clocks.values().map(|it| it.boot_time_ms).chain([own]));
+        let mut times: Vec<_> =
+            self.clocks.values().map(|it| it.boot_time_ms).chain([own]).collect();
         times.sort_unstable();
         let lower = times[(times.len() - 1) / 2];
         let upper = times[times.len() / 2];

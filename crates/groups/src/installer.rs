@@ -171,7 +171,7 @@ impl Installer {
         }
         self.engine.stage(OWN_STAGE)?.finish()?;
         self.engine
-            .install(OWN_STAGE, &Vec::from_iter(partitions.into_iter().map(partition_range)))?;
+            .install(OWN_STAGE, &partitions.into_iter().map(partition_range).collect::<Vec<_>>())?;
         self.ownership.lock().reclaiming.clear();
         Ok(())
     }

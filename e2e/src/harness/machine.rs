@@ -156,7 +156,8 @@ impl Machine {
     pub(crate) async fn set_out_of_service(&self, is_off: bool) -> Result<()> {
         let taint = json!({"key": OUT_OF_SERVICE, "value": "nodeshutdown", "effect": "NoExecute"});
         // Kubernetes adds its own taints again.
-        let patch = json!({"spec": {"taints": Vec::from_iter(is_off.then_some(taint))}});
+        let patch =
+            json!({"spec": {"taints": is_off.then_some(taint).into_iter().collect::<Vec<_>>()}});
         let done =
             self.nodes().patch(&self.name, &PatchParams::default(), &Patch::Merge(patch)).await;
         done.map(drop).with_context(|| format!("change the taints of {}", self.name))

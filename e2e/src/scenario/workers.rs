@@ -77,7 +77,7 @@ async fn with_workers<T>(
     let leader = format!("{}-leader:6380", cluster.name);
     let kinds = [("work", &any), ("share", &any), ("transact", &leader)];
     let jobs = try_join_all(kinds.map(|(kind, address)| begin(cluster, kind, address))).await?;
-    let pods = Vec::from_iter(jobs.iter().map(|(job, _)| job.pod.clone()));
+    let pods: Vec<_> = jobs.iter().map(|(job, _)| job.pod.clone()).collect();
     let changed = async {
         change().await?;
         for pod in &pods {

@@ -142,13 +142,17 @@ impl From<Cluster> for ClusterInfo {
             member.map(|member| member.name.clone()).unwrap_or_default()
         };
         let meta_leader = name(cluster.meta_leader);
-        let transfers = Vec::from_iter(rebalance.transfers.iter().map(|transfer| TransferInfo {
-            raft_group: transfer.raft_group,
-            leader: name(transfer.from),
-            receiver: name(transfer.to),
-            bytes_done: transfer.bytes_done,
-            bytes_total: transfer.bytes_total,
-        }));
+        let transfers: Vec<_> = rebalance
+            .transfers
+            .iter()
+            .map(|transfer| TransferInfo {
+                raft_group: transfer.raft_group,
+                leader: name(transfer.from),
+                receiver: name(transfer.to),
+                bytes_done: transfer.bytes_done,
+                bytes_total: transfer.bytes_total,
+            })
+            .collect();
         let mut members: Vec<_> = cluster
             .members
             .into_iter()

@@ -111,14 +111,14 @@ impl LoadedCluster {
     /// checks that each zone has every partition once.
     fn minimum_moves(&self, old: &ClusterInfo, new: &ClusterInfo) -> Result<u64> {
         let to = u32::try_from(new.members.len())?;
-        let zones = BTreeSet::from_iter(new.members.iter().map(|member| &member.zone));
+        let zones: BTreeSet<_> = new.members.iter().map(|member| &member.zone).collect();
         if zones.len() != new.replication_factor as usize {
             return Ok(minimum_moves(&held(old.members.iter(), to)?, to));
         }
 
         let in_zone = |zone: &String| {
             let is_there = |member: &&MemberInfo| member.zone == *zone;
-            let loads = Vec::from_iter(new.members.iter().filter(is_there).map(|it| it.replicas));
+            let loads: Vec<_> = new.members.iter().filter(is_there).map(|it| it.replicas).collect();
             let all: u32 = loads.iter().sum();
             ensure!(all == self.partitions, "zone {zone} holds {all} replicas: {loads:?}");
             Ok(minimum_moves(

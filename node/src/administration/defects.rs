@@ -61,7 +61,7 @@ mod tests {
             time_ahead_ms: 86_399_000,
         };
         let described = describe("n1", &all);
-        let reasons = Vec::from_iter(described.iter().map(|it| it.reason.as_str()));
+        let reasons: Vec<_> = described.iter().map(|it| it.reason.as_str()).collect();
         assert_eq!(reasons, ["ReplicaDiffers", "DataDamaged", "TimeAhead", "ClockSkew"]);
         assert!(described.iter().all(|it| it.message.contains("n1")), "{described:?}");
         assert!(described[2].message.contains("about 24 hours ahead"), "{described:?}");

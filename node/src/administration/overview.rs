@@ -35,7 +35,7 @@ impl Overview<'_> {
         let plan = plan_moves(state, &balancer_input(self.cluster_view, state, self.now_ms));
         let alive =
             state.members.keys().filter(|node| self.cluster_view.is_alive(**node, self.now_ms));
-        let loads = Vec::from_iter(alive.filter_map(|node| self.cluster_view.load(*node)));
+        let loads: Vec<_> = alive.filter_map(|node| self.cluster_view.load(*node)).collect();
         let usage = usage(self.cluster_view, state, self.now_ms);
 
         Cluster {

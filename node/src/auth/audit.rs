@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn repetitions_are_counted() {
         let lines = lines("all", [(Kind::Login, 0); 50]);
-        assert_eq!(Vec::from_iter(lines.iter().map(|line| line["count"].clone())), [1, 49]);
+        assert_eq!(lines.iter().map(|line| line["count"].clone()).collect::<Vec<_>>(), [1, 49]);
     }
 
     #[test]

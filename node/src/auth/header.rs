@@ -65,7 +65,8 @@ mod tests {
     fn only_the_password_opens() {
         let error = |password: Option<&str>, header: &str| {
             let auth = Auth::standalone(password.map(|text| Secret::new(text.to_owned())));
-            let headers = HeaderMap::from_iter([(AUTHORIZATION, header.parse().unwrap())]);
+            let headers: HeaderMap =
+                [(AUTHORIZATION, header.parse().unwrap())].into_iter().collect();
             let client = Client { protocol: "grpc", address: ([127, 0, 0, 1], 1).into() };
             Login::from_headers(&auth, &headers, client).err()
         };

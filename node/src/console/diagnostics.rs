@@ -53,17 +53,23 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
             "node": node,
             "timeMs": request.unix_seconds * 1_000,
             "durationUs": request.duration_us,
-            "words": Vec::from_iter(resp::redacted_words(user, &request.words).iter().map(|word| text(word))),
+            "words": resp::redacted_words(user, &request.words).iter().map(|word| text(word)).collect::<Vec<_>>(),
             "address": request.address,
             "clientName": request.client_name,
         })
     });
-    let mut hot = if call.allows(&[b"flin.hotkeys"]) { Vec::from_iter(hot) } else { Vec::new() };
+    let mut hot = if call.allows(&[b"flin.hotkeys"]) {
+        hot.into_iter().collect::<Vec<_>>()
+    } else {
+        Vec::new()
+    };
     hot.sort_by_key(|(_, requests)| Reverse(*requests));
     let hot = hot.into_iter().take(HOT_KEYS_MAX).map(|((database, key), requests)| {
         json!({ "database": database, "name": text(key), "requests": requests })
     });
-    Ok(json!({ "slow": Vec::from_iter(slow), "hotKeys": Vec::from_iter(hot), "gaps": gaps }))
+    Ok(
+        json!({ "slow": slow.into_iter().collect::<Vec<_>>(), "hotKeys": hot.into_iter().collect::<Vec<_>>(), "gaps": gaps }),
+    )
 }
 
 pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
@@ -77,7 +83,7 @@ pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
     let rows = nodes.iter().flat_map(|(node, it)| {
         it.clients.iter().map(move |line| json!({ "node": node, "line": line }))
     });
-    Ok(json!({ "rows": Vec::from_iter(rows), "total": total, "gaps": gaps }))
+    Ok(json!({ "rows": rows.into_iter().collect::<Vec<_>>(), "total": total, "gaps": gaps }))
 }
 
 /// The users without the hashes of their passwords, and what this node has refused lately.
@@ -104,7 +110,9 @@ pub(super) fn users(call: &Call) -> ApiResult {
             "address": logged.client.address.to_string(),
         })
     });
-    Ok(json!({ "users": Vec::from_iter(users), "refusals": Vec::from_iter(refusals) }))
+    Ok(
+        json!({ "users": users.into_iter().collect::<Vec<_>>(), "refusals": refusals.into_iter().collect::<Vec<_>>() }),
+    )
 }
 
 /// The diagnostics of all members by name, and a sentence about those that have sent none.
@@ -130,7 +138,7 @@ async fn ask_all(
         }
     }
     let gap = (!silent.is_empty()).then(|| format!("No response from {}.", silent.join(", ")));
-    (answered, Vec::from_iter(gap))
+    (answered, gap.into_iter().collect::<Vec<_>>())
 }
 
 async fn ask(own: &Dependencies, node: NodeId, request: &DiagnoseRequest) -> Option<Diagnostics> {

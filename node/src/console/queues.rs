@@ -148,7 +148,7 @@ pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
             *counts.entry(text(&parse::<Bytes>(reason)?)).or_default() += parse::<u64>(count)?;
         }
     }
-    let mut reasons = Vec::from_iter(counts);
+    let mut reasons: Vec<_> = counts.into_iter().collect();
     reasons.sort_by_key(|(_, count)| Reverse(*count));
     reasons.truncate(REASONS_MAX);
     Ok(json!({ "matching": matching, "isComplete": is_complete, "reasons": reasons }))
@@ -234,7 +234,7 @@ fn to_json(message: &MessageDescription, shard: u32, now_ms: u64) -> Value {
         "bytes": message.bytes,
         "reason": message.reason.as_deref().map(excerpt),
         "payload": message.payload.as_deref().map(excerpt),
-        "headers": Vec::from_iter(message.headers.iter().take(HEADERS_MAX).map(|it| excerpt(it))),
+        "headers": message.headers.iter().take(HEADERS_MAX).map(|it| excerpt(it)).collect::<Vec<_>>(),
     })
 }
 

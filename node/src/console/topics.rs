@@ -82,8 +82,8 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
     Ok(json!({
         "type": (if is_topic { Kind::Topic } else { Kind::Stream }).as_str(),
         "limits": limits.collect::<Vec<_>>(),
-        "shards": Vec::from_iter(summaries.iter().map(|it| it.as_ref().map(shard))),
-        "groups": groups.map(|groups| Vec::from_iter(groups.iter().map(group_json))),
+        "shards": summaries.iter().map(|it| it.as_ref().map(shard)).collect::<Vec<_>>(),
+        "groups": groups.map(|groups| groups.iter().map(group_json).collect::<Vec<_>>()),
         "gaps": gaps.sentences(),
     }))
 }
@@ -109,7 +109,7 @@ pub(super) async fn entries(call: &Call, request: EntriesRequest) -> ApiResult {
     let page = merge(pages.into_iter().filter_map(|page| gaps.note(page)).collect(), PAGE_ENTRIES);
     let next = page.next.map(|next| next.ordered(oldest_first));
     Ok(json!({
-        "rows": Vec::from_iter(page.items.into_iter().map(|(_, entry)| entry)),
+        "rows": page.items.into_iter().map(|(_, entry)| entry).collect::<Vec<_>>(),
         "next": next.map(|Position(id, shard)| format!("{id}.{shard}")),
         "gaps": gaps.sentences(),
     }))

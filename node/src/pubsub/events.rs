@@ -75,5 +75,5 @@ pub(crate) fn of_command(command: &'static str, mut steps: Vec<KeyEvent>) -> Vec
     };
     let last =
         steps.pop().map(|last| if last.name == "del" { last } else { KeyEvent { name, ..last } });
-    Vec::from_iter(last)
+    last.into_iter().collect::<Vec<_>>()
 }

@@ -69,7 +69,7 @@ pub(super) async fn reclaim_space(engine: Arc<dyn Engine>, cluster_view: Arc<Clu
         let looks = garbage.looks_now();
         let ask = move |engine: &dyn Engine| {
             let held = || partitions().filter(|partition| is_held(engine, *partition));
-            let ranges = looks.then(|| Vec::from_iter(held().map(partition_range)));
+            let ranges = looks.then(|| held().map(partition_range).collect::<Vec<_>>());
             let usage = ranges.and_then(|ranges| DiskUsage::of(engine, engine, &ranges).ok());
             (engine.take_reclaim_request(), usage)
         };

@@ -289,7 +289,7 @@ mod tests {
 
     /// A batch whose only message has so many `bytes`.
     fn batch(bytes: usize) -> RaftBatch {
-        let message = Bytes::from_iter((0..bytes).map(|at| (at + bytes) as u8));
+        let message: Bytes = (0..bytes).map(|at| (at + bytes) as u8).collect();
         let messages = vec![RaftMessage { group: 1, from: 2, to: 3, message }];
         RaftBatch { messages, report: None }
     }

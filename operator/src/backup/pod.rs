@@ -188,7 +188,7 @@ fn environment(store: &BackupStore) -> Vec<EnvVar> {
 
 fn s3_environment(s3: &S3Store) -> Vec<EnvVar> {
     let credentials = |name: &String| KEYS_S3.map(|key| secret(key, name, key));
-    let mut variables = Vec::from_iter(s3.credentials_secret_name.iter().flat_map(credentials));
+    let mut variables: Vec<_> = s3.credentials_secret_name.iter().flat_map(credentials).collect();
     let is_ambient = s3.service_account_name.is_some();
     variables.extend(is_ambient.then(|| variable("FLIN_BACKUP_AMBIENT_CREDENTIALS", "true")));
     variables.extend(s3.endpoint.iter().map(|url| variable("AWS_ENDPOINT_URL", url)));

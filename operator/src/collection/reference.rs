@@ -28,8 +28,8 @@ pub(super) fn with_same_key<K: Collection>(resource: &K, all: &[Arc<K>]) -> Vec<
         other.namespace() == resource.namespace() && cluster == own.cluster && key == own.key
     };
     let others = all.iter().filter(|other| other.uid() != resource.uid() && has_same_key(other));
-    let mut others =
-        Vec::from_iter(others.filter(|it| it.meta().deletion_timestamp.is_none()).cloned());
+    let mut others: Vec<_> =
+        others.filter(|it| it.meta().deletion_timestamp.is_none()).cloned().collect();
     others.sort_by_key(|other| age(&**other));
     others
 }

@@ -50,7 +50,7 @@ pub(super) fn template(cluster: &ValidatedCluster, state: &DesiredState) -> PodT
     let pod_config = &state.pod_config;
     let scheduling = &pod_config.scheduling;
     let reference = |name: &String| LocalObjectReference { name: name.clone() };
-    let pull_secrets = Vec::from_iter(scheduling.image_pull_secrets.iter().map(reference));
+    let pull_secrets: Vec<_> = scheduling.image_pull_secrets.iter().map(reference).collect();
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(names::labels(&cluster.name)),

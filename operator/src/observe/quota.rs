@@ -34,7 +34,7 @@ pub(super) fn fits_instead(refusal: &str, freed: &QuotaUsage) -> bool {
         let list =
             numbers.split(", ").find_map(|part| part.strip_prefix(title)).unwrap_or_default();
         let pairs = list.split(',').filter_map(|pair| pair.split_once('='));
-        QuotaUsage::from_iter(pairs.map(|(name, amount)| (name.to_owned(), thousandths(amount))))
+        pairs.map(|(name, amount)| (name.to_owned(), thousandths(amount))).collect::<QuotaUsage>()
     };
     let [requested, used, limited] = ["requested: ", "used: ", "limited: "].map(amounts);
 

@@ -105,8 +105,8 @@ pub(super) fn advance(
 /// other in an earlier one. Their pods are created again, and keep their volumes.
 fn change_domain(input: PlanInput<'_>, bootstrap: &Bootstrap) -> Option<Plan> {
     let PlanInput { cluster, observed, .. } = input;
-    let members =
-        Vec::from_iter((0..).map(|ordinal| member(cluster, ordinal)).take(bootstrap.members.len()));
+    let members: Vec<_> =
+        (0..).map(|ordinal| member(cluster, ordinal)).take(bootstrap.members.len()).collect();
     let has_leaders = observed.report.as_ref().is_some_and(|report| report.meta_led);
     if members == bootstrap.members || has_leaders || observed.ready() > 0 {
         return None;
@@ -256,5 +256,5 @@ fn claim_names(claims: &[VolumeClaim]) -> String {
         Some(id) => format!("{} (cluster {id})", claim.name),
         None => claim.name.clone(),
     };
-    join_names(&Vec::from_iter(claims.iter().map(name)))
+    join_names(&claims.iter().map(name).collect::<Vec<_>>())
 }

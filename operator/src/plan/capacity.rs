@@ -68,7 +68,7 @@ impl Distribution {
     /// How many of [`PARTS`] each of `members` holds.
     fn shares(self, members: &[&Member]) -> Vec<usize> {
         let replicas = self.replication_factor as usize;
-        let zones = Vec::from_iter(members.iter().map(|member| member.zone.as_str()));
+        let zones: Vec<_> = members.iter().map(|member| member.zone.as_str()).collect();
         match zone_numbers(&zones) {
             zones if zones.is_empty() => Vec::new(),
             zones if self.zones_first => Shares::by_zones(&zones, PARTS, replicas).each,
@@ -117,7 +117,7 @@ pub(super) fn check(
 
 /// The node that would lack space once an upgrade to 0.4.0 is final, and zones come first.
 pub(super) fn after_upgrade(report: &Report) -> Option<DiskShortage> {
-    let serving = Vec::from_iter(report.members.iter().filter(|it| it.state() == State::Serving));
+    let serving: Vec<_> = report.members.iter().filter(|it| it.state() == State::Serving).collect();
     let now = Distribution::of(report);
     let after = Distribution { zones_first: true, ..now };
     let changes_shares = serving.iter().all(|member| member.feature_level >= ZONES_FIRST_LEVEL)

@@ -233,7 +233,7 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     let is_reserved = rollout.status.current.is_some() || maintenance.node.is_some();
     let raft_groups = raft_groups::plan(input, is_reserved);
 
-    let mut rejections = Vec::from_iter(volumes.rejection.clone());
+    let mut rejections: Vec<_> = volumes.rejection.clone().into_iter().collect();
     rejections.extend(scale.rejection.clone());
     rejections.extend(raft_groups.rejection.clone());
     rejections.extend(image_rejection.clone());
@@ -241,7 +241,7 @@ fn desired_state(input: PlanInput<'_>, bootstrap: &Bootstrap) -> DesiredState {
     let needs_other_volumes = !cluster.is_formed() && origin.excludes(&cluster.volume);
     rejections.extend(needs_other_volumes.then_some(Rejection::VolumesExist));
     rejections.sort();
-    let mut commands = Vec::from_iter(rebalance_command(input, &rollout));
+    let mut commands: Vec<_> = rebalance_command(input, &rollout).into_iter().collect();
     commands.extend(raft_groups.command.clone());
     commands.extend(scale.commands.iter().cloned());
     let (generate_passwords, passwords_problem) = check_passwords(input);

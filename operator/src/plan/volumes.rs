@@ -114,7 +114,7 @@ fn with_desired_metadata(cluster: &ValidatedCluster, claim: &ObjectMeta) -> Opti
     let mut labels = claim.labels.clone().unwrap_or_default();
     let selector = names::selector(&cluster.name);
     let wanted = cluster.spec.labels.iter().filter(|(key, _)| !selector.contains_key(*key));
-    let missing = Vec::from_iter(wanted.filter(|(key, value)| labels.get(*key) != Some(value)));
+    let missing: Vec<_> = wanted.filter(|(key, value)| labels.get(*key) != Some(value)).collect();
     labels.extend(missing.iter().map(|(key, value)| ((*key).clone(), (*value).clone())));
 
     (desired != current || !missing.is_empty()).then(|| ObjectMeta {

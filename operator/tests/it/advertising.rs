@@ -53,7 +53,7 @@ async fn node_advertises_its_load_balancer_once_it_has_an_address() {
     let file = test.field(BOOTSTRAP, "/data/advertise.json").to_string();
     assert!(!file.contains("clientAddress"), "the certificate comes first: {file}");
     assert_eq!(advertised(&test).await["clientAddress"], "[2001:db8::1]:6384");
-    assert_eq!(Vec::from_iter(test.demo().external_hosts()), ["2001:db8::1"]);
+    assert_eq!(test.demo().external_hosts().into_iter().collect::<Vec<_>>(), ["2001:db8::1"]);
 }
 
 #[tokio::test]

@@ -49,7 +49,7 @@ impl Users for FakeUsers {
         let user = self.state().user.clone();
         let listed =
             user.map(|it| User { name: it.name, managed_by: it.managed_by, ..User::default() });
-        Ok(Vec::from_iter(listed))
+        Ok(listed.into_iter().collect::<Vec<_>>())
     }
 
     async fn put(&self, _: &ClusterEndpoint, user: PutUserRequest) -> Result<(), NodeError> {

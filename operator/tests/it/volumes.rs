@@ -126,7 +126,8 @@ async fn claims_of_a_protected_cluster_have_no_owner() {
 async fn scale_down_deletes_only_the_claims_of_the_nodes_that_it_removed() {
     for (policy, left) in [("Delete", vec![0, 1, 7]), ("Retain", vec![0, 1, 2, 7])] {
         let test = with_claims(true).await;
-        let claims = || Vec::from_iter((0..9).filter(|n| test.api.get(&claim_path(*n)).is_some()));
+        let claims =
+            || (0..9).filter(|n| test.api.get(&claim_path(*n)).is_some()).collect::<Vec<_>>();
         test.put_claim(7);
         test.change_report(|report| report.replication_factor = 1);
         test.change_spec(|spec| {

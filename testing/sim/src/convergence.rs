@@ -64,7 +64,7 @@ impl Simulator {
                 "{} hand-overs are left: {:?}\n{}",
                 plan.handovers_left,
                 state.handovers,
-                Vec::from_iter(views).join("\n")
+                views.into_iter().collect::<Vec<_>>().join("\n")
             ));
         }
         state

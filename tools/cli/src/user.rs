@@ -101,7 +101,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
         Task::Create(user) => print(&create(connection, user).await?, format),
         Task::Update { name, rules } => print(&put(connection, update(name, rules)).await?, format),
         Task::Password { name, password, only } => {
-            let rules = Vec::from_iter(only.then(|| "resetpass".to_owned()));
+            let rules: Vec<_> = only.then(|| "resetpass".to_owned()).into_iter().collect();
             print(&password.put(connection, update(name, rules)).await?, format)
         }
         Task::Delete { name, managed_by } => {
@@ -173,7 +173,7 @@ impl Printable for User {
     fn table(&self) -> String {
         let names = ["user", "state", "passwords", "managed by", "rules", "new password"];
         let cells = self.cells().into_iter().chain(self.password.clone());
-        facts(&Vec::from_iter(names.into_iter().zip(cells)))
+        facts(&names.into_iter().zip(cells).collect::<Vec<_>>())
     }
 }
 

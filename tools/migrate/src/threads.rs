@@ -4,7 +4,7 @@ use crate::error::{Error, Result};
 
 /// All values in their order, or the error that has caused the others.
 pub(crate) fn root_cause<T>(results: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
-    let mut results = Vec::from_iter(results);
+    let mut results: Vec<_> = results.into_iter().collect();
     results.sort_by_key(|result| matches!(result, Err(Error::Aborted)));
     results.into_iter().collect()
 }

@@ -207,7 +207,11 @@ fn compile(workspace: &Workspace, step: &Step, options: &Options) -> Result<()> 
     if options.embedded {
         cargo::build_optimized_example(workspace, step, "throughput")?;
     } else {
-        Profile::Shipped.build(workspace, step, &Vec::from_iter(NODE.programs()))?;
+        Profile::Shipped.build(
+            workspace,
+            step,
+            &NODE.programs().into_iter().collect::<Vec<_>>(),
+        )?;
     }
     Profile::Tested.build(workspace, step, &[E2E.name])?;
 

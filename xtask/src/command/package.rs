@@ -36,7 +36,11 @@ pub(crate) fn package(workspace: &Workspace, options: Options) -> Result<()> {
     distribution::create_folder(&output)?;
     let builds = match options.programs {
         Some(folder) => vec![Build { architecture: Architecture::HOST, folder }],
-        None => compile(workspace, &progress, &BTreeSet::from_iter(options.architecture))?,
+        None => compile(
+            workspace,
+            &progress,
+            &options.architecture.into_iter().collect::<BTreeSet<_>>(),
+        )?,
     };
     progress.step("helm", |step| gotools::ensure_helm(workspace, step))?;
     progress.step("chart", |_| distribution::write_chart(workspace, &output))?;

@@ -166,7 +166,7 @@ fn count(said: &str) -> Tests {
         let is_more = |line: &&str| {
             !line.starts_with("seed ") && !line.contains(" seeds") && !line.starts_with("thread '")
         };
-        let mut cause = Vec::from_iter(panic_location(said, violations));
+        let mut cause: Vec<_> = panic_location(said, violations).into_iter().collect();
         cause.push(violations);
         cause.extend(lines.clone().take_while(is_more));
         failures.push(Failure::new(format!("sim::seed_{seed}"), cause.join("\n")));

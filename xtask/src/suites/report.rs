@@ -49,8 +49,11 @@ mod tests {
             "ERROR    rq:worker.py:7 logged\nPASSED a.py::one\nPASSED a.py::two\n\
              ERROR a.py::two - teardown\nFAILED a.py::three[x y] - assert 1 - 2",
         );
-        assert_eq!(Vec::from_iter(report.passed), ["a.py::one"]);
-        assert_eq!(Vec::from_iter(report.failed), ["a.py::three[x y]", "a.py::two"]);
+        assert_eq!(report.passed.into_iter().collect::<Vec<_>>(), ["a.py::one"]);
+        assert_eq!(
+            report.failed.into_iter().collect::<Vec<_>>(),
+            ["a.py::three[x y]", "a.py::two"]
+        );
         assert!(!report.aborted);
     }
 
@@ -58,14 +61,14 @@ mod tests {
     fn failed_subtest_fails_its_test() {
         let report = Report::parse("PASSED a.py::one\nSUBFAILED(x=1, y=2) a.py::one - assert 0");
         assert!(report.passed.is_empty());
-        assert_eq!(Vec::from_iter(report.failed), ["a.py::one"]);
+        assert_eq!(report.failed.into_iter().collect::<Vec<_>>(), ["a.py::one"]);
     }
 
     #[test]
     fn panic_of_a_go_test_aborts_the_run() {
         let report = Report::parse("--- PASS: TestA (0.1s)\n--- FAIL: TestB (1s)\npanic: nil map");
-        assert_eq!(Vec::from_iter(report.passed), ["TestA"]);
-        assert_eq!(Vec::from_iter(report.failed), ["TestB"]);
+        assert_eq!(report.passed.into_iter().collect::<Vec<_>>(), ["TestA"]);
+        assert_eq!(report.failed.into_iter().collect::<Vec<_>>(), ["TestB"]);
         assert!(report.aborted);
     }
 }

@@ -233,7 +233,10 @@ mod tests {
         let anchors = alerts.iter().map(|alert| alert.replace("alert: ", "").to_lowercase());
         let pages = ["docs/MONITORING.md", "docs/operate/runbooks.md"];
         let targets = anchors.flat_map(|anchor| pages.map(|page| format!("{page}#{anchor}")));
-        assert_eq!(broken(&workspace.root, &Vec::from_iter(targets)).unwrap(), [""; 0]);
+        assert_eq!(
+            broken(&workspace.root, &targets.into_iter().collect::<Vec<_>>()).unwrap(),
+            [""; 0]
+        );
     }
 
     #[test]

@@ -209,7 +209,7 @@ fn judge(output: &str) -> Result<()> {
     let mut events = BTreeMap::<(&str, usize), Vec<&str>>::new();
     let mut last = BTreeMap::<(bool, usize), usize>::new();
     for line in output.lines() {
-        let words = Vec::from_iter(line.split(' '));
+        let words: Vec<_> = line.split(' ').collect();
         let [event, process, number] = words[..] else {
             anyhow::bail!("unexpected output: {line}")
         };
@@ -241,7 +241,7 @@ mod tests {
 
     fn history() -> String {
         let lines = |n| format!("start worker {n}\ndone worker {n}\nentry consumer {n}\n");
-        String::from_iter((0..COUNT).map(lines)) + "start worker 1000\ndone worker 1000\n"
+        (0..COUNT).map(lines).collect::<String>() + "start worker 1000\ndone worker 1000\n"
     }
 
     #[test]

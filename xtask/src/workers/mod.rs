@@ -56,7 +56,8 @@ fn check_page(workspace: &Workspace, page: &str, package: &Installed) -> Result<
     let examples = examples.collect::<Result<String, _>>()?;
 
     let fence = format!("```{}\n", package.language.name());
-    let blocks = Vec::from_iter(page.split(&fence).skip(1).filter_map(|it| it.split("```").next()));
+    let blocks: Vec<_> =
+        page.split(&fence).skip(1).filter_map(|it| it.split("```").next()).collect();
     ensure!(!blocks.is_empty(), "the page shows no worker");
     for block in blocks {
         ensure!(examples.contains(block), "shown, and not run:\n{block}");

@@ -183,8 +183,9 @@ fn rules_can_name_every_category_of_a_command() {
 #[test]
 fn comparing_a_value_needs_the_right_to_read_it() {
     let writer = user("+@all %W~*");
-    let allows =
-        |line: &'static str| writer.check(&Vec::from_iter(line.split(' ').map(Into::into))).is_ok();
+    let allows = |line: &'static str| {
+        writer.check(&line.split(' ').map(Into::into).collect::<Vec<_>>()).is_ok()
+    };
     assert!(["SET k v", "DELEX k", "MSETEX 1 k v"].into_iter().all(allows));
     assert!(
         !["SET k v IFNE a", "SET k v IFDEQ a", "DELEX k IFEQ a", "DIGEST k"]

@@ -51,7 +51,7 @@ impl<'a> Partitions<'a> {
 
     /// The results of `work` in all partitions.
     pub fn map<T: Send>(&self, work: impl Fn(PartitionId) -> Result<T> + Sync) -> Result<Vec<T>> {
-        let all = Vec::from_iter((0..).map(PartitionId).take(self.count));
+        let all: Vec<_> = (0..).map(PartitionId).take(self.count).collect();
         parallel::map(&all, |partition| work(*partition))
     }
 

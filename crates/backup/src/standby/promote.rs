@@ -97,7 +97,8 @@ fn sources(statuses: &[StandbyStatus]) -> Result<Vec<PartitionState>> {
 
 fn resolve(partitions: &Partitions<'_>, cursor: &Cursor) -> Result<()> {
     let statuses = partitions.inquire()?;
-    let committed = Vec::from_iter(cut::committed(&sources(&statuses)?, &cursor.forgotten_ids()));
+    let committed: Vec<_> =
+        cut::committed(&sources(&statuses)?, &cursor.forgotten_ids()).into_iter().collect();
     partitions.map(|partition| {
         let mut role = statuses[usize::from(partition.0)].role.clone();
         while matches!(role, Role::Standby(_)) {

@@ -44,7 +44,14 @@ impl Store for MemoryStore {
         let child = |name: &String| {
             name.strip_prefix(folder)?.trim_start_matches('/').split('/').next().map(str::to_owned)
         };
-        Ok(Vec::from_iter(self.lock().objects.keys().filter_map(child).collect::<BTreeSet<_>>()))
+        Ok(self
+            .lock()
+            .objects
+            .keys()
+            .filter_map(child)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect::<Vec<_>>())
     }
 
     fn delete(&self, name: &str) -> Result<()> {

@@ -206,7 +206,7 @@ fn rename_in_pages_is_restored_whole_or_not_at_all_wherever_the_snapshots_and_th
     let fields = |key| ["1", "2"].map(|field| put_field(key, field));
     let elements = |cluster: &Cluster| {
         let rows = cluster.rows().into_iter();
-        Vec::from_iter(rows.filter(|(key, _)| key[0] == b'E'))
+        rows.filter(|(key, _)| key[0] == b'E').collect::<Vec<_>>()
     };
     let source = || {
         let cluster = Cluster::new(2);

@@ -324,7 +324,7 @@ impl<'a, 't> Tx<'a, 't> {
         wait.sources.iter().try_for_each(|source| source.operation.check())?;
         let Rows::Dry(..) = self.rows else { return self.take_now(wait.sources, wait.uses_all) };
 
-        let names = Vec::from_iter(wait.sources.iter().map(|source| key_name(&source.key)));
+        let names: Vec<_> = wait.sources.iter().map(|source| key_name(&source.key)).collect();
         let found = names.into_iter().zip(self.defer(Procedure::Wait(wait))?);
         Ok(found.filter(|(_, reply)| *reply != Reply::Nil).collect())
     }

@@ -211,7 +211,7 @@ fn hgetex(tx: &mut Tx, args: &mut Args) -> Result {
 fn hsetex(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
     let update = Update::parse(args, true)?;
-    let fields = Vec::from_iter(update.items.iter().step_by(2).cloned());
+    let fields: Vec<_> = update.items.iter().step_by(2).cloned().collect();
 
     tx.begin()?;
     has_passed(tx, update.at)?;

@@ -147,7 +147,7 @@ impl<S: Store> Queues<S> {
         push: impl Fn(Vec<Message>, u32) -> QueueWrite,
     ) -> Result<Reply, S::Error> {
         let mut pushed = vec![Reply::from(Refusal::NoShard); messages.len()];
-        let mut unsent = Vec::from_iter(0..messages.len());
+        let mut unsent: Vec<_> = (0..messages.len()).collect();
         let is_any = |pushed: &[Reply]| pushed.iter().any(|id| matches!(id, Reply::Int(_)));
 
         for attempt in 0..3 {
@@ -228,7 +228,7 @@ impl<S: Store> Queues<S> {
             return Err(Refusal::TooManyIds.into());
         }
         let shards = self.count_shards(queue).await?;
-        let ids = Vec::from_iter(BTreeSet::from_iter(ids));
+        let ids: Vec<_> = ids.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
         let find = |shard| self.read_shard(queue, shard, QueueRead::Existing { ids: ids.clone() });
         let mut writes = Vec::new();
         let mut seen = BTreeSet::new();

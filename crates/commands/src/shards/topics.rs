@@ -330,9 +330,9 @@ impl<S: Store> Topics<S> {
         positions: Vec<Position>,
     ) -> Result<Reply, S::Error> {
         let is_checked = |it: &&Position| it.id != EntryId::default() && it.shard < SHARDS_MAX;
-        let shards = BTreeSet::from_iter(positions.iter().filter(is_checked).map(|it| it.shard));
+        let shards: BTreeSet<_> = positions.iter().filter(is_checked).map(|it| it.shard).collect();
         let ends = self.ends(shards.iter().map(|shard| shard_key(topic, *shard)).collect()).await?;
-        let ends = BTreeMap::from_iter(shards.into_iter().zip(ends));
+        let ends: BTreeMap<_, _> = shards.into_iter().zip(ends).collect();
         let mut beyond = positions.clone();
         beyond.retain(|it| ends.get(&it.shard).is_some_and(|end| it.id > *end));
 

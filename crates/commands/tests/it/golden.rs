@@ -116,6 +116,6 @@ fn every_command_on_keys_is_in_a_script() {
     let sent: BTreeSet<String> = requests.map(str::to_lowercase).collect();
 
     let on_keys = Command::all().iter().filter(|command| command.scope != Scope::Connection);
-    let missing = Vec::from_iter(on_keys.map(|it| it.name).filter(|name| !sent.contains(*name)));
+    let missing: Vec<_> = on_keys.map(|it| it.name).filter(|name| !sent.contains(*name)).collect();
     assert_eq!(missing, [""; 0]);
 }

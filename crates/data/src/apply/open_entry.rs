@@ -274,7 +274,8 @@ impl<'a> OpenEntry<'a> {
     /// Undoes the writes since the savepoint, and their events. Their partitions begin again, and
     /// apply the earlier writes once more.
     pub(crate) fn undo(&mut self, Savepoint(first): Savepoint) -> Result<()> {
-        let undone = BTreeSet::from_iter(self.writes[first..].iter().map(|write| write.partition));
+        let undone: BTreeSet<_> =
+            self.writes[first..].iter().map(|write| write.partition).collect();
         self.is_closed |= !undone.is_empty();
         self.apply.event_log.expired_keys = 0;
         for partition in undone {

@@ -140,7 +140,9 @@ fn pop_rows(collection: &mut Collection<'_>, draws: Draws) -> WriteResult {
     }
     let elements = match collection.allows_format_3() {
         true => draws.of_rows(collection)?,
-        false => Vec::from_iter(legacy::random::distinct(collection, draws.count, draws.seed)?),
+        false => legacy::random::distinct(collection, draws.count, draws.seed)?
+            .into_iter()
+            .collect::<Vec<_>>(),
     };
     let mut chosen = Vec::new();
     let mut popped = Vec::new();

@@ -139,7 +139,7 @@ impl Iterator for PagedResult {
             bytes += element.len() + value.len();
             Some((element, value))
         };
-        let elements = Vec::from_iter(iter::from_fn(next).take(self.page_elements as usize));
+        let elements: Vec<_> = iter::from_fn(next).take(self.page_elements as usize).collect();
         let offset = self.offset;
         self.offset += elements.len() as u64;
         (!elements.is_empty()).then_some(Page { offset, elements })

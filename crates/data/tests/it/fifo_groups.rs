@@ -238,8 +238,8 @@ fn check_groups(jobs: &Jobs) -> BTreeMap<Bytes, BTreeSet<u64>> {
         |message: &MessageDescription| message.payload.clone().filter(|it| !it.is_empty());
     let grouped = lists.iter().flatten().filter_map(group_of).count();
     assert_eq!(jobs.read(QueueRead::Grouped), Reply::Int(grouped as i64));
-    let active = Vec::from_iter(lists[..2].iter().flatten().filter_map(group_of));
-    assert_eq!(active.len(), BTreeSet::from_iter(&active).len(), "{lists:?}");
+    let active: Vec<_> = lists[..2].iter().flatten().filter_map(group_of).collect();
+    assert_eq!(active.len(), active.iter().collect::<BTreeSet<_>>().len(), "{lists:?}");
 
     let mut groups = BTreeMap::<_, BTreeSet<_>>::new();
     for message in lists[..3].iter().flatten() {

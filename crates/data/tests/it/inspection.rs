@@ -88,7 +88,7 @@ proptest! {
             }
         }
         let request = Browse { database: database(number), prefix, delimiter, ..everything(count) };
-        prop_assert_eq!(browse(&mut partition, 1, request).concat(), Vec::from_iter(expected));
+        prop_assert_eq!(browse(&mut partition, 1, request).concat(), expected.into_iter().collect::<Vec<_>>());
     }
 }
 
@@ -128,7 +128,7 @@ fn catalog_finds_the_queues_of_all_databases_in_short_pages() {
         from = if let Reply::Bytes(next) = next { Some(next.clone()) } else { None };
     }
     found.sort();
-    assert_eq!((examined, found), (1_620, Vec::from_iter(queues)));
+    assert_eq!((examined, found), (1_620, queues.into_iter().collect::<Vec<_>>()));
 }
 
 #[test]

@@ -38,7 +38,8 @@ fn with_entries(count: usize) -> Partition {
 fn large_trims_in_one_run_leave_the_rows_of_small_ones() {
     let rename = Write::Rename { key: "k".into(), to: "other".into() };
     let [large, small] = [3_000, 500].map(|step| {
-        let trims = |from: u32, to: u32| Vec::from_iter((to..from).step_by(step).rev().map(trim));
+        let trims =
+            |from: u32, to: u32| (to..from).step_by(step).rev().map(trim).collect::<Vec<_>>();
         let mut partition = with_entries(5_000);
         // The second trim takes entries of the engine, and some of this run.
         let writes = [trims(5_000, 2_000), add(1_500), trims(3_500, 500), vec![rename.clone()]];
@@ -79,7 +80,7 @@ fn trim_that_keeps_few_leaves_the_rows_of_small_ones_also_after_deletions() {
             let mut partition = with_entries(4_000);
             let ids = [0, 17, 3_500, 4_998, 4_999].map(|sequence| EntryId { ms: NOW, sequence });
             let write = StreamWrite::Delete { ids: ids.into() };
-            let trims = Vec::from_iter((0..steps).rev().map(|step| trim(kept + step * 500)));
+            let trims: Vec<_> = (0..steps).rev().map(|step| trim(kept + step * 500)).collect();
             let writes = [add(1_000), vec![Write::Stream { key: "k".into(), write }], trims];
             partition.run(writes.map(command));
             // The version of a record tells how many writes its last entry had.

@@ -160,7 +160,7 @@ proptest! {
     #[test]
     fn reads_in_an_entry_see_what_it_stores(entries in entries(), reads in vec(read(), 40)) {
         let reads = reads.into_iter().filter(|it| it.names_its_keys() && it.keys().len() == 1);
-        let (reads, mut leader) = (Vec::from_iter(reads), Replica::new());
+        let (reads, mut leader) = (reads.into_iter().collect::<Vec<_>>(), Replica::new());
         for (requests, stamp) in entries.iter().zip((100..).step_by(20)) {
             let mut replies = Vec::new();
             leader.lead(stamp, |entry| {
@@ -172,7 +172,7 @@ proptest! {
                     Ok(())
                 });
             });
-            prop_assert_eq!(replies, Vec::from_iter(reads.iter().map(|read| leader.read(read))));
+            prop_assert_eq!(replies, reads.iter().map(|read| leader.read(read)).collect::<Vec<_>>());
         }
     }
 }

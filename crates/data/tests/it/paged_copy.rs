@@ -183,7 +183,7 @@ fn value_of_each_type_and_layout_arrives_as_by_a_rename_in_place() {
                 stamp: Timestamp(NOW),
                 writes: vec![Write::Transaction { id: ID, write }],
             };
-            for run in Vec::from_iter(steps.map(command)).chunks(run) {
+            for run in steps.map(command).collect::<Vec<_>>().chunks(run) {
                 partition.run(run.to_vec());
             }
             assert_eq!(keys(&partition), ["target"]);
@@ -359,8 +359,8 @@ fn whole_pop_of_a_list_from_before_format_3_names_no_value_in_its_prepare() {
         let mut workspace = workspace();
         let popped = workspace.transaction(&partition).write(pop).unwrap();
 
-        let mut values =
-            Vec::from_iter((0..200).map(|it| Reply::Bytes(format!("{it:1500}").into())));
+        let mut values: Vec<_> =
+            (0..200).map(|it| Reply::Bytes(format!("{it:1500}").into())).collect();
         if end == End::Back {
             values.reverse();
         }

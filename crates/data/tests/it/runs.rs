@@ -79,7 +79,7 @@ fn assert_same_in_one_run(apart: &Partition, commands: Vec<Command>, replies: &[
 
 fn assert_same_however_cut(commands: Vec<Command>, is_format_3: bool) {
     let mut apart = empty(is_format_3);
-    let replies = Vec::from_iter(commands.iter().flat_map(|it| apart.run([it.clone()])));
+    let replies: Vec<_> = commands.iter().flat_map(|it| apart.run([it.clone()])).collect();
     assert_same_in_one_run(&apart, commands, &replies);
 }
 
@@ -109,7 +109,7 @@ proptest! {
     fn transactions_and_restores_do_not_depend_on_runs(steps in vec(step(), 1..40), is_format_3: bool) {
         let (mut apart, mut commands, mut replies) = (empty(is_format_3), Vec::new(), Vec::new());
         for step in steps {
-            let writes = Vec::from_iter(step.into_write(&apart));
+            let writes: Vec<_> = step.into_write(&apart).into_iter().collect();
             let command = Command { stamp: Timestamp(NOW), writes };
             replies.extend(apart.run([command.clone()]));
             commands.push(command);

@@ -42,7 +42,7 @@ fn score(number: i32) -> Score {
 }
 
 fn sorted(members: impl IntoIterator<Item = (Bytes, Score)>) -> Members {
-    let mut members = Vec::from_iter(members);
+    let mut members: Vec<_> = members.into_iter().collect();
     members.sort_by(|a, b| a.1.get().total_cmp(&b.1.get()).then(a.0.cmp(&b.0)));
     members
 }
@@ -99,7 +99,7 @@ fn assert_holds(partition: &mut Partition, expected: &Members) {
     assert_eq!(&scored_members(read(partition, SortedSetRead::ALL)), expected);
     assert_eq!(&scan(partition), expected);
     let random = read(partition, SortedSetRead::Random { count: 20, seed: expected.len() as u64 });
-    let random = BTreeSet::from_iter(scored_members(random));
+    let random: BTreeSet<_> = scored_members(random).into_iter().collect();
     assert_eq!(random.len(), expected.len().min(20));
     for entry in random {
         let rank = expected.iter().position(|other| *other == entry).expect("a valid reply");

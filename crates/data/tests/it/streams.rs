@@ -185,7 +185,7 @@ impl Model {
                     delivered_ms: now,
                     deliveries,
                 };
-                let mut idle = Vec::from_iter(&mut there.pending);
+                let mut idle: Vec<_> = there.pending.iter_mut().collect();
                 let mut rows = Vec::new();
                 idle.retain(|(id, old)| {
                     entries.contains_key(id) && now - old.delivered_ms >= *idle_ms

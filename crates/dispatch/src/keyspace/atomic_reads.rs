@@ -31,14 +31,14 @@ impl Keyspace<'_> {
     /// Executes one read in each of some partitions. If transactions keep changing these, the reads
     /// become a transaction too.
     pub(crate) async fn read_atomically(&self, reads: Vec<Read>) -> Result<Vec<Reply>> {
-        let partitions = Vec::from_iter(reads.iter().map(|it| self.partition_of(&it.keys()[0])));
+        let partitions: Vec<_> = reads.iter().map(|it| self.partition_of(&it.keys()[0])).collect();
         let count = |it: &PartitionId| &self.services.commit_counts.0[usize::from(it.0)];
         let batch = |(partition, read): (&PartitionId, &Read)| {
             let reads = vec![Read::Transaction(TransactionRead::Commits), read.clone()];
             Batch { partition: *partition, operations: Operations::Reads(reads), route: self.route }
         };
         for _ in 0..ATTEMPTS {
-            let before = Vec::from_iter(partitions.iter().map(|it| count(it).load(Acquire)));
+            let before: Vec<_> = partitions.iter().map(|it| count(it).load(Acquire)).collect();
             let batches = partitions.iter().zip(&reads).map(batch).collect();
             let results = self.services.router.run_all(batches).await;
             let mut after = Vec::new();

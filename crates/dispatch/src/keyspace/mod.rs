@@ -130,7 +130,7 @@ impl<'a> Keyspace<'a> {
 
     /// Executes several of those, independently of each other.
     pub async fn run_each(&self, all: Vec<Operations>) -> Vec<Result<Vec<Reply>>> {
-        let shapes = Vec::from_iter(all.iter().map(|it| (it.count(), it.are_writes())));
+        let shapes: Vec<_> = all.iter().map(|it| (it.count(), it.are_writes())).collect();
         let check = |(result, (count, is_write))| checked(result, count, is_write);
         match self.run_typed(all.into_iter().map(TypedRequest::from).collect()).await {
             Ok(results) => results.into_iter().zip(shapes).map(check).collect(),

@@ -183,7 +183,7 @@ impl Part {
 pub async fn serve_part(services: &Arc<Services>, message: Bytes) -> BatchResult {
     // A newer node may know other commands and rules.
     let Some(mut part) = decode(services, message) else { return Ok(vec![Reply::Nil]) };
-    let protocols = Vec::from_iter(part.requests.iter().map(|request| request.protocol));
+    let protocols: Vec<_> = part.requests.iter().map(|request| request.protocol).collect();
     let served = part.serve().await;
     match served {
         Err(RequestError::NotLeader { .. }) if !part.finished.is_empty() => {}

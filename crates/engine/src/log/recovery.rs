@@ -83,7 +83,7 @@ pub(super) fn open<D: Disk>(
     let chain = take_chain(&mut found);
     // An interrupted reclaim or opening leaves other files behind. If one of them had a live entry,
     // that entry is found missing at the end of the replay.
-    let unlinked = Vec::from_iter(found.into_values().map(|opened| opened.segment.path));
+    let unlinked: Vec<_> = found.into_values().map(|opened| opened.segment.path).collect();
     let mut index = Index::new(options.cache_bytes);
     let newest = replay_chain(chain, &mut index)?;
     let end_marker = EndMarker::find(&names);

@@ -50,7 +50,7 @@ pub(super) fn ingest(db: &DB, files: &[PathBuf], level: Level) -> io::Result<()>
     }
     let paths = files.iter().map(|path| CString::new(path.as_os_str().as_bytes()));
     let paths: Vec<CString> = paths.collect::<Result<_, _>>()?;
-    let paths = Vec::from_iter(paths.iter().map(|path| path.as_ptr()));
+    let paths: Vec<_> = paths.iter().map(|path| path.as_ptr()).collect();
     let mut error = ptr::null_mut();
     // SAFETY: `db` and the strings are alive during the call, and the options are used only before
     // they are destroyed.
@@ -107,7 +107,8 @@ pub(super) fn live_files(db: &DB) -> io::Result<Vec<LiveFile>> {
             let bytes = ffi::rocksdb_livefiles_storage_info_size(list, index);
             LiveFile { name: CStr::from_ptr(name).to_string_lossy().into_owned(), bytes }
         };
-        let files = Vec::from_iter((0..ffi::rocksdb_livefiles_storage_info_count(list)).map(file));
+        let files: Vec<_> =
+            (0..ffi::rocksdb_livefiles_storage_info_count(list)).map(file).collect();
         ffi::rocksdb_livefiles_storage_info_destroy(list);
         files
     };

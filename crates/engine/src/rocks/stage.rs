@@ -253,7 +253,7 @@ fn decode_finished(bytes: &[u8]) -> Option<u32> {
 /// one range has the form that 0.2.0 reads.
 fn encode_ranges(ranges: &[KeyRange]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let mut keys = Vec::from_iter(ranges.iter().flat_map(|(from, to)| [from, to]));
+    let mut keys: Vec<_> = ranges.iter().flat_map(|(from, to)| [from, to]).collect();
     let last = keys.pop();
     for key in keys {
         bytes.put_u32_le(key.len() as u32);

@@ -173,7 +173,8 @@ mod tests {
 
         fs::remove_file(path.with_extension("sst.trash")).unwrap();
         tables.scan(dir.path()).unwrap();
-        let lengths = Vec::from_iter(iter::from_fn(|| tables.step().map(|_| length(&file))));
+        let lengths: Vec<_> =
+            iter::from_fn(|| tables.step().map(|_| length(&file))).into_iter().collect();
         assert_eq!(lengths, [2 * STEP_BYTES, STEP_BYTES, STEP_BYTES]);
     }
 

@@ -126,7 +126,7 @@ impl DirtyRows {
 
             let change =
                 |(key, at): (Bytes, u32)| content.value(&key, at, as_of).map(|it| (key, it));
-            let changes = Vec::from_iter(page.into_iter().filter_map(change));
+            let changes: Vec<_> = page.into_iter().filter_map(change).collect();
             if !is_complete && changes.iter().all(|(_, value)| value.is_none()) {
                 content.passed_tombstones.fetch_add(PAGE_KEYS, Ordering::Relaxed);
             }

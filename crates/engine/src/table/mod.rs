@@ -359,7 +359,7 @@ impl<E: Engine> Engine for Table<E> {
 
     fn prefetch(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> usize {
         let index = &self.shared.index;
-        let hashes = Vec::from_iter(keys.map(|key| index.hash(key)));
+        let hashes: Vec<_> = keys.map(|key| index.hash(key)).collect();
         hashes.chunks(PREFETCHED_KEYS).map(|hashes| index.prefetch(hashes, |_| 0)).sum()
     }
 
@@ -368,7 +368,7 @@ impl<E: Engine> Engine for Table<E> {
         let hashed = keys.map(|key| (index.hash(key), key));
         let is_stored =
             |(hash, key): &(_, &[u8])| !index.has(*hash, key) && !self.shared.lacks(*hash);
-        let missing = Vec::from_iter(hashed.filter(is_stored));
+        let missing: Vec<_> = hashed.filter(is_stored).collect();
         missing.chunks(PREFETCHED_KEYS).try_for_each(|keys| self.shared.preload(keys))
     }
 

@@ -121,7 +121,7 @@ impl KeySpace {
     fn sorted_until(&mut self, last: &[u8], key_at: KeyAt<'_>) -> &BTreeMap<Bytes, u32> {
         if self.unsorted.len() >= PRESORTED_ROWS_MIN {
             let heads = self.unsorted.drain(..).map(|at| (head_of(key_at(at)), at));
-            let mut heads = Vec::from_iter(heads);
+            let mut heads: Vec<_> = heads.into_iter().collect();
             sort_by_heads(&mut heads, |at| key_at(*at));
             self.unsorted.extend(heads.into_iter().map(|(_, at)| at));
         }

@@ -110,7 +110,7 @@ pub(super) fn overcount_after<'a>(
     }
 
     let blind = sorted.filter(|history| history.indexed == Some(IndexEntry::UNKNOWN));
-    let keys = Vec::from_iter(blind.map(|history| history.last().key()));
+    let keys: Vec<_> = blind.map(|history| history.last().key()).collect();
     if before == UNKNOWN || keys.is_empty() {
         return Ok(None);
     }

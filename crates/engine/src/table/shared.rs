@@ -208,7 +208,7 @@ impl<E: Engine> Shared<E> {
         let may_be_large = has_hash_index && self.engine.has_large_values();
         let short = may_be_large.then(|| self.without_long_values(keys)).transpose()?;
         let keys = short.as_deref().unwrap_or(keys);
-        let values = self.engine.get_many(&Vec::from_iter(keys.iter().map(|(_, key)| *key)))?;
+        let values = self.engine.get_many(&keys.iter().map(|(_, key)| *key).collect::<Vec<_>>())?;
         for ((hash, key), value) in keys.iter().zip(values) {
             self.index.fill(*hash, key, value.as_ref(), (as_of, epoch), Reuse::Soon);
         }
@@ -223,7 +223,7 @@ impl<E: Engine> Shared<E> {
     ) -> Result<Vec<(KeyHash, &'k [u8])>> {
         let mut rows = vec![Vec::new(); keys.len()];
         rows.iter_mut().zip(keys).for_each(|(row, (_, key))| indexes::write_key(key, None, row));
-        let entries = self.engine.get_many(&Vec::from_iter(rows.iter().map(Vec::as_slice)))?;
+        let entries = self.engine.get_many(&rows.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
 
         let is_short = |entry: &Bytes| {
             indexes::record_bytes(entry).is_some_and(|bytes| bytes <= SMALL_VALUE_BYTES_MAX)

@@ -243,10 +243,14 @@ fn released_record_leaves_a_full_cache_with_its_drain_and_evicts_no_other() {
     let engine = table_with_room();
     let mut names = (0..).map(|number: u32| number.to_string());
     let mut add = |count, is_released: bool| {
-        let keys = Vec::from_iter(names.by_ref().take(count).map(|name| {
-            write(&engine, vec![put(&name, "1")]);
-            key(&name)
-        }));
+        let keys: Vec<_> = names
+            .by_ref()
+            .take(count)
+            .map(|name| {
+                write(&engine, vec![put(&name, "1")]);
+                key(&name)
+            })
+            .collect();
         keys.iter().filter(|_| is_released).for_each(|key| engine.release(key));
         engine.flush().unwrap();
         keys.iter()
@@ -263,7 +267,7 @@ fn released_record_leaves_a_full_cache_with_its_drain_and_evicts_no_other() {
 #[test]
 fn released_record_that_is_read_stays_in_a_full_cache() {
     let engine = table_with_room();
-    let names = Vec::from_iter((0..25_000).map(|number| number.to_string()));
+    let names: Vec<_> = (0..25_000).map(|number| number.to_string()).collect();
     let (earlier, released) = names.split_at(20_000);
     earlier.iter().for_each(|name| write(&engine, vec![put(name, "1")]));
     engine.flush().unwrap();

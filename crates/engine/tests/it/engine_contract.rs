@@ -300,7 +300,7 @@ mod rocks {
         let engine = RocksEngine::open(dir.path(), options).expect("open");
         let keys: Vec<_> = (0..24_000).map(|number| format!("k{number:05}")).collect();
         let value = "v".repeat(1_000);
-        write(&engine, &Vec::from_iter(keys.iter().map(|key| put(key, &value))));
+        write(&engine, &keys.iter().map(|key| put(key, &value)).collect::<Vec<_>>());
         engine.flush().expect("flush");
         let is_cached = |key: &str| {
             engine.with_memory(&mut |view| view.get(key.as_bytes()).map(drop)).expect("read")

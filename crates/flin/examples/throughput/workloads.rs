@@ -137,8 +137,8 @@ impl Round<'_> {
 
         let begun = Instant::now();
         thread::scope(|scope| {
-            let workers =
-                Vec::from_iter((0..THREADS).map(|thread| scope.spawn(move || worker(thread))));
+            let workers: Vec<_> =
+                (0..THREADS).map(|thread| scope.spawn(move || worker(thread))).collect();
             workers.into_iter().try_for_each(|worker| worker.join().expect("no worker panics"))
         })?;
         let rate = (THREADS * count) as f64 / begun.elapsed().as_secs_f64();

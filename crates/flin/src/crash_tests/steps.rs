@@ -33,7 +33,7 @@ pub fn collect<D: ValueDisk>(database: &Database<D>) -> Result<()> {
 pub fn last_step<D: ValueDisk>(database: &Database<D>) -> usize {
     let all = Read::ScanRange { from: Bytes::new(), to: None, limit: 1_000 };
     let Reply::Pairs(page) = database.read(&all).unwrap() else { panic!("a page") };
-    let found = BTreeMap::from_iter(page.pairs);
+    let found: BTreeMap<_, _> = page.pairs.into_iter().collect();
     let number = |value: &Bytes| str::from_utf8(&value[..5]).unwrap().parse().unwrap();
     let last = found.get(&b"step"[..]).map_or(0, number);
 

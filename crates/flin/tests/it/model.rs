@@ -139,7 +139,7 @@ proptest! {
                 step(db, &mut model, next);
             }
             prop_assert_eq!(db.count().unwrap(), model.len() as u64);
-            prop_assert_eq!(pairs(db.scan_prefix("")), Vec::from_iter(model.clone()));
+            prop_assert_eq!(pairs(db.scan_prefix("")), model.clone().into_iter().collect::<Vec<_>>());
         }
     }
 }

@@ -51,7 +51,7 @@ impl Executor {
     /// hand-over is written by itself.
     pub(super) fn apply(&mut self, mut commits: BTreeMap<GroupId, Commits>) -> Result<()> {
         while !commits.is_empty() {
-            let groups = Vec::from_iter(commits.keys().copied());
+            let groups: Vec<_> = commits.keys().copied().collect();
             self.apply_until_steps(std::mem::take(&mut commits))?;
             for group in groups {
                 if let Some(entries) = self.apply_step(group)? {
@@ -100,7 +100,7 @@ impl Executor {
             .into_iter()
             .for_each(|(partition, index)| self.report_mismatch(partition, index));
         let state = |(group, partition)| (partition, &self.groups[&group].partitions[&partition]);
-        let changed = Vec::from_iter(changed.into_iter().map(state));
+        let changed: Vec<_> = changed.into_iter().map(state).collect();
         for (partition, state) in &changed {
             self.worker.partitions.of(*partition).announce(state);
         }

@@ -82,7 +82,7 @@ impl Executor {
         let now_ms = self.clock.monotonic_ms();
         // The group with the oldest request runs first. If a large write has to wait for memory,
         // later large writes wait behind it.
-        let mut busy = Vec::from_iter(mem::take(&mut self.busy));
+        let mut busy: Vec<_> = mem::take(&mut self.busy).into_iter().collect();
         let is_out_of_room = Cell::new(false);
         busy.sort_by_cached_key(|group| {
             Some(self.groups.get(group)?.leader.waiting.front()?.since_ms)

@@ -26,7 +26,7 @@ impl Executor {
     pub(crate) fn sweep(&mut self, groups: &[GroupId], with_upkeep: bool) -> Result<()> {
         let machines = groups.iter().filter_map(|group| self.groups.get(group));
         let partitions = machines.flat_map(|machine| &machine.partitions);
-        let led = Vec::from_iter(partitions.map(|(partition, state)| (*partition, state)));
+        let led: Vec<_> = partitions.map(|(partition, state)| (*partition, state)).collect();
         let mut due = BTreeSet::new();
         for &(partition, state) in &led {
             let now = self.clock.now().max(state.last_time);

@@ -80,9 +80,9 @@ mod tests {
             }
             other => format!("{}", other.group().expect("no sweep")),
         };
-        let mut queue = VecDeque::from_iter(tasks);
+        let mut queue: VecDeque<_> = tasks.into_iter().collect();
         let turn = || (!queue.is_empty()).then(|| take_turn(&mut queue, 256));
-        let line = |tasks: Vec<Task>| Vec::from_iter(tasks.into_iter().map(describe)).join(" ");
+        let line = |tasks: Vec<Task>| tasks.into_iter().map(describe).collect::<Vec<_>>().join(" ");
         std::iter::from_fn(turn).map(line).collect()
     }
 

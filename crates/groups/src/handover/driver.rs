@@ -39,8 +39,8 @@ impl Worker {
         let step = |(group, hosted): (&GroupId, &Group)| {
             Some((*group, next_step(&cluster, *group, &self.observe(&cluster, hosted))?))
         };
-        let steps =
-            Vec::from_iter(self.groups.iter().filter(|(_, it)| may_propose(it)).filter_map(step));
+        let steps: Vec<_> =
+            self.groups.iter().filter(|(_, it)| may_propose(it)).filter_map(step).collect();
         steps.into_iter().for_each(|(group, step)| self.propose_step(group, step));
     }
 

@@ -133,7 +133,7 @@ impl OwnershipTable {
 
     /// The partitions that no replica serves, has frozen, or is about to install.
     fn unlisted(&self) -> Vec<PartitionId> {
-        let mut listed = BTreeSet::from_iter(self.reserved.values().flatten());
+        let mut listed: BTreeSet<_> = self.reserved.values().flatten().collect();
         for Ownership { partitions, frozen, .. } in self.groups.values() {
             listed.extend(partitions.iter().chain(frozen.iter().flat_map(|it| &it.partitions)));
         }

@@ -135,12 +135,12 @@ impl Worker {
     /// knows as removed is never created again, even if an old `state` still names it.
     fn missing_replicas(&self, state: &ClusterState) -> Vec<NewReplica> {
         let placed = state.groups_on(self.deps.cluster_view.node());
-        let placed = Vec::from_iter(placed.filter(|(group, _)| !self.groups.contains_key(group)));
+        let placed: Vec<_> = placed.filter(|(group, _)| !self.groups.contains_key(group)).collect();
         if placed.is_empty() {
             return Vec::new();
         }
 
-        let records = BTreeMap::from_iter(self.deps.log.groups());
+        let records: BTreeMap<_, _> = self.deps.log.groups().into_iter().collect();
         let new_replica = |(group, replica)| match records.get(&group) {
             Some(GroupRecord::Removed(last)) if replica <= *last => None,
             _ => Some(NewReplica { group, replica, birth: state.birth(group, replica) }),

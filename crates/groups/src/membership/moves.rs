@@ -29,7 +29,7 @@ impl Worker {
     /// leave, or a learner.
     pub(crate) fn drive_moves(&mut self) {
         let Some(cluster) = self.cluster.clone() else { return };
-        for group in Vec::from_iter(self.groups.keys().copied()) {
+        for group in self.groups.keys().copied().collect::<Vec<_>>() {
             self.drive_move(group, &cluster);
         }
     }

@@ -60,7 +60,9 @@ impl Worker {
                 && !state.names_replica(**group, hosted.id)
                 && is_unneeded(**group, hosted)
         };
-        for group in Vec::from_iter(self.groups.iter().filter(is_stale).map(|(group, _)| *group)) {
+        for group in
+            self.groups.iter().filter(is_stale).map(|(group, _)| *group).collect::<Vec<_>>()
+        {
             self.retire(group, state.is_dissolved(group))?;
         }
         let mut removed = Vec::new();
@@ -100,7 +102,7 @@ impl Worker {
         }
         if !is_active(Bug::LeaveNoTombstone) {
             let tombstone = |&(group, replica)| LogEdit::Remove { group, replica };
-            self.deps.log.write(&Vec::from_iter(replicas.iter().map(tombstone)))?;
+            self.deps.log.write(&replicas.iter().map(tombstone).collect::<Vec<_>>())?;
         }
         self.deps.log.sync()?;
         for (group, _) in replicas {

@@ -232,14 +232,16 @@ impl Worker {
     pub(crate) fn report_elected(&self, elected: &[GroupId]) {
         let cluster_view = &self.deps.cluster_view;
         let led = self.groups.iter().filter(|(_, hosted)| hosted.is_leader());
-        let led = Vec::from_iter(led.map(|(group, hosted)| {
-            let mut led = self.led_group(*group, hosted);
-            if elected.contains(group) {
-                let known = cluster_view.leadership(*group).healthy;
-                led.healthy = led.healthy.max(known.min(led.replicas));
-            }
-            led
-        }));
+        let led: Vec<_> = led
+            .map(|(group, hosted)| {
+                let mut led = self.led_group(*group, hosted);
+                if elected.contains(group) {
+                    let known = cluster_view.leadership(*group).healthy;
+                    led.healthy = led.healthy.max(known.min(led.replicas));
+                }
+                led
+            })
+            .collect();
         let metrics = &self.deps.metrics;
         let hosted = || self.replicas().map(|(_, hosted)| hosted);
         let leaders: usize = hosted().filter(|it| it.is_leader()).map(Group::weight).sum();
@@ -277,8 +279,8 @@ impl Worker {
         let healthy =
             hosted.healthy_voters(&status).filter(|(node, _)| view.is_alive(*node, now_ms));
         let healthy = healthy.count() + usize::from(voters.contains(&hosted.id));
-        let partitions =
-            Vec::from_iter(hosted.ownership.partitions.iter().map(|it| self.load(*it)));
+        let partitions: Vec<_> =
+            hosted.ownership.partitions.iter().map(|it| self.load(*it)).collect();
         let outcome = |Outcome { id, is_taken }| {
             Some(HandoverOutcome { handover: id.0, is_taken }).filter(|_| id.0 > 0)
         };

@@ -69,7 +69,7 @@ impl Worker {
     /// tick.
     pub(crate) fn drive_transfers(&mut self) {
         let now_ms = self.deps.clock.monotonic_ms();
-        for group in Vec::from_iter(self.groups.keys().copied()) {
+        for group in self.groups.keys().copied().collect::<Vec<_>>() {
             let job = self.cluster.as_ref().and_then(|cluster| cluster.jobs.get(&group));
             let added = job.filter(|job| !job.undo).and_then(|job| job.add);
             let Some(hosted) = self.groups.get_mut(&group) else { continue };

@@ -168,7 +168,8 @@ impl Partitions {
             open.local.current_position().filter(|_| open.is_valid() && !self.differs())
         };
         let asked = || question.partitions.iter().zip(&question.reads);
-        let first = Vec::from_iter(asked().map(|(partition, reads)| position(*partition, *reads)));
+        let first: Vec<_> =
+            asked().map(|(partition, reads)| position(*partition, *reads)).collect();
 
         // What has not changed between two looks was so when the first one ended.
         let unchanged = |((partition, _), first): ((&u32, _), Option<Position>)| {

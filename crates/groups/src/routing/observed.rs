@@ -167,8 +167,8 @@ impl Observed {
 
     /// The group that owns each partition.
     pub(super) fn owners(&self, state: &ClusterState) -> Vec<GroupId> {
-        let mut owners =
-            Vec::from_iter((0..state.partitions).map(|it| state.group_of(PartitionId(it))));
+        let mut owners: Vec<_> =
+            (0..state.partitions).map(|it| state.group_of(PartitionId(it))).collect();
         for (id, handover) in &state.handovers {
             let decided = self.groups.get(&handover.target).map(|target| target.decided);
             if decided == Some(Outcome { id: *id, is_taken: true }) {

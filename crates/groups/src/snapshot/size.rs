@@ -16,7 +16,7 @@ const POSITION_BYTES_MIN: u64 = 1 << 20;
 pub fn discardable_bytes(engine: &dyn Engine, group: GroupId) -> Result<u64> {
     let state = GroupState::load(engine, group)?.filter(|it| it.needed_snapshot.is_none());
     let partitions = state.map(|state| state.ownership.partitions).unwrap_or_default();
-    disk_bytes(engine, engine, &Vec::from_iter(partitions.into_iter().map(partition_range)))
+    disk_bytes(engine, engine, &partitions.into_iter().map(partition_range).collect::<Vec<_>>())
 }
 
 /// About what `ranges` take on a disk.

@@ -144,7 +144,9 @@ impl<R: Requests> Coordinator<R> {
                 Err(Failure::Request(unknown @ RequestError::Unknown(_))) => return Err(unknown),
                 Err(failure) => failure,
             };
-            self.participants.finish(id, &Vec::from_iter(attempt.locked), false).await;
+            self.participants
+                .finish(id, &attempt.locked.into_iter().collect::<Vec<_>>(), false)
+                .await;
             has_paged_copy |= attempt.has_paged_copy;
             // Staging may have used up the time. Only once, so that one which always fails comes to
             // an end.
@@ -256,7 +258,7 @@ impl<R: Requests> Coordinator<R> {
             Workspace::new(attempt.partitioner.clone(), self.participants.clock.now())
                 .with_pages_of(self.page_elements)
                 .at_level(self.participants.requests.topology().level_of_entries());
-        for keys in Vec::from_iter(keys.iter()).chunks(CONCURRENT_FETCHES) {
+        for keys in keys.iter().collect::<Vec<_>>().chunks(CONCURRENT_FETCHES) {
             let fetches: Vec<_> =
                 keys.iter().map(|key| replicas.rows(key, Fetch::Record)).collect();
             for (key, rows) in keys.iter().zip(join_all(fetches).await) {

@@ -208,7 +208,7 @@ async fn long_read_leaves_its_loop_although_the_disk_is_quick() {
         work();
     };
     let mut node = node_on(&Arc::default(), Blocking(leave));
-    let keys = Vec::from_iter((0..5).map(|number| Bytes::from(number.to_string())));
+    let keys: Vec<_> = (0..5).map(|number| Bytes::from(number.to_string())).collect();
     for key in &keys {
         assert_eq!(ask(&mut node, Write::set(key.clone(), vec![7; 1 << 20])), Ok(Reply::Ok));
     }

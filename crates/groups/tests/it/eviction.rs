@@ -149,7 +149,7 @@ fn cache_of_small_keys(count: u64) -> TestNode {
     let mut node = started(TestNode::cache_with_last_uses("allkeys-lru", 10 * count, 1 << 18));
     let groups = node.groups.clone();
     let small = (0..count).map(|number| Write::set(format!("{number:05}"), "small"));
-    for writes in Vec::from_iter(small).chunks(20_000) {
+    for writes in small.into_iter().collect::<Vec<_>>().chunks(20_000) {
         run_until_done(&mut node, Box::pin(groups.write(PARTITION, writes.to_vec())));
     }
     node

@@ -65,7 +65,7 @@ fn leader_executes_nothing_more_while_large_replies_wait_for_a_commit() {
     assert_eq!(cluster.wait(written), Ok(Reply::Ok));
     let _uncommitted = cluster.nodes[leader].write(increment());
     let read = || submit(&router, vec![Write::Ask(Read::Get { key: "large".into() })]);
-    let scripts = Vec::from_iter((0..20).map(|_| read()));
+    let scripts: Vec<_> = (0..20).map(|_| read()).collect();
     (0..40).for_each(|_| cluster.nodes[leader].turn());
 
     assert_eq!(scripts.iter().filter(|script| script.results()[0].is_some()).count(), 8);

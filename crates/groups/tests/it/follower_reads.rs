@@ -134,7 +134,7 @@ impl Reading {
 }
 
 fn found(text: &'static str) -> BatchResult {
-    Ok(Vec::from_iter(value(text)))
+    Ok(value(text).into_iter().collect::<Vec<_>>())
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn write_of_a_client_does_not_wait_for_the_expired_keys_of_all_partitions() {
     let sections = entries.into_iter().flat_map(|it| Envelope::decode(it.data).unwrap().sections);
     let writes = sections.flat_map(|section| section.writes().unwrap());
     let are_expirations = writes.map(|write| matches!(write, Write::ExpireDue { .. }));
-    assert_eq!(Vec::from_iter(are_expirations), [true, false, true]);
+    assert_eq!(are_expirations.into_iter().collect::<Vec<_>>(), [true, false, true]);
     let keys = [PARTITION, OTHER].map(|it| cluster.wait(groups.read(it, vec![Read::Count])));
     assert_eq!(keys, [2, 1].map(|count| Ok(vec![Reply::Int(count)])));
 }

@@ -56,7 +56,7 @@ pub fn snapshot_waits_until_a_replica_that_has_missed_the_hand_over_is_removed()
     let mut test = Regrouping::start();
     let (id, node) = test.freeze_without_a_follower();
     // The others go on without the node, as they do once its replica of the source has moved away.
-    let replicas = BTreeMap::from_iter(test.cluster.nodes[node].replicas());
+    let replicas: BTreeMap<_, _> = test.cluster.nodes[node].replicas().into_iter().collect();
     let source_replica = replicas[&OTHER_GROUP].0;
     let target_replica = replicas[&GROUP].0;
     let mut report = test.cluster.nodes[node].report();

@@ -268,7 +268,7 @@ fn answer(state: &ClusterState, verdicts: &BTreeMap<GroupId, Verdict>) -> Recove
     let partitions = |wanted: fn(&Verdict) -> bool| {
         let wanted = verdicts.iter().filter(move |(_, verdict)| wanted(verdict));
         let partitions = wanted.flat_map(|(group, _)| state.partitions_of(*group));
-        BTreeSet::from_iter(partitions.map(|PartitionId(p)| u32::from(*p))).into_iter()
+        partitions.map(|PartitionId(p)| u32::from(*p)).collect::<BTreeSet<_>>().into_iter()
     };
     let kept = partitions(|verdict| *verdict == Verdict::Keeps).count();
     let meta = match verdicts.get(&GroupId::META) {

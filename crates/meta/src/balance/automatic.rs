@@ -108,7 +108,7 @@ fn regrouping(state: &ClusterState, groups: &[Expected], candidates: &Candidates
         outline.groups += wanted;
         outline.handovers_waiting += wanted.abs_diff(alike.len());
 
-        let idle = Vec::from_iter(alike.iter().filter(|one| state.is_idle(one.group)));
+        let idle: Vec<_> = alike.iter().filter(|one| state.is_idle(one.group)).collect();
         // A hand-over pauses its partitions, so the smaller group is the source.
         let merges =
             idle.chunks_exact(2).map(|pair| pair[0].hand_over(pair[0].size(), Some(pair[1].group)));

@@ -222,7 +222,7 @@ impl<'a> Layout<'a> {
             let least = (0..self.nodes()).filter(has_room).map(|node| excess(&node)).min();
             let emptiest =
                 (0..self.nodes()).filter(|node| has_room(node) && Some(excess(node)) == least);
-            let emptiest = Vec::from_iter(emptiest);
+            let emptiest: Vec<_> = emptiest.into_iter().collect();
             let Some(from) = (0..self.nodes()).max_by_key(|node| (excess(node), *node)) else {
                 return;
             };
@@ -348,7 +348,7 @@ mod tests {
 
         #[test]
         fn no_even_layout_is_cheaper((zones, holdings, replicas) in any_case(), is_by_zones: bool) {
-            let zones = Vec::from_iter(zones.iter().map(|zone| zone % zones.len()));
+            let zones: Vec<_> = zones.iter().map(|zone| zone % zones.len()).collect();
             let shares = match is_by_zones {
                 true => Shares::by_zones(&zones, holdings.len(), replicas),
                 false => Shares::equal(zones.len(), holdings.len(), replicas),

@@ -144,7 +144,7 @@ impl GroupWork {
         let getting = |node: &NodeId| incoming.get(node).copied().unwrap_or(0);
         let remove = self.remove.first().map(|placement| placement.replica);
         let staying = state.replicas_of(self.group).iter().filter(|it| Some(it.replica) != remove);
-        let zones = Vec::from_iter(staying.filter_map(|placement| state.zone_of(placement.node)));
+        let zones: Vec<_> = staying.filter_map(|placement| state.zone_of(placement.node)).collect();
         let is_crowded =
             |node: NodeId| state.zone_of(node).is_some_and(|zone| zones.contains(&zone));
         let add =

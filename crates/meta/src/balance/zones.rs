@@ -37,7 +37,7 @@ pub fn exposed_to_zone(state: &ClusterState) -> Option<String> {
     let mut exposed = BTreeMap::<&str, usize>::new();
     for group in state.data_groups() {
         let replicas = state.replicas_of(group);
-        let zones = Vec::from_iter(replicas.iter().filter_map(|it| state.zone_of(it.node)));
+        let zones: Vec<_> = replicas.iter().filter_map(|it| state.zone_of(it.node)).collect();
         let has_majority = |zone: &&&str| {
             zones.iter().filter(|other| other == zone).count() > (replicas.len() / 2).max(1)
         };
@@ -96,10 +96,10 @@ mod tests {
     fn least_additions(simulation: &Simulation) -> usize {
         let state = &simulation.state;
         let serving = state.members.keys().filter(|node| state.serves(**node));
-        let held = Vec::from_iter(serving.zip(simulation.held()));
+        let held: Vec<_> = serving.zip(simulation.held()).collect();
         let in_zone = |zone: &str| {
             let alike = held.iter().filter(|(node, _)| state.zone_of(**node) == Some(zone));
-            let mut loads = Vec::from_iter(alike.map(|(_, load)| *load));
+            let mut loads: Vec<_> = alike.map(|(_, load)| *load).collect();
             loads.sort_unstable_by(|one, other| other.cmp(one));
             let share =
                 |at: usize| (usize::from(state.partitions) + loads.len() - 1 - at) / loads.len();

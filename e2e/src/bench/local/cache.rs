@@ -88,8 +88,8 @@ pub(crate) fn run(local: &Options) -> Result<()> {
 
     let random = &mut SmallRng::seed_from_u64(1);
     let [least, most] = VALUE_BYTES;
-    let sizes =
-        Vec::from_iter((0..KEYS).map(|_| (least * (most / least).powf(random.random())) as usize));
+    let sizes: Vec<_> =
+        (0..KEYS).map(|_| (least * (most / least).powf(random.random())) as usize).collect();
     let zipf = WeightedIndex::new((1..=KEYS).map(|rank| (rank as f64).powf(-ZIPF_EXPONENT)))?;
     let mut exact = ExactLru::default();
     let mut maxmemory = LIMIT_BYTES;
@@ -100,7 +100,7 @@ pub(crate) fn run(local: &Options) -> Result<()> {
         redis::cmd("CONFIG").arg("SET").arg(settings).exec(&mut redis)?;
         let mut hits = [0; 3];
         for _ in 0..PHASE_REQUESTS / BATCH {
-            let keys = Vec::from_iter((0..BATCH).map(|_| zipf.sample(random)));
+            let keys: Vec<_> = (0..BATCH).map(|_| zipf.sample(random)).collect();
             hits[0] += get_or_set(&mut flin, &keys, &sizes)?;
             hits[1] += get_or_set(&mut redis, &keys, &sizes)?;
             hits[2] += keys.iter().filter(|key| exact.last_uses.contains_key(key)).count();

@@ -165,7 +165,7 @@ impl Nodes {
     /// # Errors
     /// When a node has ended by itself, with the end of its log.
     pub(super) fn check_running(&mut self) -> Result<()> {
-        for node in Vec::from_iter(self.all()) {
+        for node in self.all().into_iter().collect::<Vec<_>>() {
             if let Some(Some(status)) =
                 self.running.get_mut(&node).map(Child::try_wait).transpose()?
             {
@@ -180,7 +180,7 @@ impl Nodes {
 
     /// Waits until no node has changed the size of its files for [`QUIET`].
     pub(super) fn await_compactions(&self) -> Result<()> {
-        let sizes = || Vec::from_iter(self.all().map(|node| self.state_bytes(node) >> 20));
+        let sizes = || self.all().map(|node| self.state_bytes(node) >> 20).collect::<Vec<_>>();
         let began = Instant::now();
         let mut before = Vec::new();
         while std::mem::replace(&mut before, sizes()) != before {

@@ -164,7 +164,11 @@ impl Store {
         };
         let written = std::thread::scope(|scope| {
             let writers = (0..FILL_CONNECTIONS).map(|share| scope.spawn(move || write(share)));
-            Vec::from_iter(writers).into_iter().try_for_each(|it| it.join().expect("no panic"))
+            writers
+                .into_iter()
+                .collect::<Vec<_>>()
+                .into_iter()
+                .try_for_each(|it| it.join().expect("no panic"))
         });
         written.with_context(|| format!("fill {}", self.system.title()))
     }

@@ -116,7 +116,7 @@ pub(crate) fn run(Options { local, elements }: &Options) -> Result<()> {
     let mut rows = Vec::new();
     let is_wanted = |kind: &str| local.only.as_ref().is_none_or(|only| only == kind);
     for (kind, sequence) in SEQUENCES.into_iter().filter(|(kind, _)| is_wanted(kind)) {
-        let commands = Vec::from_iter(sequence.split(';').map(str::trim));
+        let commands: Vec<_> = sequence.split(';').map(str::trim).collect();
         let measure = |store, flushes| measure(store, (kind, *elements), &commands, flushes);
         let fresh = measure(&flin, false)?;
         let flushed = measure(&flin, true)?;

@@ -223,7 +223,9 @@ mod tests {
                 replicas,
                 ..MemberInfo::default()
             };
-            have_even_shares(&Vec::from_iter(["a", "a", "b"].into_iter().zip(replicas).map(member)))
+            have_even_shares(
+                &["a", "a", "b"].into_iter().zip(replicas).map(member).collect::<Vec<_>>(),
+            )
         };
         assert_eq!([[31, 33, 64], [20, 44, 64], [48, 48, 32]].map(are_even), [true, false, false]);
     }

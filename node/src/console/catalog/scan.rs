@@ -201,7 +201,7 @@ mod tests {
         assert_eq!((inventory.keys.len(), inventory.gaps.sentences().len()), (1, 1));
 
         inventory.read_unfinished(|_, from| ready(Ok(page(from, None)))).await;
-        assert_eq!(Vec::from_iter(inventory.keys.keys()), ["", "second"]);
+        assert_eq!(inventory.keys.keys().collect::<Vec<_>>(), ["", "second"]);
         assert!(inventory.gaps.sentences().is_empty() && inventory.unfinished.is_empty());
     }
 }

@@ -155,7 +155,7 @@ impl Row {
 /// The queues of BullMQ whose events are among `streams`, and whether it has looked at all of them.
 async fn bullmq_queues(reader: &Reader, streams: &[Row], gaps: &mut Gaps) -> (Vec<Row>, bool) {
     let streams = streams.iter().filter(|row| row.kind == Kind::Stream);
-    let prefixes = Vec::from_iter(streams.filter_map(|row| bullmq::prefix_of(&row.key)));
+    let prefixes: Vec<_> = streams.filter_map(|row| bullmq::prefix_of(&row.key)).collect();
     let mut queues = Vec::new();
     for key in prefixes.iter().take(bullmq::QUEUES_MAX) {
         if let Some(Some(counts)) = gaps.note(bullmq::count(reader, key).await) {

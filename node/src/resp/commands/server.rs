@@ -79,7 +79,7 @@ pub(super) fn info(port: &Port, topology: &Topology, sections: &[Bytes]) -> Valu
         ("Latencystats", &|| lines(called().map(latency_stat))),
     ];
     let wanted = all.into_iter().filter(|(name, _)| is_wanted(name, sections));
-    let texts = Vec::from_iter(wanted.map(|(name, lines)| format!("# {name}\r\n{}", lines())));
+    let texts: Vec<_> = wanted.map(|(name, lines)| format!("# {name}\r\n{}", lines())).collect();
     Value::Verbatim(texts.join("\r\n").into())
 }
 
@@ -242,7 +242,7 @@ fn flin(options: &RespOptions, topology: &Topology) -> Fields {
             ("replication_factor", cluster.replication_factor.to_string()),
             ("partitions_led_here", led.to_string()),
             ("partitions_without_known_leader", leaderless.to_string()),
-            ("missing_nodes", Vec::from_iter(missing).join(",")),
+            ("missing_nodes", missing.into_iter().collect::<Vec<_>>().join(",")),
         ]);
     }
     fields
@@ -250,5 +250,9 @@ fn flin(options: &RespOptions, topology: &Topology) -> Fields {
 
 /// The lines `name:value` of INFO and CLUSTER INFO.
 pub(super) fn lines(fields: impl IntoIterator<Item = (impl Display, String)>) -> String {
-    Vec::from_iter(fields.into_iter().map(|(name, value)| format!("{name}:{value}\r\n"))).concat()
+    fields
+        .into_iter()
+        .map(|(name, value)| format!("{name}:{value}\r\n"))
+        .collect::<Vec<_>>()
+        .concat()
 }

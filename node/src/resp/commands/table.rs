@@ -32,7 +32,7 @@ pub(super) fn answer(name: &str, arguments: &[Bytes]) -> Value {
 }
 
 fn list(filter: &[Bytes]) -> Value {
-    let mut all = Vec::from_iter(CommandInfo::all());
+    let mut all: Vec<_> = CommandInfo::all().into_iter().collect();
     let filter: Vec<_> = filter.iter().map(|word| word.to_ascii_lowercase()).collect();
     match filter.iter().map(Vec::as_slice).collect::<Vec<_>>()[..] {
         [] => {}

@@ -89,6 +89,6 @@ mod tests {
         (0..9).for_each(|byte| invalidations.push(&vec![byte; BYTES_MAX / 2].into()));
         assert_eq!(lock(&invalidations.pending).keys.len(), 2);
         let flush = Value::Push(vec![Value::text("invalidate"), Value::Null]);
-        assert_eq!(Vec::from_iter(invalidations.take(Protocol::Resp3, |_| true)), [flush]);
+        assert_eq!(invalidations.take(Protocol::Resp3, |_| true).collect::<Vec<_>>(), [flush]);
     }
 }

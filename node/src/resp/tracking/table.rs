@@ -123,7 +123,7 @@ impl TrackingTable {
     }
 
     pub(super) fn flush_all(&mut self) {
-        Vec::from_iter(self.clients.keys().copied()).into_iter().for_each(|id| self.flush(id));
+        self.clients.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.flush(id));
     }
 
     fn interested_in(&self, key: &Bytes) -> Vec<u64> {

@@ -49,7 +49,7 @@ fn is_at_limit(used: u64) -> bool {
 async fn keys_of_one_partition_outlast_those_that_expire_sooner_in_all_others() {
     let (_cluster, mut redis) = cache(1, "volatile-ttl").await;
     await_used(&mut redis, |used| used < 10_000).await;
-    let sessions = Vec::from_iter((0..100).map(|number| format!("{{session}}:{number}")));
+    let sessions: Vec<_> = (0..100).map(|number| format!("{{session}}:{number}")).collect();
     for session in &sessions {
         let () = redis.set_ex(session, [b's'; 10_000].as_slice(), 86_400).await.unwrap();
     }

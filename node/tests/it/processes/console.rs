@@ -72,7 +72,7 @@ async fn queues_of_bullmq_are_counted_for_those_who_may_count_their_keys() {
     let cluster = Cluster::start(1, 4, &[]).await;
     let mut redis = cluster.redis(0).await;
     let mut run = async |line: &str| {
-        let words = Vec::from_iter(line.split(' '));
+        let words: Vec<_> = line.split(' ').collect();
         redis::cmd(words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();
     };
     for line in [
@@ -103,7 +103,7 @@ async fn autoscaler_reads_the_backlog_of_this_moment_if_it_may() {
     let cluster = Cluster::start(1, 4, &[("console", "false")]).await;
     let mut redis = cluster.redis(0).await;
     let mut run = async |line: &str| {
-        let words = Vec::from_iter(line.split(' '));
+        let words: Vec<_> = line.split(' ').collect();
         redis::cmd(words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();
     };
     let queue = "/backlog/queues/shop%2Fjobs";

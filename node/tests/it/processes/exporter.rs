@@ -63,7 +63,8 @@ async fn redis_exporter_has_data_for_every_panel_of_its_dashboard() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
 
-    let samples = BTreeSet::from_iter(text.lines().filter_map(|line| line.strip_prefix("redis_")));
+    let samples: BTreeSet<_> =
+        text.lines().filter_map(|line| line.strip_prefix("redis_")).collect();
     for name in OF_PANELS.split(' ').chain(OTHERS.split(' ')) {
         assert!(
             samples.iter().any(|it| it.split([' ', '{']).next() == Some(name)),

@@ -76,7 +76,7 @@ async fn leader_runs_the_scripts_and_transactions_of_a_pipeline_in_order() {
         pipeline.cmd("EVAL").arg(INCREMENT).arg(1).arg("k");
     }
     let counts: Vec<u64> = pipeline.query_async(&mut nodes.redis).await.unwrap();
-    assert_eq!(counts, Vec::from_iter(1..=10));
+    assert_eq!(counts, (1..=10).collect::<Vec<_>>());
 
     nodes.ask::<()>(&["SELECT", "3"]).await.unwrap();
     for (is_changed, expected) in [(false, Some((1, "OK".to_owned()))), (true, None)] {

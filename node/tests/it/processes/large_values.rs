@@ -11,7 +11,7 @@ async fn ask<T: FromRedisValue>(
     last: impl ToRedisArgs,
 ) -> T {
     let mut command = redis::Cmd::new();
-    command.arg(Vec::from_iter(words.split(' '))).arg(last);
+    command.arg(words.split(' ').collect::<Vec<_>>()).arg(last);
     command.query_async(redis).await.unwrap_or_else(|error| panic!("{words}: {error}"))
 }
 
@@ -59,7 +59,7 @@ async fn large_result_appears_at_once_also_within_a_transaction() {
     let cluster = Cluster::start(3, 8, &[]).await;
     let mut redis = [cluster.redis(0).await, cluster.redis(1).await];
     let [redis, watcher] = &mut redis;
-    let () = ask(redis, "SADD source", Vec::from_iter(0..MEMBERS)).await;
+    let () = ask(redis, "SADD source", (0..MEMBERS).collect::<Vec<_>>()).await;
     let () = ask(redis, "SADD set", "old").await;
 
     let mut store = redis::pipe();
@@ -97,7 +97,7 @@ async fn whole_pops_of_large_collections_lose_nothing_beside_a_writer() {
         let add = format!("{add} key");
         let pop = format!("{pop} key");
         let elements = (0..ELEMENTS).flat_map(|number| vec![number; words]);
-        let () = ask(redis, &add, Vec::from_iter(elements)).await;
+        let () = ask(redis, &add, elements.into_iter().collect::<Vec<_>>()).await;
 
         let write = async {
             for number in ELEMENTS..ELEMENTS + 50 {

@@ -333,7 +333,7 @@ async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
     assert_eq!(latest_term(&cluster).await, term);
 
     // The only reason for a refusal is a handshake of ten seconds, on a busy machine.
-    let errors = Vec::from_iter(clients.iter().filter_map(|client| client.as_ref().err()));
+    let errors: Vec<_> = clients.iter().filter_map(|client| client.as_ref().err()).collect();
     eprintln!("{} were refused, the first with {:?}", errors.len(), errors.first());
     assert!(errors.len() < CONNECTIONS, "none was served");
     if !errors.is_empty() {

@@ -67,7 +67,7 @@ async fn set_of_several_pages_is_copied_and_renamed_through_every_node() {
     let cluster = Cluster::start(3, 8, &[]).await;
     cluster.ready().await;
     cluster.wait_for(0, |answer| settled(answer, 3)).await;
-    let members = Vec::from_iter(0..9_000);
+    let members: Vec<_> = (0..9_000).collect();
     cluster.redis(0).await.sadd::<_, _, ()>("a", &members).await.expect("SADD");
     for node in 0..3 {
         let mut pipeline = redis::pipe();

@@ -186,7 +186,7 @@ fn large_pair(number: u64) -> (String, Vec<u8>) {
 #[ignore = "long: a snapshot of 1 GiB, or of as many as SNAPSHOT_GIB says"]
 async fn new_node_gets_one_large_group_although_its_sender_is_killed_half_way() {
     let gib: u64 = std::env::var("SNAPSHOT_GIB").map_or(1, |text| text.parse().expect("a number"));
-    let numbers = Vec::from_iter(0..(gib << 30) / LARGE_VALUE_BYTES as u64);
+    let numbers: Vec<_> = (0..(gib << 30) / LARGE_VALUE_BYTES as u64).collect();
     let time = TIMEOUT * 2 * gib as u32;
     let mut cluster = Cluster::start(3, 64, &[]).await;
     cluster.regroup(1).await;

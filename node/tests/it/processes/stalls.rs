@@ -28,7 +28,7 @@ async fn bytes_left_fall_during_one_transfer_and_a_stalled_one_is_reported_with_
     cluster.regroup(1).await;
     let mut redis = cluster.redis(0).await;
     for number in 0..VALUES {
-        let value = Vec::from_iter((0..VALUE_BYTES).map(|_| rand::random::<u8>()));
+        let value: Vec<_> = (0..VALUE_BYTES).map(|_| rand::random::<u8>()).collect();
         redis.set::<_, _, ()>(format!("big-{number}"), value).await.expect("acknowledged");
     }
     // The size is an estimate that follows the writes.

@@ -65,7 +65,7 @@ async fn scale_up_keeps_undeclared_keys_together_and_spreads_the_others() {
     (0..3).for_each(|_| _ = cluster.add());
 
     let answer = cluster.ask(0, |answer| settled(answer, 6)).await;
-    assert_eq!(answer.tied_partitions, Vec::from_iter(partitions));
+    assert_eq!(answer.tied_partitions, partitions.into_iter().collect::<Vec<_>>());
     assert_eq!(tied_groups(&answer), 1);
     assert!(answer.members.iter().all(|member| (7..=9).contains(&member.replicas)), "{answer:?}");
     assert!(answer.last_scale_up.contains("stores from 100% to 5"), "{}", answer.last_scale_up);

@@ -297,7 +297,7 @@ async fn a_sort_that_cannot_store_its_values_keeps_its_destination() {
 async fn a_small_sorted_set_is_scanned_in_one_page_and_in_its_order() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    let members = Vec::from_iter((0..128).map(|number| format!("{number:060}")));
+    let members: Vec<_> = (0..128).map(|number| format!("{number:060}")).collect();
     for (score, member) in members.iter().enumerate() {
         wire.ask(&format!("ZADD ranks {score} {member}")).await;
     }

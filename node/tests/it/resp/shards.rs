@@ -81,7 +81,8 @@ async fn transaction_sees_all_shards_and_its_own_writes() {
         let mut wire = client(&port).await;
         let pushes =
             (0..8).map(|number| format!("Q.PUSH jobs GROUP {number} VALUES a => QUEUED\n"));
-        wire.check_pipeline(&format!("MULTI => OK\n{}", String::from_iter(pushes))).await;
+        wire.check_pipeline(&format!("MULTI => OK\n{}", pushes.into_iter().collect::<String>()))
+            .await;
         for request in ["Q.LEN jobs", "Q.PURGE jobs", "Q.DELETE jobs", "T.DELETE orders"] {
             assert_eq!(wire.ask(request).await, "QUEUED");
         }
@@ -116,7 +117,7 @@ async fn pipeline_keeps_the_order_of_each_key_and_group() {
             )
         };
         let count = r#"Q.LEN jobs => ["ready" :5 "leased" :0 "delayed" :95 "dead" :0]"#;
-        wire.check_pipeline(&(String::from_iter((0..100).map(both)) + count)).await;
+        wire.check_pipeline(&((0..100).map(both).collect::<String>() + count)).await;
 
         let shards = published(&mut wire).await;
         assert!(
@@ -156,9 +157,8 @@ async fn group_finds_its_shard_through_a_node_that_has_not_heard_of_it() {
     outdated.ask("Q.LEN jobs").await;
     let mut current = client(&one).await;
 
-    let pushes = String::from_iter(
-        (0..8).map(|group| format!("Q.PUSH jobs GROUP {group} VALUES a => [:*\n")),
-    );
+    let pushes: String =
+        (0..8).map(|group| format!("Q.PUSH jobs GROUP {group} VALUES a => [:*\n")).collect();
     outdated.check_pipeline(&pushes).await;
     current.check_pipeline(&pushes).await;
     assert_eq!(

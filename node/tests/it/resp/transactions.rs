@@ -195,7 +195,7 @@ async fn a_transaction_that_writes_more_than_64_mib_to_one_partition_is_refused(
 
 #[tokio::test]
 async fn large_pop_that_is_late_returns_to_the_executor() {
-    let members = Vec::from_iter((0..20_000).map(|number| number.to_string()));
+    let members: Vec<_> = (0..20_000).map(|number| number.to_string()).collect();
     let push = format!("RPUSH l {}", members.join(" "));
     let popped = members.join(r#"" ""#);
     let alone = [("LPOP l 20000", format!(r#"["{popped}"]"#))];
@@ -210,14 +210,14 @@ async fn large_pop_that_is_late_returns_to_the_executor() {
         let port = open(&cluster, 1, Mode::Proxy).await;
         let mut wire = Wire::connect(port.address).await;
         let runs = || cluster.node(1).transaction_runs();
-        wire.send(encode(&Vec::from_iter(push.split(' ')))).await;
+        wire.send(encode(&push.split(' ').collect::<Vec<_>>())).await;
         assert_eq!(shown(&wire.reply().await.unwrap()), ":20000");
 
         // The commit of the first request holds up the pop.
         [2, 3].into_iter().for_each(|node| cluster.network.hold_messages_to(node));
         let lines = ["SET a 1"].into_iter().chain(requests.iter().map(|(request, _)| *request));
-        let pipeline = lines.flat_map(|line| encode(&Vec::from_iter(line.split(' '))));
-        wire.send(Vec::from_iter(pipeline)).await;
+        let pipeline = lines.flat_map(|line| encode(&line.split(' ').collect::<Vec<_>>()));
+        wire.send(pipeline.into_iter().collect::<Vec<_>>()).await;
         wait_until(async || runs() > 0).await;
         let late_ms = cluster.clock.monotonic_ms() + 1_000;
         wait_until(async || cluster.clock.monotonic_ms() > late_ms).await;

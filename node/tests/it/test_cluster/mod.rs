@@ -55,7 +55,7 @@ impl TestCluster {
     /// Returns when every partition has the leader that `layout` names, and all nodes know it.
     pub async fn start(layout: Layout) -> Arc<TestCluster> {
         let state = Arc::new(layout.first_state());
-        let mailboxes = Vec::from_iter(state.members.keys().map(|id| (*id, Mailbox::new(1))));
+        let mailboxes: Vec<_> = state.members.keys().map(|id| (*id, Mailbox::new(1))).collect();
         // Every node creates its replicas before it gets a message for them, so no campaign has to
         // wait for the next tick.
         for (_, mailbox) in &mailboxes {

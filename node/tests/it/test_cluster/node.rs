@@ -113,7 +113,7 @@ impl TestNode {
 impl Drop for TestNode {
     fn drop(&mut self) {
         self.groups.tell_blocking(Input::Stop);
-        let ends = Vec::from_iter(self.threads.drain(..).map(JoinHandle::join));
+        let ends: Vec<_> = self.threads.drain(..).map(JoinHandle::join).collect();
         if !thread::panicking() {
             for end in ends {
                 end.expect("no thread of a node panics").expect("no thread of a node fails");

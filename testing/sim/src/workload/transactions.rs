@@ -124,9 +124,11 @@ impl TransactionClient {
             if round == 1 {
                 self.last_value += u64::from(BURST_KEYS);
                 let values = (0..).map(|back| self.last_value - back);
-                let appends = Vec::from_iter(
-                    keys.clone().zip(values).map(|(key, value)| Operation::Append(key, value)),
-                );
+                let appends: Vec<_> = keys
+                    .clone()
+                    .zip(values)
+                    .map(|(key, value)| Operation::Append(key, value))
+                    .collect();
                 let is_mset = self.client.prng.percent(50);
                 self.send_alone(
                     if is_mset { mset_of(&appends) } else { multi_of(&appends) },
@@ -134,7 +136,7 @@ impl TransactionClient {
                 );
             }
             let read_keys = keys.clone().chain(far_key);
-            let reads = Vec::from_iter(read_keys.map(|key| Operation::Read(key, Vec::new())));
+            let reads: Vec<_> = read_keys.map(|key| Operation::Read(key, Vec::new())).collect();
             let words = [Bytes::from("mget")].into_iter().chain(reads.iter().map(key_of));
             self.send_alone(RedisRequest::Command(words.collect()), reads);
             self.client.pause(RACING_PAUSE_US).await;

@@ -64,7 +64,7 @@ fn splits_merges_and_moves_pause_no_request_for_50_ms() {
         assert_eq!(outcome.violations, [""; 0], "seed {seed}");
         assert!(outcome.counts.handovers >= 5, "seed {seed}: {:?}", outcome.counts);
         let is_slow = |it: &&Operation| it.to_us.is_none_or(|to_us| to_us - it.from_us >= 50_000);
-        let slow = Vec::from_iter(outcome.history.iter().filter(is_slow));
+        let slow: Vec<_> = outcome.history.iter().filter(is_slow).collect();
         assert!(slow.is_empty(), "seed {seed}: {slow:?}");
     }
 }

@@ -64,7 +64,9 @@ impl Job {
             }
             Task::Delete { name } => {
                 let existed = repository.delete(options.cluster_id.clone(), name)?;
-                Report::Deleted { deleted: Vec::from_iter(existed.then(|| name.clone())) }
+                Report::Deleted {
+                    deleted: existed.then(|| name.clone()).into_iter().collect::<Vec<_>>(),
+                }
             }
         })
     }

@@ -213,7 +213,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
     match task {
         Task::List => {
             let names = connection.answer(queues.list(ListQueuesRequest {}).await)?.names;
-            print(&Vec::from_iter(names.into_iter().map(Data)), format)
+            print(&names.into_iter().map(Data).collect::<Vec<_>>(), format)
         }
         Task::Remove { queue, id } => {
             let removed = queues.remove(RemoveRequest { queue: queue.0, ids: id }).await;

@@ -98,7 +98,7 @@ pub(crate) async fn run(connection: &Connection, format: Format, task: Task) -> 
         }
         Task::List => {
             let names = connection.answer(streams.list_topics(ListTopicsRequest {}).await)?.names;
-            return print(&Vec::from_iter(names.into_iter().map(Data)), format);
+            return print(&names.into_iter().map(Data).collect::<Vec<_>>(), format);
         }
         Task::Show { topic } => find(connection, &topic).await?,
         Task::Configure { topic: Data(name), keep } => {

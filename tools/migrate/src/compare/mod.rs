@@ -186,7 +186,7 @@ mod tests {
             Err(Error::Different(3))
         ));
         assert_eq!(
-            Vec::from_iter(notices.try_iter()),
+            notices.try_iter().into_iter().collect::<Vec<_>>(),
             [
                 "differs: key \"a\" of database 0: the target does not have it",
                 "differs: key \"c\" of database 0: it has another value in the target",

@@ -139,6 +139,6 @@ mod tests {
             stale.settle();
             !taken.is_empty()
         };
-        assert_eq!(Vec::from_iter((0..20).filter(is_copied)), [0, 1, 3, 7, 15]);
+        assert_eq!((0..20).filter(is_copied).collect::<Vec<_>>(), [0, 1, 3, 7, 15]);
     }
 }

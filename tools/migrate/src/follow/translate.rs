@@ -226,7 +226,7 @@ mod tests {
             let request: Vec<_> = write.split(' ').map(Bytes::from).collect();
             let text = |step: &Step| step.request.join(&b' ').escape_ascii().to_string();
             let steps = translate(&request[0], &request);
-            let actual = steps.map(|steps| Vec::from_iter(steps.iter().map(text)).join(" | "));
+            let actual = steps.map(|steps| steps.iter().map(text).collect::<Vec<_>>().join(" | "));
             assert_eq!(actual.as_deref(), expected, "{write}");
         }
     }

@@ -121,7 +121,7 @@ pub(crate) fn describe(
         "string" => request!["STRLEN", key.name],
         _ => request!["MEMORY", "USAGE", key.name],
     };
-    let sizes = client.pipeline(database, &Vec::from_iter(keys.iter().map(measure)))?;
+    let sizes = client.pipeline(database, &keys.iter().map(measure).collect::<Vec<_>>())?;
     for (key, size) in keys.iter_mut().zip(sizes) {
         key.bytes = reply::unsigned(size).unwrap_or(UNKNOWN_BYTES);
     }
@@ -193,7 +193,7 @@ impl KeyReader<'_> {
             other => plain::elements(&key.kind, other),
         };
         let replies =
-            self.client.pipeline(self.database, &Vec::from_iter(keys.iter().map(request)))?;
+            self.client.pipeline(self.database, &keys.iter().map(request).collect::<Vec<_>>())?;
         let mut values: Vec<_> = keys.iter().zip(replies).map(decode).collect();
         if form == Form::Plain {
             self.add_field_expiries(keys, &mut values)?;

@@ -220,7 +220,8 @@ fn users_follow_those_of_the_source_except_default_managed_ones_and_the_own() {
     let mut follower = regions.follower();
     follow(&mut follower);
     let users = regions.standby.lock().users.clone().unwrap();
-    let rules = Vec::from_iter(users.iter().map(|user| format!("{} {}", user.name, user.rules[0])));
+    let rules: Vec<_> =
+        users.iter().map(|user| format!("{} {}", user.name, user.rules[0])).collect();
     assert_eq!(rules, ["own +@all", "managed +set", "shop +ping"]);
     assert_eq!(follower.refused_users()[0].0, "odd");
 }

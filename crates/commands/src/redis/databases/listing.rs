@@ -44,7 +44,7 @@ pub(super) struct Listing<'a, P> {
 /// The wanted queues or topics, in order. The shards of a queue are queues too, and are left out.
 pub async fn names<P: Partitions>(partitions: &P, filter: &Filter) -> Result<Vec<Bytes>, P::Error> {
     let listing = Listing { partitions, filter: &Filter { pattern: None, ..*filter } };
-    let all = BTreeSet::from_iter(listing.keys().await?);
+    let all: BTreeSet<_> = listing.keys().await?.into_iter().collect();
     let is_shard = |name: &Bytes| {
         filter.kind == Some(Kind::Queue)
             && split_shard(name).is_some_and(|(queue, shard)| {
@@ -87,7 +87,7 @@ impl<P: Partitions> Listing<'_, P> {
             let missing = count - keys.len() as u32;
             let width = (visited + 1).min(WIDTH_MAX);
             let batch = ahead[visited..].iter().take(width);
-            let pages = Vec::from_iter(batch.map(|it| self.advance(*it, position, missing)));
+            let pages: Vec<_> = batch.map(|it| self.advance(*it, position, missing)).collect();
             for page in try_join_all(pages).await? {
                 keys.extend(page.keys);
                 if let Some(next) = page.next {

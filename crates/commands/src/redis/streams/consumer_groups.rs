@@ -90,7 +90,7 @@ pub(super) fn xclaim(tx: &mut Tx, args: &mut Args) -> Result {
     let consumer = args.parse()?;
     let mut claim = idle_claim("XCLAIM", args.value()?)?;
     let mut last = EntryId::default();
-    let ids = Vec::from_iter(args.rest().iter().map_while(|it| EntryId::parse(it, 0).ok()));
+    let ids: Vec<_> = args.rest().iter().map_while(|it| EntryId::parse(it, 0).ok()).collect();
     args.values(ids.len());
 
     while let [name, values @ ..] = args.rest() {

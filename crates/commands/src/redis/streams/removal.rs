@@ -77,7 +77,7 @@ fn delete(tx: &mut Tx, key: &Bytes, group: Option<&Bytes>, args: &mut Args) -> R
         }));
     }
 
-    let deleted = Vec::from_iter(deleted);
+    let deleted: Vec<_> = deleted.into_iter().collect();
     stream.remove_pending(&deleted)?;
     stream.delete(deleted)?;
     Ok(Value::Array(replies))

@@ -91,7 +91,7 @@ fn assert_installed_in_last_level(engine: &RocksEngine, version: u8) {
     for partition in REPLACED {
         assert_eq!(versions(engine, partition).unwrap(), [version]);
         let own = files.iter().filter(|file| file.start_key == Some(key(partition, 1).into()));
-        let own = Vec::from_iter(own.map(|file| (file.level, file.start_key == file.end_key)));
+        let own: Vec<_> = own.map(|file| (file.level, file.start_key == file.end_key)).collect();
         assert_eq!(own, [(6, true)], "partition {partition}");
     }
     assert!(property(&engine.db, "rocksdb.num-files-at-level0") <= 3);
@@ -148,7 +148,7 @@ fn small_snapshot_is_one_file_and_needs_no_compaction() {
         let (engine, _dir) = open();
         let level_0 = || {
             let files = engine.db.live_files().unwrap().into_iter();
-            Vec::from_iter(files.filter(|file| file.level == 0).map(|file| file.name))
+            files.filter(|file| file.level == 0).map(|file| file.name).collect::<Vec<_>>()
         };
         write(&engine, ALL, 0, 8_000);
         compact(&engine);
@@ -237,7 +237,7 @@ fn large_values_of_dropped_partitions_are_not_copied_by_a_collection_that_is_goi
     let (engine, _dir) = open();
     let blob_files = || {
         let names = live_files(&engine.db).unwrap().into_iter().map(|file| file.name);
-        Vec::from_iter(names.filter(|name| name.ends_with(".blob")))
+        names.filter(|name| name.ends_with(".blob")).collect::<Vec<_>>()
     };
     write(&engine, ALL, 1, 32 << 10);
     engine.flush().unwrap();

@@ -170,7 +170,7 @@ fn first_write_raises_the_format_and_old_keys_are_still_counted() {
     assert!(identity().contains("format = 1\n"));
 
     let db = Flin::open(&path).unwrap();
-    let keys = Vec::from_iter(db.scan_prefix("").take(20).map(|pair| pair.unwrap().0));
+    let keys: Vec<_> = db.scan_prefix("").take(20).map(|pair| pair.unwrap().0).collect();
     keys.iter().for_each(|key| db.set(key, [7; 5_000]).unwrap());
     assert!(identity().contains("format = 4\n"));
     drop(db);

@@ -413,7 +413,7 @@ pub(super) mod tests {
         let mut state = cluster(4);
         state.members.get_mut(&NodeId(4)).expect("a member").state = MemberState::Replaced;
         assert_eq!(decide(&state, &all_alive(4), plan()), []);
-        for group in Vec::from_iter(state.data_groups()) {
+        for group in state.data_groups().into_iter().collect::<Vec<_>>() {
             state
                 .replicas_mut(group)
                 .expect("it exists")

@@ -343,7 +343,7 @@ mod tests {
     fn member_is_watched_since_it_joined_or_since_the_last_pause() {
         let mut watch = MemberWatch::default();
         let mut pass = |members, now_ms| {
-            Vec::from_iter(watch.pass((1..=members).map(NodeId), now_ms).into_values())
+            watch.pass((1..=members).map(NodeId), now_ms).into_values().collect::<Vec<_>>()
         };
         assert_eq!(pass(1, 1_000), [0]);
         assert_eq!(pass(2, 1_000 + PAUSE_MS_MAX), [PAUSE_MS_MAX, 0]);

@@ -117,7 +117,7 @@ mod tests {
 
     fn state(moved: Moved, is_moving: bool) -> ClusterState {
         let job = Job { id: 1, add: None, remove: None, undo: false };
-        let jobs = BTreeMap::from_iter(is_moving.then_some((GroupId(1), job)));
+        let jobs: BTreeMap<_, _> = is_moving.then_some((GroupId(1), job)).into_iter().collect();
         ClusterState { jobs, moved, ..cluster(4) }
     }
 

@@ -23,7 +23,7 @@ pub struct Stall {
 
 /// The first stalls in one line; empty if there are none.
 pub fn describe_stalls(stalls: &[Stall]) -> String {
-    let mut parts = Vec::from_iter(stalls.iter().take(DESCRIBED_MAX).map(Stall::to_string));
+    let mut parts: Vec<_> = stalls.iter().take(DESCRIBED_MAX).map(Stall::to_string).collect();
     if stalls.len() > DESCRIBED_MAX {
         parts.push(format!("and {} more", stalls.len() - DESCRIBED_MAX));
     }
@@ -85,10 +85,10 @@ impl Stall {
         );
 
         let replicas = groups.iter().chain(&leaderless).flat_map(|it| now.state.replicas_of(*it));
-        let nodes = BTreeSet::from_iter(replicas.map(|placed| placed.node));
-        let down = BTreeSet::from_iter(nodes.iter().copied().filter(|node| !now.is_alive(*node)));
+        let nodes: BTreeSet<_> = replicas.map(|placed| placed.node).collect();
+        let down: BTreeSet<_> = nodes.iter().copied().filter(|node| !now.is_alive(*node)).collect();
         let names = |nodes: &BTreeSet<NodeId>| {
-            Vec::from_iter(nodes.iter().map(|node| now.cluster_view.name_of(*node))).join(", ")
+            nodes.iter().map(|node| now.cluster_view.name_of(*node)).collect::<Vec<_>>().join(", ")
         };
         let remedy = match down.is_empty() {
             true => format!("read the logs of {}", names(&nodes)),

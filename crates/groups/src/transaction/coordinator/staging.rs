@@ -56,7 +56,7 @@ impl<R: Requests> Coordinator<R> {
 
     /// Stages a page of a key. The other partitions get an empty one, which keeps their locks.
     async fn send_page(&self, attempt: &Attempt, page: Option<(&Bytes, Page)>) -> Result<()> {
-        let locked = Vec::from_iter(attempt.locked.iter().copied());
+        let locked: Vec<_> = attempt.locked.iter().copied().collect();
         let mut steps = for_all(&locked, &TransactionWrite::Stage(Page::default()));
         let step = |(key, page): (&Bytes, _)| {
             (attempt.partitioner.partition_of(key), TransactionWrite::Stage(page))
@@ -84,7 +84,7 @@ impl<R: Requests> Coordinator<R> {
     ) -> Result<()> {
         let is_sure =
             |it: &PartitionId| locked_first.contains(it) || !commit.with_messages.contains(it);
-        let partitions = Vec::from_iter(commit.prepares.keys().copied().filter(is_sure));
+        let partitions: Vec<_> = commit.prepares.keys().copied().filter(is_sure).collect();
         let indexes = self.applied_indexes(&partitions).await.map_err(not_done)?;
         for (partition, index) in partitions.into_iter().zip(indexes) {
             commit.prepares.entry(partition).and_modify(|share| share.read_index = index);

@@ -90,7 +90,7 @@ impl TestCluster {
     pub fn run_with_reports(&mut self) -> usize {
         for _ in 0..40 {
             self.run_tick();
-            let reports = Vec::from_iter(self.nodes.iter().map(TestNode::report));
+            let reports: Vec<_> = self.nodes.iter().map(TestNode::report).collect();
             reports.iter().for_each(|it| self.nodes.iter().for_each(|to| to.apply_report(it)));
         }
         self.nodes.iter().position(|node| node.leads(GROUP)).expect("a leader")

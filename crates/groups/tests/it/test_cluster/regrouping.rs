@@ -29,7 +29,7 @@ pub struct Regrouping {
 impl Regrouping {
     /// Two partitions, each in a group of its own and with a counter at 1.
     pub fn start() -> Self {
-        let engines = Vec::from_iter((0..3).map(|_| Arc::new(MemoryEngine::new())));
+        let engines: Vec<_> = (0..3).map(|_| Arc::new(MemoryEngine::new())).collect();
         let node = |(id, engine): (u64, &Arc<MemoryEngine>)| {
             TestNode::configured(NodeId(id), 3, |deps| deps.engine = engine.clone())
         };

@@ -34,7 +34,9 @@ pub(crate) const COLLECTIONS: [Collection; 6] = [
         name: "hash",
         length: "HLEN",
         add: |out, key, numbers| _ = out.cmd("HSET").arg(&key.name).arg(pairs(numbers)),
-        remove: |out, key, numbers| _ = out.cmd("HDEL").arg(&key.name).arg(Vec::from_iter(numbers)),
+        remove: |out, key, numbers| {
+            _ = out.cmd("HDEL").arg(&key.name).arg(numbers.into_iter().collect::<Vec<_>>())
+        },
         setup: None,
         sequences: &[
             &["HGET key element"],
@@ -56,8 +58,12 @@ pub(crate) const COLLECTIONS: [Collection; 6] = [
     Collection {
         name: "set",
         length: "SCARD",
-        add: |out, key, numbers| _ = out.cmd("SADD").arg(&key.name).arg(Vec::from_iter(numbers)),
-        remove: |out, key, numbers| _ = out.cmd("SREM").arg(&key.name).arg(Vec::from_iter(numbers)),
+        add: |out, key, numbers| {
+            _ = out.cmd("SADD").arg(&key.name).arg(numbers.into_iter().collect::<Vec<_>>())
+        },
+        remove: |out, key, numbers| {
+            _ = out.cmd("SREM").arg(&key.name).arg(numbers.into_iter().collect::<Vec<_>>())
+        },
         setup: None,
         sequences: &[
             &["SISMEMBER key element"],
@@ -72,7 +78,9 @@ pub(crate) const COLLECTIONS: [Collection; 6] = [
         name: "sorted set",
         length: "ZCARD",
         add: |out, key, numbers| _ = out.cmd("ZADD").arg(&key.name).arg(pairs(numbers)),
-        remove: |out, key, numbers| _ = out.cmd("ZREM").arg(&key.name).arg(Vec::from_iter(numbers)),
+        remove: |out, key, numbers| {
+            _ = out.cmd("ZREM").arg(&key.name).arg(numbers.into_iter().collect::<Vec<_>>())
+        },
         setup: None,
         sequences: &[
             &["ZSCORE key element"],
@@ -95,7 +103,9 @@ pub(crate) const COLLECTIONS: [Collection; 6] = [
     Collection {
         name: "list",
         length: "LLEN",
-        add: |out, key, numbers| _ = out.cmd("RPUSH").arg(&key.name).arg(Vec::from_iter(numbers)),
+        add: |out, key, numbers| {
+            _ = out.cmd("RPUSH").arg(&key.name).arg(numbers.into_iter().collect::<Vec<_>>())
+        },
         remove: |out, key, numbers| _ = out.cmd("LPOP").arg(&key.name).arg(numbers.count()),
         setup: None,
         sequences: &[

@@ -50,7 +50,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let local = &options.local;
     local.prepare()?;
     let is_wanted = |it: &&Collection| local.only.as_ref().is_none_or(|only| only == it.name);
-    let collections = Vec::from_iter(COLLECTIONS.iter().filter(is_wanted));
+    let collections: Vec<_> = COLLECTIONS.iter().filter(is_wanted).collect();
     let names = COLLECTIONS.map(|collection| collection.name).join(", ");
     ensure!(!collections.is_empty(), "there is no such data type; they are called {names}");
 

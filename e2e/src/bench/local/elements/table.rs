@@ -74,7 +74,7 @@ fn ratio([small, large]: [f64; 2]) -> f64 {
 pub(super) fn figures(report: &Report) -> String {
     let Report { host, flin, redis, sizes: [small, large], churn, samples, rows } = report;
     let marked = rows.iter().filter(|row| row.fresh.is_marked() || row.churned.is_marked());
-    let marked = Vec::from_iter(marked.map(|row| format!("`{}`", row.command)));
+    let marked: Vec<_> = marked.map(|row| format!("`{}`", row.command)).collect();
     let verdict = match marked.join(", ") {
         none if none.is_empty() => "none takes".to_owned(),
         some => format!("{some} take"),
@@ -89,7 +89,7 @@ pub(super) fn figures(report: &Report) -> String {
         host.summary(),
         rows.len(),
     );
-    let mut rows = Vec::from_iter(rows);
+    let mut rows: Vec<_> = rows.into_iter().collect();
     rows.sort_by(|one, other| other.excess().total_cmp(&one.excess()));
     for Row { command, fresh, churned } in rows.into_iter().take(ROWS_SHOWN) {
         writeln!(text, "| `{command}` | {} | {} |", fresh.cells(), churned.cells()).expect(STRINGS);

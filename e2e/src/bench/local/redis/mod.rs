@@ -120,7 +120,7 @@ fn measure_rows(
         stores.push(store);
     }
 
-    let mut rows = Vec::from_iter(workloads.iter().map(|it| Row::new(it.name, it.title)));
+    let mut rows: Vec<_> = workloads.iter().map(|it| Row::new(it.name, it.title)).collect();
     for round in 1..=options.local.rounds {
         for (workload, row) in workloads.iter().zip(&mut rows) {
             for store in stores.iter().filter(|store| workload.suits(store.system)) {

@@ -184,7 +184,7 @@ impl Step {
             marked(writes.failed.to_string(), writes.failed == 0),
             marked(latency(writes.longest_us), writes.longest_us < WAIT_US_MAX),
             latency(writes.p99_us),
-            Vec::from_iter([rest].into_iter().chain(on_five).map(rate)).join(", "),
+            [rest].into_iter().chain(on_five).map(rate).collect::<Vec<_>>().join(", "),
             marked(elections.to_string(), *elections == 0),
             marked(format!("{peak_mib} MiB"), *peak_mib <= MEMORY_MIB),
             or_dash(space.map(|space| space.cell(SPACE_SECONDS_MAX))),

@@ -81,7 +81,10 @@ impl WatchedCluster {
             if waited > print_at {
                 let state = cluster.map_or_else(|error| format!("{error:#}"), |it| summary(&it));
                 let disks = self.nodes.all().map(|node| self.nodes.state_bytes(node) >> 20);
-                println!("    {waited:.0?}: {state}; MiB on disk {:?}", Vec::from_iter(disks));
+                println!(
+                    "    {waited:.0?}: {state}; MiB on disk {:?}",
+                    disks.into_iter().collect::<Vec<_>>()
+                );
                 print_at += PRINT_INTERVAL;
             }
             sleep(POLL_INTERVAL);

@@ -59,7 +59,7 @@ impl Generator {
     }
 
     fn selector(&mut self) -> String {
-        let rules = Vec::from_iter((0..6).map(|_| self.rule()));
+        let rules: Vec<_> = (0..6).map(|_| self.rule()).collect();
         format!("{} {}", self.pick("+@all +@read +@write"), rules.join(" "))
     }
 
@@ -142,10 +142,9 @@ async fn compare_rights(server: RedisServer, left_out: &[&str]) {
     let mut redis = server.connect().await;
     let mut flin = Connection::tcp(&cluster.resp_address(0)).await;
     let known = names(&mut redis, "COMMAND LIST").await;
-    let commands = Vec::from_iter(
-        CommandInfo::all()
-            .filter(|info| known.contains(&info.name) && !left_out.contains(&info.name.as_str())),
-    );
+    let commands: Vec<_> = CommandInfo::all()
+        .filter(|info| known.contains(&info.name) && !left_out.contains(&info.name.as_str()))
+        .collect();
     let mut categories = names(&mut redis, "ACL CAT").await;
     // Flin does not have this type.
     categories.remove("array");
@@ -176,5 +175,8 @@ async fn compare_rights(server: RedisServer, left_out: &[&str]) {
     }
     differences.truncate(20);
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-    assert_eq!(Vec::from_iter(verdicts), ["OK", "channel", "command", "error", "key"]);
+    assert_eq!(
+        verdicts.into_iter().collect::<Vec<_>>(),
+        ["OK", "channel", "command", "error", "key"]
+    );
 }

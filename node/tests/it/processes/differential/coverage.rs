@@ -20,7 +20,7 @@ fn upper_case(name: &Value) -> String {
 }
 
 fn options(docs: &Value) -> Vec<String> {
-    let mut found = Vec::from_iter(field(docs, "token").map(upper_case));
+    let mut found: Vec<_> = field(docs, "token").map(upper_case).collect();
     if let Some(Value::Array(arguments)) = field(docs, "arguments") {
         found.extend(arguments.iter().flat_map(options));
     }
@@ -55,12 +55,12 @@ async fn every_command_and_option_of_redis_is_supported_or_listed_as_missing() {
     let page = include_str!("../../../../../docs/reference/commands.md");
     let rows = page.split_once("## Not supported").unwrap().1.lines();
     let cells = rows.filter_map(|row| row.split('|').nth(1));
-    let listed = Vec::from_iter(cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)));
+    let listed: Vec<_> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
     let is_listed =
         |name: &str| listed.iter().any(|it| format!("{name} ").starts_with(&format!("{it} ")));
 
-    let unlisted = Vec::from_iter(lacking.iter().filter(|name| !is_listed(name)));
+    let unlisted: Vec<_> = lacking.iter().filter(|name| !is_listed(name)).collect();
     assert!(unlisted.is_empty(), "neither supported nor listed: {unlisted:?}");
-    let outdated = Vec::from_iter(listed.iter().filter(|name| !lacking.contains(**name)));
+    let outdated: Vec<_> = listed.iter().filter(|name| !lacking.contains(**name)).collect();
     assert!(outdated.is_empty(), "listed, but not missing: {outdated:?}");
 }

@@ -175,14 +175,20 @@ async fn monitor_shows_what_that_of_redis_shows() {
             clients.write("", &[request]).await;
         }
         let received = clients.listener.drain().await;
-        lines.push(Vec::from_iter(received.iter().map(shown).map(|line| {
-            let (head, request) = line.split_once("] ").unwrap();
-            let [time, database, source] = head.split(' ').collect::<Vec<_>>()[..] else {
-                panic!("{line}")
-            };
-            assert!(time.parse::<f64>().is_ok(), "{line}");
-            (database.to_owned(), source == "lua", request.to_owned())
-        })));
+        lines.push(
+            received
+                .iter()
+                .map(shown)
+                .map(|line| {
+                    let (head, request) = line.split_once("] ").unwrap();
+                    let [time, database, source] = head.split(' ').collect::<Vec<_>>()[..] else {
+                        panic!("{line}")
+                    };
+                    assert!(time.parse::<f64>().is_ok(), "{line}");
+                    (database.to_owned(), source == "lua", request.to_owned())
+                })
+                .collect::<Vec<_>>(),
+        );
     }
     assert!(lines[0].len() > 10, "{:?}", lines[0]);
     assert_eq!(lines[1], lines[0]);

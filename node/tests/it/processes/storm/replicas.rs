@@ -58,7 +58,7 @@ pub fn assert_alike(data: &[PathBuf], partitions: u16) -> usize {
 /// Ends all `nodes`, and compares their replicas. It starts them again first if a timer has fired
 /// while they ended one after the other.
 pub async fn stop_and_compare(cluster: &mut Cluster, nodes: usize, partitions: u16) -> usize {
-    let data = Vec::from_iter((0..nodes).map(|node| cluster.data(node)));
+    let data: Vec<_> = (0..nodes).map(|node| cluster.data(node)).collect();
     cluster.terminate_all().await;
     for _ in 0..2 {
         if !have_same_last_write(&data, partitions) {
@@ -79,7 +79,7 @@ fn have_same_last_write(data: &[PathBuf], partitions: u16) -> bool {
         let load =
             |engine| PartitionState::load(engine, partition).expect("the engine can be read");
         let states = engines.iter().filter_map(|engine| load(engine as &dyn Reader));
-        BTreeSet::from_iter(states.map(|state| state.last_time)).len() == 1
+        states.map(|state| state.last_time).collect::<BTreeSet<_>>().len() == 1
     })
 }
 

@@ -43,7 +43,7 @@ impl Sample {
         lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| {
             let requests = line.trim_start_matches(['!', '-', ' ']);
             let marks = &line[..line.len() - requests.len()];
-            let mut preparation = Vec::from_iter(requests.split(" ; "));
+            let mut preparation: Vec<_> = requests.split(" ; ").collect();
             let request = preparation.pop().unwrap();
             let is_error = marks.contains('-');
             let is_revealing = marks.contains('!');
@@ -63,7 +63,7 @@ impl Sample {
             Some(key) => format!("{ALLOWED}:{key}"),
             None => word.to_owned(),
         };
-        Vec::from_iter(self.request.split(' ').map(name)).join(" ")
+        self.request.split(' ').map(name).collect::<Vec<_>>().join(" ")
     }
 
     /// All that the user gets for `requests` on a new connection, after the preparation.
@@ -88,7 +88,7 @@ impl Sample {
             Some(_) => replies[0].starts_with("-NOPERM"),
             None => replies[0].starts_with('-') == self.is_error,
         };
-        let mut faults = Vec::from_iter((!is_expected).then(|| replies[0].clone()));
+        let mut faults: Vec<_> = (!is_expected).then(|| replies[0].clone()).into_iter().collect();
         if forbidden.is_some() || self.placeholders().next().is_none() {
             let script = format!("EVAL \"return redis.call(unpack(ARGV))\" 0 {request}");
             let nested = format!("{script}\r\nMULTI\r\n{request}\r\nEXEC");
@@ -161,13 +161,13 @@ async fn listen(cluster: &Cluster) -> Wire {
 #[test]
 fn every_command_has_a_sample() {
     let command = |sample: Sample| {
-        let words = Vec::from_iter(sample.request.split(' ').map(Bytes::from));
+        let words: Vec<_> = sample.request.split(' ').map(Bytes::from).collect();
         CommandInfo::of(&words).expect(sample.request).name.as_str()
     };
     let covered: BTreeSet<_> = Sample::all().map(command).collect();
     let runnable = CommandInfo::all().filter(|info| info.command.subcommands.is_empty());
     let missing = runnable.map(|info| info.name.as_str()).filter(|name| !covered.contains(name));
-    assert_eq!(Vec::from_iter(missing), [""; 0], "add them to requests.txt");
+    assert_eq!(missing.into_iter().collect::<Vec<_>>(), [""; 0], "add them to requests.txt");
 }
 
 #[tokio::test]

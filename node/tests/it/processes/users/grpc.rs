@@ -98,7 +98,7 @@ async fn calls_on_several_keys_touch_only_those_of_their_user() {
     ];
     assert_eq!(codes, [Code::PermissionDenied; 4]);
     let page = keys.scan(sent_by("ada", ScanRequest::default())).await.unwrap().into_inner();
-    assert_eq!(Vec::from_iter(page.pairs.into_iter().map(|pair| pair.key)), ["a"]);
+    assert_eq!(page.pairs.into_iter().map(|pair| pair.key).collect::<Vec<_>>(), ["a"]);
 }
 
 #[tokio::test]

@@ -90,7 +90,7 @@ async fn page_is_the_same_whether_its_range_ends_before_or_after_forbidden_keys(
     }
     let request = ScanRequest { from: "a2".into(), limit: 2, ..Default::default() };
     let page = keys.scan(sent_by("ada", request)).await.unwrap().into_inner();
-    assert_eq!(Vec::from_iter(page.pairs.into_iter().map(|pair| pair.key)), ["a2", "z:1"]);
+    assert_eq!(page.pairs.into_iter().map(|pair| pair.key).collect::<Vec<_>>(), ["a2", "z:1"]);
 }
 
 #[tokio::test]

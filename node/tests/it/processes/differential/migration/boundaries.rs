@@ -20,7 +20,7 @@ fn around(boundary: usize) -> [usize; 3] {
 /// Writes `strings` into a key of each type.
 fn collections(name: &str, strings: &[String]) -> String {
     let each =
-        |form: &dyn Fn(&String) -> String| Vec::from_iter(strings.iter().map(form)).join(" ");
+        |form: &dyn Fn(&String) -> String| strings.iter().map(form).collect::<Vec<_>>().join(" ");
     let all = strings.join(" ");
     let pairs = each(&|one| format!("{one} {one}"));
     let scored = each(&|one| format!("1.5 {one}"));
