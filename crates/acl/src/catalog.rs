@@ -66,10 +66,30 @@ pub(crate) fn find<'a>(subcommands: &'a [CommandInfo], name: &[u8]) -> Option<&'
 }
 
 /// The names of all categories: those of Redis, then Flin's own.
-#[rustfmt::skip]
 pub const CATEGORIES: [&str; 23] = [
-    "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream",
-    "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting", "queue", "topic",
+    "keyspace",
+    "read",
+    "write",
+    "set",
+    "sortedset",
+    "list",
+    "hash",
+    "string",
+    "bitmap",
+    "hyperloglog",
+    "geo",
+    "stream",
+    "pubsub",
+    "admin",
+    "fast",
+    "slow",
+    "blocking",
+    "dangerous",
+    "connection",
+    "transaction",
+    "scripting",
+    "queue",
+    "topic",
 ];
 
 /// The categories of a command, or of a subcommand of `container`. They follow from its group and

@@ -103,29 +103,45 @@ fn uses(command: &CommandInfo, request: &[Bytes]) -> (KeyUse, KeyUse) {
 
 /// A write that is not listed needs both permissions, so that a new command is never allowed too
 /// much.
-#[rustfmt::skip]
 fn use_of_all(command: &CommandInfo, request: &[Bytes]) -> KeyUse {
-    let has_option = |first, names| request.iter().skip(first).any(|word| one_of(names, word).is_some());
+    let has_option =
+        |first, names| request.iter().skip(first).any(|word| one_of(names, word).is_some());
     match command.name.as_str() {
         "set" if !has_option(3, &["get", "ifeq", "ifne", "ifdeq", "ifdne"]) => OVERWRITE,
         "delex" if request.len() == 2 => REMOVE,
         "bitfield" if !has_option(2, &["set", "incrby"]) => READ,
-        "exists" | "hexists" | "hlen" | "hstrlen" | "llen" | "memory|usage" | "object|encoding" | "object|freq"
-        | "object|idletime" | "object|refcount" | "q.len" | "scard" | "sismember" | "strlen" | "t.info" | "t.shards"
-        | "touch" | "type" | "watch" | "xlen" | "zcard" => INSPECT,
+        "exists" | "hexists" | "hlen" | "hstrlen" | "llen" | "memory|usage" | "object|encoding"
+        | "object|freq" | "object|idletime" | "object|refcount" | "q.len" | "scard"
+        | "sismember" | "strlen" | "t.info" | "t.shards" | "touch" | "type" | "watch" | "xlen"
+        | "zcard" => INSPECT,
         "georadius" | "georadiusbymember" | "sort" | "xreadgroup" => READ,
         "msetnx" | "setnx" | "t.create" => CREATE,
         "mset" | "msetex" | "psetex" | "restore" | "setex" => OVERWRITE,
         "del" | "q.delete" | "t.delete" | "unlink" => REMOVE,
-        "append" | "hsetnx" | "linsert" | "lpush" | "lpushx" | "pfadd" | "q.push" | "rpush" | "rpushx" | "sadd"
-        | "t.batch" | "t.publish" | "xgroup|create" | "xgroup|createconsumer" => INSERT,
-        "expire" | "expireat" | "geoadd" | "hexpire" | "hexpireat" | "hmset" | "hpersist" | "hpexpire" | "hpexpireat"
-        | "hset" | "lset" | "persist" | "pexpire" | "pexpireat" | "q.config" | "setrange" | "t.config" | "xack" | "xadd"
-        | "xclaim" | "xgroup|setid" | "xsetid" | "zadd" | "hsetex" | "xackdel" => UPDATE,
-        "hdel" | "lrem" | "ltrim" | "q.purge" | "q.remove" | "srem" | "xautoclaim" | "xdel" | "xgroup|delconsumer" | "xgroup|destroy"
-        | "xdelex" | "xtrim" | "zrem" | "zremrangebylex" | "zremrangebyrank" | "zremrangebyscore" => DELETE,
-        "blmpop" | "blpop" | "brpop" | "bzmpop" | "bzpopmax" | "bzpopmin" | "getdel" | "lmpop" | "lpop" | "q.pop"
-        | "rpop" | "spop" | "zmpop" | "zpopmax" | "zpopmin" | "delex" | "hgetdel" => READ_DELETE,
+        "append"
+        | "hsetnx"
+        | "linsert"
+        | "lpush"
+        | "lpushx"
+        | "pfadd"
+        | "q.push"
+        | "rpush"
+        | "rpushx"
+        | "sadd"
+        | "t.batch"
+        | "t.publish"
+        | "xgroup|create"
+        | "xgroup|createconsumer" => INSERT,
+        "expire" | "expireat" | "geoadd" | "hexpire" | "hexpireat" | "hmset" | "hpersist"
+        | "hpexpire" | "hpexpireat" | "hset" | "lset" | "persist" | "pexpire" | "pexpireat"
+        | "q.config" | "setrange" | "t.config" | "xack" | "xadd" | "xclaim" | "xgroup|setid"
+        | "xsetid" | "zadd" | "hsetex" | "xackdel" => UPDATE,
+        "hdel" | "lrem" | "ltrim" | "q.purge" | "q.remove" | "srem" | "xautoclaim" | "xdel"
+        | "xgroup|delconsumer" | "xgroup|destroy" | "xdelex" | "xtrim" | "zrem"
+        | "zremrangebylex" | "zremrangebyrank" | "zremrangebyscore" => DELETE,
+        "blmpop" | "blpop" | "brpop" | "bzmpop" | "bzpopmax" | "bzpopmin" | "getdel" | "lmpop"
+        | "lpop" | "q.pop" | "rpop" | "spop" | "zmpop" | "zpopmax" | "zpopmin" | "delex"
+        | "hgetdel" => READ_DELETE,
         _ if command.command.has(Flag::ReadOnly) => READ,
         _ => READ_UPDATE,
     }

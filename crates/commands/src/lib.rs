@@ -5,7 +5,10 @@
 //! table stands in the same file of [`redis`]:
 //!
 //! ```text
-//! command("llen", 2, &[ReadOnly, Fast], List).runs(llen).over(ONE_KEY, Scope::Key).says(..)
+//! command("llen", 2, &[ReadOnly, Fast], List)
+//!     .handler(llen)
+//!     .keys(ONE_KEY, Scope::Key)
+//!     .docs(..)
 //!
 //! fn llen(tx: &mut Tx, args: &mut Args) -> Result {
 //!     Ok(plain(tx.read(Read::List { key: args.parse()?, read: ListRead::Length })?))

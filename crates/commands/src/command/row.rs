@@ -34,19 +34,19 @@ pub(crate) const fn command(
 }
 
 impl Command {
-    pub(crate) const fn runs(self, function: Function) -> Command {
+    pub(crate) const fn handler(self, function: Function) -> Command {
         Command { function, ..self }
     }
 
-    pub(crate) const fn over(self, keys: Keys, scope: Scope) -> Command {
+    pub(crate) const fn keys(self, keys: Keys, scope: Scope) -> Command {
         Command { keys, scope, ..self }
     }
 
-    pub(crate) const fn says(self, syntax: &'static str, summary: &'static str) -> Command {
+    pub(crate) const fn docs(self, syntax: &'static str, summary: &'static str) -> Command {
         Command { syntax, summary, ..self }
     }
 
-    pub(crate) const fn with(self, subcommands: &'static [Command]) -> Command {
+    pub(crate) const fn subcommands(self, subcommands: &'static [Command]) -> Command {
         Command { subcommands, ..self }
     }
 }

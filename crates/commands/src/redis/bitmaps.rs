@@ -14,24 +14,55 @@ use crate::errors::{SYNTAX, constant};
 use crate::reply::{first, plain};
 use crate::{Args, Command, Result, Stop, Tx};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
-        command("bitcount", -2, &[ReadOnly], Bitmap).runs(bitcount).over(ONE_KEY, Scope::Key).says("key [start end [BYTE|BIT]]", "Counts the bits that are 1."),
-        command("bitfield", -2, &[Write, DenyOom], Bitmap).runs(|tx, args| bitfield(tx, args, true)).over(ONE_KEY, Scope::Key).says("key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW WRAP|SAT|FAIL ...]", "Reads and writes integers of types such as `u4` and `i64` at any bit offset."),
-        command("bitfield_ro", -2, &[ReadOnly, Fast], Bitmap).runs(|tx, args| bitfield(tx, args, false)).over(ONE_KEY, Scope::Key).says("key [GET type offset ...]", "The same as `BITFIELD`, but only reads."),
-        command("bitop", -4, &[Write, DenyOom], Bitmap).runs(bitop).over(Keys::Range { first: 2, last: -1, step: 1 }, Scope::Partition).says("AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key [key ...]", "Combines values bit by bit, stores the result and returns its length."),
-        command("bitpos", -3, &[ReadOnly], Bitmap).runs(bitpos).over(ONE_KEY, Scope::Key).says("key bit [start [end [BYTE|BIT]]]", "Returns the position of the first 0 or 1."),
-        command("getbit", 3, &[ReadOnly, Fast], Bitmap).runs(getbit).over(ONE_KEY, Scope::Key).says("key offset", "Returns a bit."),
-        command("setbit", 4, &[Write, DenyOom], Bitmap).runs(setbit).over(ONE_KEY, Scope::Key).says("key offset value", "Sets a bit, at an offset below 2^32, and returns the old one."),
+        command("bitcount", -2, &[ReadOnly], Bitmap)
+            .handler(bitcount)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key [start end [BYTE|BIT]]", "Counts the bits that are 1."),
+        command("bitfield", -2, &[Write, DenyOom], Bitmap)
+            .handler(|tx, args| bitfield(tx, args, true))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [GET type offset | SET type offset value | INCRBY type offset increment | \
+                 OVERFLOW WRAP|SAT|FAIL ...]",
+                "Reads and writes integers of types such as `u4` and `i64` at any bit offset.",
+            ),
+        command("bitfield_ro", -2, &[ReadOnly, Fast], Bitmap)
+            .handler(|tx, args| bitfield(tx, args, false))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key [GET type offset ...]", "The same as `BITFIELD`, but only reads."),
+        command("bitop", -4, &[Write, DenyOom], Bitmap)
+            .handler(bitop)
+            .keys(Keys::Range { first: 2, last: -1, step: 1 }, Scope::Partition)
+            .docs(
+                "AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key [key ...]",
+                "Combines values bit by bit, stores the result and returns its length.",
+            ),
+        command("bitpos", -3, &[ReadOnly], Bitmap)
+            .handler(bitpos)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key bit [start [end [BYTE|BIT]]]", "Returns the position of the first 0 or 1."),
+        command("getbit", 3, &[ReadOnly, Fast], Bitmap)
+            .handler(getbit)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key offset", "Returns a bit."),
+        command("setbit", 4, &[Write, DenyOom], Bitmap)
+            .handler(setbit)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key offset value",
+                "Sets a bit, at an offset below 2^32, and returns the old one.",
+            ),
     ]
 };
 
 const INVALID_BIT: Value = constant("ERR bit is not an integer or out of range");
 const INVALID_OFFSET: Value = constant("ERR bit offset is not an integer or out of range");
 const INVALID_TYPE: Value = constant(
-    "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
+    "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 \
+     is.",
 );
 
 fn getbit(tx: &mut Tx, args: &mut Args) -> Result {

@@ -16,38 +16,161 @@ use crate::errors::{SYNTAX, constant};
 use crate::reply::{first, map, page, pairs, plain};
 use crate::{Args, Command, Result, Tx};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
-        command("hdel", -3, &[Write, Fast], Hash).runs(|tx, args| remove(tx, args, Kind::Hash)).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Removes fields and returns how many existed; removes the hash with its last field."),
-        command("hexists", 3, &[ReadOnly, Fast], Hash).runs(|tx, args| has(tx, args, Kind::Hash).map(first)).over(ONE_KEY, Scope::Key).says("key field", "Returns 1 if a hash has this field, else 0."),
-        command("hexpire", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Seconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "Gives fields a time to live. Returns for each 1, 2 if it was removed at once, 0 if the condition does not hold, -2 if it is absent."),
-        command("hexpireat", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Seconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIRE`, with a point in time."),
-        command("hexpiretime", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Seconds, true)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HTTL`, as Unix time."),
-        command("hget", 3, &[ReadOnly, Fast], Hash).runs(hget).over(ONE_KEY, Scope::Key).says("key field", "Returns the value of a field."),
-        command("hgetall", 2, &[ReadOnly], Hash).runs(|tx, args| all(tx, args, MemberPart::Both)).over(ONE_KEY, Scope::Key).says("key", "Returns every field with its value."),
-        command("hgetdel", -5, &[Write, Fast], Hash).runs(hgetdel).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Returns the values of fields and removes them."),
-        command("hgetex", -5, &[Write, Fast], Hash).runs(hgetex).over(ONE_KEY, Scope::Key).says("key [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST] FIELDS numfields field [field ...]", "Returns the values of fields and changes their time to live."),
-        command("hincrby", 4, &[Write, DenyOom, Fast], Hash).runs(hincrby).over(ONE_KEY, Scope::Key).says("key field increment", "Adds to a counter in a hash; an absent field counts from zero."),
-        command("hincrbyfloat", 4, &[Write, DenyOom, Fast], Hash).runs(hincrbyfloat).over(ONE_KEY, Scope::Key).says("key field increment", "Adds a decimal number to a counter in a hash."),
-        command("hkeys", 2, &[ReadOnly], Hash).runs(|tx, args| all(tx, args, MemberPart::Member)).over(ONE_KEY, Scope::Key).says("key", "Returns every field."),
-        command("hlen", 2, &[ReadOnly, Fast], Hash).runs(|tx, args| count(tx, args, Kind::Hash)).over(ONE_KEY, Scope::Key).says("key", "Counts the fields."),
-        command("hmget", -3, &[ReadOnly, Fast], Hash).runs(hmget).over(ONE_KEY, Scope::Key).says("key field [field ...]", "Returns the values of several fields."),
-        command("hmset", -4, &[Write, DenyOom, Fast], Hash).runs(hmset).over(ONE_KEY, Scope::Key).says("key field value [field value ...]", "The same as `HSET`, but returns OK."),
-        command("hpersist", -5, &[Write, Fast], Hash).runs(hpersist).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Removes the expiries of fields."),
-        command("hpexpire", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Milliseconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIRE`, in milliseconds."),
-        command("hpexpireat", -6, &[Write, DenyOom, Fast], Hash).runs(|tx, args| hexpire(tx, args, TtlUnit::Milliseconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]", "As `HEXPIREAT`, in milliseconds."),
-        command("hpexpiretime", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Milliseconds, true)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HEXPIRETIME`, in milliseconds."),
-        command("hpttl", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Milliseconds, false)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "As `HTTL`, in milliseconds."),
-        command("hrandfield", -2, &[ReadOnly], Hash).runs(|tx, args| random(tx, args, Kind::Hash)).over(ONE_KEY, Scope::Key).says("key [count [WITHVALUES]]", "Returns random fields; with a negative count a field may be repeated."),
-        command("hscan", -3, &[ReadOnly], Hash).runs(|tx, args| scan(tx, args, Kind::Hash)).over(ONE_KEY, Scope::Key).says("key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Iterates over the fields; a field that exists throughout is returned at least once."),
-        command("hset", -4, &[Write, DenyOom, Fast], Hash).runs(hset).over(ONE_KEY, Scope::Key).says("key field value [field value ...]", "Sets fields and returns how many are new."),
-        command("hsetex", -6, &[Write, DenyOom, Fast], Hash).runs(hsetex).over(ONE_KEY, Scope::Key).says("key [NX|XX] [FNX|FXX] [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | KEEPTTL] FIELDS numfields field value [field value ...]", "Sets fields with one expiry, all or none; returns 1 or 0. `NX` and `XX` concern the key, `FNX` and `FXX` every field."),
-        command("hsetnx", 4, &[Write, DenyOom, Fast], Hash).runs(hsetnx).over(ONE_KEY, Scope::Key).says("key field value", "Sets a field if it is absent; returns 1 or 0."),
-        command("hstrlen", 3, &[ReadOnly, Fast], Hash).runs(hstrlen).over(ONE_KEY, Scope::Key).says("key field", "Returns the length of a field's value."),
-        command("httl", -5, &[ReadOnly, Fast], Hash).runs(|tx, args| httl(tx, args, TtlUnit::Seconds, false)).over(ONE_KEY, Scope::Key).says("key FIELDS numfields field [field ...]", "Returns the seconds until each field expires, -1 if it does not, -2 if it is absent."),
-        command("hvals", 2, &[ReadOnly], Hash).runs(|tx, args| all(tx, args, MemberPart::Value)).over(ONE_KEY, Scope::Key).says("key", "Returns every value."),
+        command("hdel", -3, &[Write, Fast], Hash)
+            .handler(|tx, args| remove(tx, args, Kind::Hash))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key field [field ...]",
+                "Removes fields and returns how many existed; removes the hash with its last \
+                 field.",
+            ),
+        command("hexists", 3, &[ReadOnly, Fast], Hash)
+            .handler(|tx, args| has(tx, args, Kind::Hash).map(first))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key field", "Returns 1 if a hash has this field, else 0."),
+        command("hexpire", -6, &[Write, DenyOom, Fast], Hash)
+            .handler(|tx, args| hexpire(tx, args, TtlUnit::Seconds, ExpireTime::In))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
+                "Gives fields a time to live. Returns for each 1, 2 if it was removed at once, 0 \
+                 if the condition does not hold, -2 if it is absent.",
+            ),
+        command("hexpireat", -6, &[Write, DenyOom, Fast], Hash)
+            .handler(|tx, args| hexpire(tx, args, TtlUnit::Seconds, ExpireTime::At))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
+                "As `HEXPIRE`, with a point in time.",
+            ),
+        command("hexpiretime", -5, &[ReadOnly, Fast], Hash)
+            .handler(|tx, args| httl(tx, args, TtlUnit::Seconds, true))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key FIELDS numfields field [field ...]", "As `HTTL`, as Unix time."),
+        command("hget", 3, &[ReadOnly, Fast], Hash)
+            .handler(hget)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key field", "Returns the value of a field."),
+        command("hgetall", 2, &[ReadOnly], Hash)
+            .handler(|tx, args| all(tx, args, MemberPart::Both))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns every field with its value."),
+        command("hgetdel", -5, &[Write, Fast], Hash)
+            .handler(hgetdel)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key FIELDS numfields field [field ...]",
+                "Returns the values of fields and removes them.",
+            ),
+        command("hgetex", -5, &[Write, Fast], Hash).handler(hgetex).keys(ONE_KEY, Scope::Key).docs(
+            "key [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST] FIELDS \
+                 numfields field [field ...]",
+            "Returns the values of fields and changes their time to live.",
+        ),
+        command("hincrby", 4, &[Write, DenyOom, Fast], Hash)
+            .handler(hincrby)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key field increment",
+                "Adds to a counter in a hash; an absent field counts from zero.",
+            ),
+        command("hincrbyfloat", 4, &[Write, DenyOom, Fast], Hash)
+            .handler(hincrbyfloat)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key field increment", "Adds a decimal number to a counter in a hash."),
+        command("hkeys", 2, &[ReadOnly], Hash)
+            .handler(|tx, args| all(tx, args, MemberPart::Member))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns every field."),
+        command("hlen", 2, &[ReadOnly, Fast], Hash)
+            .handler(|tx, args| count(tx, args, Kind::Hash))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Counts the fields."),
+        command("hmget", -3, &[ReadOnly, Fast], Hash)
+            .handler(hmget)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key field [field ...]", "Returns the values of several fields."),
+        command("hmset", -4, &[Write, DenyOom, Fast], Hash)
+            .handler(hmset)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key field value [field value ...]", "The same as `HSET`, but returns OK."),
+        command("hpersist", -5, &[Write, Fast], Hash)
+            .handler(hpersist)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key FIELDS numfields field [field ...]", "Removes the expiries of fields."),
+        command("hpexpire", -6, &[Write, DenyOom, Fast], Hash)
+            .handler(|tx, args| hexpire(tx, args, TtlUnit::Milliseconds, ExpireTime::In))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
+                "As `HEXPIRE`, in milliseconds.",
+            ),
+        command("hpexpireat", -6, &[Write, DenyOom, Fast], Hash)
+            .handler(|tx, args| hexpire(tx, args, TtlUnit::Milliseconds, ExpireTime::At))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
+                "As `HEXPIREAT`, in milliseconds.",
+            ),
+        command("hpexpiretime", -5, &[ReadOnly, Fast], Hash)
+            .handler(|tx, args| httl(tx, args, TtlUnit::Milliseconds, true))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key FIELDS numfields field [field ...]", "As `HEXPIRETIME`, in milliseconds."),
+        command("hpttl", -5, &[ReadOnly, Fast], Hash)
+            .handler(|tx, args| httl(tx, args, TtlUnit::Milliseconds, false))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key FIELDS numfields field [field ...]", "As `HTTL`, in milliseconds."),
+        command("hrandfield", -2, &[ReadOnly], Hash)
+            .handler(|tx, args| random(tx, args, Kind::Hash))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [count [WITHVALUES]]",
+                "Returns random fields; with a negative count a field may be repeated.",
+            ),
+        command("hscan", -3, &[ReadOnly], Hash)
+            .handler(|tx, args| scan(tx, args, Kind::Hash))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
+                "Iterates over the fields; a field that exists throughout is returned at least \
+                 once.",
+            ),
+        command("hset", -4, &[Write, DenyOom, Fast], Hash)
+            .handler(hset)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key field value [field value ...]", "Sets fields and returns how many are new."),
+        command("hsetex", -6, &[Write, DenyOom, Fast], Hash)
+            .handler(hsetex)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [NX|XX] [FNX|FXX] [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | \
+                 KEEPTTL] FIELDS numfields field value [field value ...]",
+                "Sets fields with one expiry, all or none; returns 1 or 0. `NX` and `XX` concern \
+                 the key, `FNX` and `FXX` every field.",
+            ),
+        command("hsetnx", 4, &[Write, DenyOom, Fast], Hash)
+            .handler(hsetnx)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key field value", "Sets a field if it is absent; returns 1 or 0."),
+        command("hstrlen", 3, &[ReadOnly, Fast], Hash)
+            .handler(hstrlen)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key field", "Returns the length of a field's value."),
+        command("httl", -5, &[ReadOnly, Fast], Hash)
+            .handler(|tx, args| httl(tx, args, TtlUnit::Seconds, false))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key FIELDS numfields field [field ...]",
+                "Returns the seconds until each field expires, -1 if it does not, -2 if it is \
+                 absent.",
+            ),
+        command("hvals", 2, &[ReadOnly], Hash)
+            .handler(|tx, args| all(tx, args, MemberPart::Value))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns every value."),
     ]
 };
 

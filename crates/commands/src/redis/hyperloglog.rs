@@ -8,13 +8,27 @@ use super::steps::{get_string, set_string};
 use crate::reply::plain;
 use crate::{Args, Command, Result, Tx};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
-        command("pfadd", -2, &[Write, DenyOom, Fast], HyperLogLog).runs(pfadd).over(ONE_KEY, Scope::Key).says("key [element ...]", "Adds elements; returns 1 if the estimate may have changed, else 0."),
-        command("pfcount", -2, &[ReadOnly], HyperLogLog).runs(pfcount).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Estimates the number of distinct elements, with a standard error of 0.81 %."),
-        command("pfmerge", -2, &[Write, DenyOom], HyperLogLog).runs(pfmerge).over(ALL_KEYS, Scope::Partition).says("destination [key ...]", "Adds the elements of other HyperLogLogs to one."),
+        command("pfadd", -2, &[Write, DenyOom, Fast], HyperLogLog)
+            .handler(pfadd)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [element ...]",
+                "Adds elements; returns 1 if the estimate may have changed, else 0.",
+            ),
+        command("pfcount", -2, &[ReadOnly], HyperLogLog)
+            .handler(pfcount)
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs(
+                "key [key ...]",
+                "Estimates the number of distinct elements, with a standard error of 0.81 %.",
+            ),
+        command("pfmerge", -2, &[Write, DenyOom], HyperLogLog)
+            .handler(pfmerge)
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs("destination [key ...]", "Adds the elements of other HyperLogLogs to one."),
     ]
 };
 

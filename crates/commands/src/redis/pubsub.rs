@@ -7,27 +7,56 @@ use flin_resp::Value;
 
 use crate::{Args, Command, Result, Tx, errors};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     const PUBSUB: &[Command] = &[
-        command("channels", -2, &[], PubSub).says("[pattern]", "Returns the channels that have subscribers."),
-        command("help", 2, &[], PubSub).says("", "Returns the subcommands."),
-        command("numpat", 2, &[], PubSub).says("", "Returns the number of patterns that have subscribers."),
-        command("numsub", -2, &[], PubSub).says("[channel ...]", "Returns the numbers of subscribers of channels."),
-        command("shardchannels", -2, &[], PubSub).says("[pattern]", "Returns the shard channels that have subscribers."),
-        command("shardnumsub", -2, &[], PubSub).says("[shardchannel ...]", "Returns the numbers of subscribers of shard channels."),
+        command("channels", -2, &[], PubSub)
+            .docs("[pattern]", "Returns the channels that have subscribers."),
+        command("help", 2, &[], PubSub).docs("", "Returns the subcommands."),
+        command("numpat", 2, &[], PubSub)
+            .docs("", "Returns the number of patterns that have subscribers."),
+        command("numsub", -2, &[], PubSub)
+            .docs("[channel ...]", "Returns the numbers of subscribers of channels."),
+        command("shardchannels", -2, &[], PubSub)
+            .docs("[pattern]", "Returns the shard channels that have subscribers."),
+        command("shardnumsub", -2, &[], PubSub)
+            .docs("[shardchannel ...]", "Returns the numbers of subscribers of shard channels."),
     ];
     &[
-        command("psubscribe", -2, &[Loading], PubSub).runs(refuse).says("pattern [pattern ...]", "Subscribes to the channels that match patterns."),
-        command("publish", 3, &[Fast], PubSub).runs(|tx, args| publish(tx, args, false)).says("channel message", "Sends a message to the subscribers on all nodes, and returns their number."),
-        command("pubsub", -2, &[], PubSub).says("subcommand", "Describes subscriptions: of all nodes on port 6380, of this node on 6384.").with(PUBSUB),
-        command("punsubscribe", -1, &[Loading], PubSub).runs(refuse).says("[pattern ...]", "Unsubscribes from patterns, or from all."),
-        command("spublish", 3, &[Fast], PubSub).runs(|tx, args| publish(tx, args, true)).over(ONE_KEY, Scope::Key).says("shardchannel message", "Sends a message to a shard channel, through any node."),
-        command("ssubscribe", -2, &[], PubSub).runs(refuse).over(ALL_KEYS, Scope::Partition).says("shardchannel [shardchannel ...]", "Subscribes to shard channels, on any node."),
-        command("subscribe", -2, &[Loading], PubSub).runs(refuse).says("channel [channel ...]", "Subscribes to channels."),
-        command("sunsubscribe", -1, &[], PubSub).runs(refuse).over(ALL_KEYS, Scope::Partition).says("[shardchannel ...]", "Unsubscribes from shard channels, or from all."),
-        command("unsubscribe", -1, &[Loading], PubSub).runs(refuse).says("[channel ...]", "Unsubscribes from channels, or from all."),
+        command("psubscribe", -2, &[Loading], PubSub)
+            .handler(refuse)
+            .docs("pattern [pattern ...]", "Subscribes to the channels that match patterns."),
+        command("publish", 3, &[Fast], PubSub).handler(|tx, args| publish(tx, args, false)).docs(
+            "channel message",
+            "Sends a message to the subscribers on all nodes, and returns their number.",
+        ),
+        command("pubsub", -2, &[], PubSub)
+            .docs(
+                "subcommand",
+                "Describes subscriptions: of all nodes on port 6380, of this node on 6384.",
+            )
+            .subcommands(PUBSUB),
+        command("punsubscribe", -1, &[Loading], PubSub)
+            .handler(refuse)
+            .docs("[pattern ...]", "Unsubscribes from patterns, or from all."),
+        command("spublish", 3, &[Fast], PubSub)
+            .handler(|tx, args| publish(tx, args, true))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("shardchannel message", "Sends a message to a shard channel, through any node."),
+        command("ssubscribe", -2, &[], PubSub)
+            .handler(refuse)
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs("shardchannel [shardchannel ...]", "Subscribes to shard channels, on any node."),
+        command("subscribe", -2, &[Loading], PubSub)
+            .handler(refuse)
+            .docs("channel [channel ...]", "Subscribes to channels."),
+        command("sunsubscribe", -1, &[], PubSub)
+            .handler(refuse)
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs("[shardchannel ...]", "Unsubscribes from shard channels, or from all."),
+        command("unsubscribe", -1, &[Loading], PubSub)
+            .handler(refuse)
+            .docs("[channel ...]", "Unsubscribes from channels, or from all."),
     ]
 };
 

@@ -18,25 +18,110 @@ use crate::reply::{fields, first, plain};
 use crate::shards::in_transaction::on_queue;
 use crate::{Args, Command, Result, Tx};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
-        command("q.ack", -3, &[Write, Fast], Queue).runs(q_ack).over(ONE_KEY, Scope::Key).says("key receipt [receipt ...]", "Removes processed messages; returns how many of the receipts were valid."),
-        command("q.config", -2, &[Write, Fast], Queue).runs(q_config).over(ONE_KEY, Scope::Key).says("key [name value ...]", "Returns the settings of a queue, or changes some."),
-        command("q.dead", -2, &[ReadOnly], Queue).runs(q_dead).over(ONE_KEY, Scope::Key).says("key [COUNT count]", "Returns dead messages, which were delivered too often, with their reasons."),
-        command("q.delete", 2, &[Write], Queue).runs(|tx, args| on_shards(tx, args, QueueAction::Delete)).over(ONE_KEY, Scope::Key).says("key", "Deletes a queue with its messages and settings; returns 1 if it existed, else 0."),
-        command("q.extend", -4, &[Write, Fast], Queue).runs(q_extend).over(ONE_KEY, Scope::Key).says("key ms receipt [receipt ...]", "Makes leases end this many milliseconds from now; returns how many of the receipts were valid."),
-        command("q.len", 2, &[ReadOnly, Fast], Queue).runs(q_len).over(ONE_KEY, Scope::Key).says("key", "Counts the messages that are ready, leased, delayed and dead; all are 0 if the key does not exist."),
-        command("q.list", -1, &[ReadOnly], Queue).runs(|tx, args| list_names(tx, args, Kind::Queue)).over(Keys::None, Scope::Cluster).says("[pattern]", "Returns the names of all queues, or of the matching ones, in order and without their shards. Like `KEYS`, it visits every key."),
-        command("q.nack", -3, &[Write, Fast], Queue).runs(q_nack).over(ONE_KEY, Scope::Key).says("key <receipt | [DELAY ms] [REASON words] RECEIPTS receipt [receipt ...]>", "Returns messages to the queue, to be taken again, and returns how many of the receipts were valid."),
-        command("q.peek", -2, &[ReadOnly, Fast], Queue).runs(q_peek).over(ONE_KEY, Scope::Key).says("key [COUNT count]", "Returns the messages that would be taken next, without a lease."),
-        command("q.pop", -2, &[Write, Fast, Blocking], Queue).runs(|tx, args| take(tx, args, Some(0))).over(ONE_KEY, Scope::Key).says("key [COUNT count] [WAIT ms]", "Removes messages and returns them; they are lost if the reply is."),
-        command("q.purge", 2, &[Write], Queue).runs(|tx, args| on_shards(tx, args, QueueAction::Write(QueueWrite::Purge))).over(ONE_KEY, Scope::Key).says("key", "Removes all messages and returns their number; the settings stay."),
-        command("q.push", -3, &[Write, DenyOom, Fast], Queue).runs(q_push).over(ONE_KEY, Scope::Key).says("key <payload | [DELAY ms] [PRIORITY 0-9] [TTL ms] [GROUP name] [HEADER name value ...] <VALUES payload [payload ...] | ID words VALUES payload>>", "Adds messages and returns their ids; a message with a known `ID` is not added again. The messages of a `GROUP` are leased one at a time, in order. Fails with `QUEUEFULL` if no message fits. If only some fit, the array has that error in place of the id of each of the others: check every element."),
-        command("q.redrive", -2, &[Write], Queue).runs(q_redrive).over(ONE_KEY, Scope::Key).says("key [COUNT count] [REASON words]", "Makes dead messages ready again and returns how many: at most 1,000 at a time. With `REASON`, only those of the 10,000 oldest whose reason contains this text."),
-        command("q.remove", -3, &[Write], Queue).runs(q_remove).over(ONE_KEY, Scope::Key).says("key id [id ...]", "Removes up to 1,000 messages that are ready, delayed or dead, and returns how many there were. Leased ones stay."),
-        command("q.take", -2, &[Write, Fast, Blocking], Queue).runs(|tx, args| take(tx, args, None)).over(ONE_KEY, Scope::Key).says("key [COUNT count] [VISIBLE ms] [WAIT ms]", "Leases messages; returns id, receipt, payload, number of deliveries and headers of each."),
+        command("q.ack", -3, &[Write, Fast], Queue).handler(q_ack).keys(ONE_KEY, Scope::Key).docs(
+            "key receipt [receipt ...]",
+            "Removes processed messages; returns how many of the receipts were valid.",
+        ),
+        command("q.config", -2, &[Write, Fast], Queue)
+            .handler(q_config)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key [name value ...]", "Returns the settings of a queue, or changes some."),
+        command("q.dead", -2, &[ReadOnly], Queue).handler(q_dead).keys(ONE_KEY, Scope::Key).docs(
+            "key [COUNT count]",
+            "Returns dead messages, which were delivered too often, with their reasons.",
+        ),
+        command("q.delete", 2, &[Write], Queue)
+            .handler(|tx, args| on_shards(tx, args, QueueAction::Delete))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key",
+                "Deletes a queue with its messages and settings; returns 1 if it existed, else 0.",
+            ),
+        command("q.extend", -4, &[Write, Fast], Queue)
+            .handler(q_extend)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key ms receipt [receipt ...]",
+                "Makes leases end this many milliseconds from now; returns how many of the \
+                 receipts were valid.",
+            ),
+        command("q.len", 2, &[ReadOnly, Fast], Queue)
+            .handler(q_len)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key",
+                "Counts the messages that are ready, leased, delayed and dead; all are 0 if the \
+                 key does not exist.",
+            ),
+        command("q.list", -1, &[ReadOnly], Queue)
+            .handler(|tx, args| list_names(tx, args, Kind::Queue))
+            .keys(Keys::None, Scope::Cluster)
+            .docs(
+                "[pattern]",
+                "Returns the names of all queues, or of the matching ones, in order and without \
+                 their shards. Like `KEYS`, it visits every key.",
+            ),
+        command("q.nack", -3, &[Write, Fast], Queue)
+            .handler(q_nack)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key <receipt | [DELAY ms] [REASON words] RECEIPTS receipt [receipt ...]>",
+                "Returns messages to the queue, to be taken again, and returns how many of the \
+                 receipts were valid.",
+            ),
+        command("q.peek", -2, &[ReadOnly, Fast], Queue)
+            .handler(q_peek)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [COUNT count]",
+                "Returns the messages that would be taken next, without a lease.",
+            ),
+        command("q.pop", -2, &[Write, Fast, Blocking], Queue)
+            .handler(|tx, args| take(tx, args, Some(0)))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [COUNT count] [WAIT ms]",
+                "Removes messages and returns them; they are lost if the reply is.",
+            ),
+        command("q.purge", 2, &[Write], Queue)
+            .handler(|tx, args| on_shards(tx, args, QueueAction::Write(QueueWrite::Purge)))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Removes all messages and returns their number; the settings stay."),
+        command("q.push", -3, &[Write, DenyOom, Fast], Queue)
+            .handler(q_push)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key <payload | [DELAY ms] [PRIORITY 0-9] [TTL ms] [GROUP name] [HEADER name value \
+                 ...] <VALUES payload [payload ...] | ID words VALUES payload>>",
+                "Adds messages and returns their ids; a message with a known `ID` is not added \
+                 again. The messages of a `GROUP` are leased one at a time, in order. Fails with \
+                 `QUEUEFULL` if no message fits. If only some fit, the array has that error in \
+                 place of the id of each of the others: check every element.",
+            ),
+        command("q.redrive", -2, &[Write], Queue)
+            .handler(q_redrive)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [COUNT count] [REASON words]",
+                "Makes dead messages ready again and returns how many: at most 1,000 at a time. \
+                 With `REASON`, only those of the 10,000 oldest whose reason contains this text.",
+            ),
+        command("q.remove", -3, &[Write], Queue).handler(q_remove).keys(ONE_KEY, Scope::Key).docs(
+            "key id [id ...]",
+            "Removes up to 1,000 messages that are ready, delayed or dead, and returns how \
+                 many there were. Leased ones stay.",
+        ),
+        command("q.take", -2, &[Write, Fast, Blocking], Queue)
+            .handler(|tx, args| take(tx, args, None))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [COUNT count] [VISIBLE ms] [WAIT ms]",
+                "Leases messages; returns id, receipt, payload, number of deliveries and headers \
+                 of each.",
+            ),
     ]
 };
 

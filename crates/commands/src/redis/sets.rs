@@ -14,27 +14,97 @@ use crate::errors::{SYNTAX, constant};
 use crate::reply::{check_size, first, plain, set};
 use crate::{Args, Command, Result, Stop, Tx};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
-        command("sadd", -3, &[Write, DenyOom, Fast], Set).runs(sadd).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Adds members and returns how many are new."),
-        command("scard", 2, &[ReadOnly, Fast], Set).runs(|tx, args| count(tx, args, Kind::Set)).over(ONE_KEY, Scope::Key).says("key", "Counts the members."),
-        command("sdiff", -2, &[ReadOnly], Set).runs(|tx, args| combine(tx, args, difference)).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Returns the members of the first set that no other has."),
-        command("sdiffstore", -3, &[Write, DenyOom], Set).runs(|tx, args| store(tx, args, difference)).over(ALL_KEYS, Scope::Partition).says("destination key [key ...]", "Stores the result of `SDIFF` and returns its size."),
-        command("sinter", -2, &[ReadOnly], Set).runs(|tx, args| combine(tx, args, intersection)).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Returns the members that all sets have."),
-        command("sintercard", -3, &[ReadOnly, MovableKeys], Set).runs(sintercard).over(Keys::Counted { at: 1, destination: false }, Scope::Partition).says("numkeys key [key ...] [LIMIT limit]", "Counts the members that all sets have."),
-        command("sinterstore", -3, &[Write, DenyOom], Set).runs(|tx, args| store(tx, args, intersection)).over(ALL_KEYS, Scope::Partition).says("destination key [key ...]", "Stores the result of `SINTER` and returns its size."),
-        command("sismember", 3, &[ReadOnly, Fast], Set).runs(|tx, args| has(tx, args, Kind::Set).map(first)).over(ONE_KEY, Scope::Key).says("key member", "Returns 1 if a set has this member, else 0."),
-        command("smembers", 2, &[ReadOnly], Set).runs(smembers).over(ONE_KEY, Scope::Key).says("key", "Returns every member."),
-        command("smismember", -3, &[ReadOnly, Fast], Set).runs(|tx, args| has(tx, args, Kind::Set).map(plain)).over(ONE_KEY, Scope::Key).says("key member [member ...]", "The same as `SISMEMBER` for several members."),
-        command("smove", 4, &[Write, Fast], Set).runs(smove).over(TWO_KEYS, Scope::Partition).says("source destination member", "Moves a member to another set; returns 1 or 0."),
-        command("spop", -2, &[Write, Fast], Set).runs(spop).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns random members."),
-        command("srandmember", -2, &[ReadOnly], Set).runs(|tx, args| random(tx, args, Kind::Set)).over(ONE_KEY, Scope::Key).says("key [count]", "Returns random members; with a negative count a member may be repeated."),
-        command("srem", -3, &[Write, Fast], Set).runs(|tx, args| remove(tx, args, Kind::Set)).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Removes members and returns how many existed; removes the set with its last member."),
-        command("sscan", -3, &[ReadOnly], Set).runs(|tx, args| scan(tx, args, Kind::Set)).over(ONE_KEY, Scope::Key).says("key cursor [MATCH pattern] [COUNT count]", "Iterates over the members; a member that exists throughout is returned at least once."),
-        command("sunion", -2, &[ReadOnly], Set).runs(|tx, args| combine(tx, args, union)).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Returns the members that any of the sets has."),
-        command("sunionstore", -3, &[Write, DenyOom], Set).runs(|tx, args| store(tx, args, union)).over(ALL_KEYS, Scope::Partition).says("destination key [key ...]", "Stores the result of `SUNION` and returns its size."),
+        command("sadd", -3, &[Write, DenyOom, Fast], Set)
+            .handler(sadd)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key member [member ...]", "Adds members and returns how many are new."),
+        command("scard", 2, &[ReadOnly, Fast], Set)
+            .handler(|tx, args| count(tx, args, Kind::Set))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Counts the members."),
+        command("sdiff", -2, &[ReadOnly], Set)
+            .handler(|tx, args| combine(tx, args, difference))
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs("key [key ...]", "Returns the members of the first set that no other has."),
+        command("sdiffstore", -3, &[Write, DenyOom], Set)
+            .handler(|tx, args| store(tx, args, difference))
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs(
+                "destination key [key ...]",
+                "Stores the result of `SDIFF` and returns its size.",
+            ),
+        command("sinter", -2, &[ReadOnly], Set)
+            .handler(|tx, args| combine(tx, args, intersection))
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs("key [key ...]", "Returns the members that all sets have."),
+        command("sintercard", -3, &[ReadOnly, MovableKeys], Set)
+            .handler(sintercard)
+            .keys(Keys::Counted { at: 1, destination: false }, Scope::Partition)
+            .docs("numkeys key [key ...] [LIMIT limit]", "Counts the members that all sets have."),
+        command("sinterstore", -3, &[Write, DenyOom], Set)
+            .handler(|tx, args| store(tx, args, intersection))
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs(
+                "destination key [key ...]",
+                "Stores the result of `SINTER` and returns its size.",
+            ),
+        command("sismember", 3, &[ReadOnly, Fast], Set)
+            .handler(|tx, args| has(tx, args, Kind::Set).map(first))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key member", "Returns 1 if a set has this member, else 0."),
+        command("smembers", 2, &[ReadOnly], Set)
+            .handler(smembers)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns every member."),
+        command("smismember", -3, &[ReadOnly, Fast], Set)
+            .handler(|tx, args| has(tx, args, Kind::Set).map(plain))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key member [member ...]", "The same as `SISMEMBER` for several members."),
+        command("smove", 4, &[Write, Fast], Set)
+            .handler(smove)
+            .keys(TWO_KEYS, Scope::Partition)
+            .docs("source destination member", "Moves a member to another set; returns 1 or 0."),
+        command("spop", -2, &[Write, Fast], Set)
+            .handler(spop)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key [count]", "Removes and returns random members."),
+        command("srandmember", -2, &[ReadOnly], Set)
+            .handler(|tx, args| random(tx, args, Kind::Set))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [count]",
+                "Returns random members; with a negative count a member may be repeated.",
+            ),
+        command("srem", -3, &[Write, Fast], Set)
+            .handler(|tx, args| remove(tx, args, Kind::Set))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key member [member ...]",
+                "Removes members and returns how many existed; removes the set with its last \
+                 member.",
+            ),
+        command("sscan", -3, &[ReadOnly], Set)
+            .handler(|tx, args| scan(tx, args, Kind::Set))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key cursor [MATCH pattern] [COUNT count]",
+                "Iterates over the members; a member that exists throughout is returned at least \
+                 once.",
+            ),
+        command("sunion", -2, &[ReadOnly], Set)
+            .handler(|tx, args| combine(tx, args, union))
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs("key [key ...]", "Returns the members that any of the sets has."),
+        command("sunionstore", -3, &[Write, DenyOom], Set)
+            .handler(|tx, args| store(tx, args, union))
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs(
+                "destination key [key ...]",
+                "Stores the result of `SUNION` and returns its size.",
+            ),
     ]
 };
 

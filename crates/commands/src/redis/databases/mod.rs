@@ -20,17 +20,45 @@ use crate::procedure::{DatabaseAction, Filter};
 use crate::reply::bulks;
 use crate::{Args, Command, Mode, Procedure, Result, Tx};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
-        command("dbsize", 1, &[ReadOnly], Server).runs(dbsize).over(Keys::None, Scope::Partitions).says("", "Counts the keys of the selected database."),
-        command("export", 2, &[ReadOnly], Generic).runs(export).over(Keys::None, Scope::Partitions).says("cursor", "Iterates over all keys in the order in which they are stored, for `flin export`. Each comes with its type, its expiry in Unix milliseconds or -1, its bytes, and the value if it is a string. Needs the right to read all keys."),
-        command("flushall", -1, &[Write], Server).runs(|tx, args| flush(tx, args, None)).over(Keys::None, Scope::Cluster).says("[ASYNC|SYNC]", "Removes every key of every database."),
-        command("flushdb", -1, &[Write], Server).runs(|tx, args| flush(tx, args, Some(tx.database))).over(Keys::None, Scope::Cluster).says("[ASYNC|SYNC]", "Removes every key of the selected database."),
-        command("keys", 2, &[ReadOnly], Generic).runs(keys).over(Keys::None, Scope::Partitions).says("pattern", "Returns all matching keys, at most 64 MiB of them; prefer `SCAN`."),
-        command("randomkey", 1, &[ReadOnly], Generic).runs(randomkey).over(Keys::None, Scope::Partitions).says("", "Returns a random key."),
-        command("scan", -2, &[ReadOnly], Generic).runs(scan).over(Keys::None, Scope::Partitions).says("cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterates over all keys; a key that exists throughout is returned at least once."),
+        command("dbsize", 1, &[ReadOnly], Server)
+            .handler(dbsize)
+            .keys(Keys::None, Scope::Partitions)
+            .docs("", "Counts the keys of the selected database."),
+        command("export", 2, &[ReadOnly], Generic)
+            .handler(export)
+            .keys(Keys::None, Scope::Partitions)
+            .docs(
+                "cursor",
+                "Iterates over all keys in the order in which they are stored, for `flin export`. \
+                 Each comes with its type, its expiry in Unix milliseconds or -1, its bytes, and \
+                 the value if it is a string. Needs the right to read all keys.",
+            ),
+        command("flushall", -1, &[Write], Server)
+            .handler(|tx, args| flush(tx, args, None))
+            .keys(Keys::None, Scope::Cluster)
+            .docs("[ASYNC|SYNC]", "Removes every key of every database."),
+        command("flushdb", -1, &[Write], Server)
+            .handler(|tx, args| flush(tx, args, Some(tx.database)))
+            .keys(Keys::None, Scope::Cluster)
+            .docs("[ASYNC|SYNC]", "Removes every key of the selected database."),
+        command("keys", 2, &[ReadOnly], Generic)
+            .handler(keys)
+            .keys(Keys::None, Scope::Partitions)
+            .docs("pattern", "Returns all matching keys, at most 64 MiB of them; prefer `SCAN`."),
+        command("randomkey", 1, &[ReadOnly], Generic)
+            .handler(randomkey)
+            .keys(Keys::None, Scope::Partitions)
+            .docs("", "Returns a random key."),
+        command("scan", -2, &[ReadOnly], Generic)
+            .handler(scan)
+            .keys(Keys::None, Scope::Partitions)
+            .docs(
+                "cursor [MATCH pattern] [COUNT count] [TYPE type]",
+                "Iterates over all keys; a key that exists throughout is returned at least once.",
+            ),
     ]
 };
 

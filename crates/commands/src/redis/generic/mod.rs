@@ -14,44 +14,176 @@ use crate::errors::{SYNTAX, constant};
 use crate::reply::plain;
 use crate::{Args, Command, Operation, Result, Tx};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     const MEMORY: &[Command] = &[
-        command("help", 2, &[Loading], Server).says("", "Returns the subcommands."),
-        command("usage", -3, &[ReadOnly], Server).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key [SAMPLES count]", "Returns the bytes of a key and its value before compression."),
+        command("help", 2, &[Loading], Server).docs("", "Returns the subcommands."),
+        command("usage", -3, &[ReadOnly], Server).keys(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+            "key [SAMPLES count]",
+            "Returns the bytes of a key and its value before compression.",
+        ),
     ];
     const OBJECT: &[Command] = &[
-        command("encoding", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns the encoding that Redis has for large values of this type."),
-        command("help", 2, &[Loading], Generic).says("", "Returns the subcommands."),
-        command("idletime", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns for at least how many seconds no Redis command has named the key, on any node. Keys share 262,144 clocks, which restart with a node, so it can be much too low. gRPC is not recorded."),
-        command("refcount", 3, &[ReadOnly], Generic).over(KEY_OF_SUBCOMMAND, Scope::Key).says("key", "Returns 1: values are never shared."),
+        command("encoding", 3, &[ReadOnly], Generic)
+            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs("key", "Returns the encoding that Redis has for large values of this type."),
+        command("help", 2, &[Loading], Generic).docs("", "Returns the subcommands."),
+        command("idletime", 3, &[ReadOnly], Generic).keys(KEY_OF_SUBCOMMAND, Scope::Key).docs(
+            "key",
+            "Returns for at least how many seconds no Redis command has named the key, on any \
+                 node. Keys share 262,144 clocks, which restart with a node, so it can be much too \
+                 low. gRPC is not recorded.",
+        ),
+        command("refcount", 3, &[ReadOnly], Generic)
+            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs("key", "Returns 1: values are never shared."),
     ];
     &[
-        command("copy", -3, &[Write, DenyOom], Generic).runs(copy::copy).over(TWO_KEYS, Scope::Partition).says("source destination [DB db] [REPLACE]", "Copies a value with its expiry, but no queue or topic; returns 1 or 0."),
-        command("del", -2, &[Write], Generic).runs(del).over(ALL_KEYS, Scope::PartitionEach).says("key [key ...]", "Removes keys and returns how many there were."),
-        command("dump", 2, &[ReadOnly], Generic).runs(dump::dump).over(ONE_KEY, Scope::Key).says("key", "Returns any value but a queue or topic in the format of Redis."),
-        command("exists", -2, &[ReadOnly, Fast], Generic).runs(exists).over(ALL_KEYS, Scope::PartitionEach).says("key [key ...]", "Counts the keys that exist; a key that is given twice counts twice."),
-        command("expire", -3, &[Write, Fast], Generic).runs(|tx, args| expire(tx, args, TtlUnit::Seconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key seconds [NX|XX|GT|LT]", "Sets the time to live; zero or less removes the key."),
-        command("expireat", -3, &[Write, Fast], Generic).runs(|tx, args| expire(tx, args, TtlUnit::Seconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-seconds [NX|XX|GT|LT]", "Sets the time of expiry."),
-        command("expiretime", 2, &[ReadOnly, Fast], Generic).runs(|tx, args| ttl(tx, args, TtlUnit::Seconds, true)).over(ONE_KEY, Scope::Key).says("key", "Returns the time of expiry in Unix seconds; -1: never, -2: no such key."),
-        command("memory", -2, &[ReadOnly], Server).runs(memory).over(KEY_OF_SUBCOMMAND, Scope::Key).says("subcommand", "Measures keys.").with(MEMORY),
-        command("move", 3, &[Write], Generic).runs(copy::move_to_database).over(ONE_KEY, Scope::Partition).says("key db", "Moves a key to another database unless it exists there; returns 1 or 0."),
-        command("object", -2, &[ReadOnly], Generic).runs(object).over(KEY_OF_SUBCOMMAND, Scope::Key).says("subcommand", "Describes keys.").with(OBJECT),
-        command("persist", 2, &[Write, Fast], Generic).runs(persist).over(ONE_KEY, Scope::Key).says("key", "Removes the expiry of a key; returns 1 if it had one, else 0."),
-        command("pexpire", -3, &[Write, Fast], Generic).runs(|tx, args| expire(tx, args, TtlUnit::Milliseconds, ExpireTime::In)).over(ONE_KEY, Scope::Key).says("key ms [NX|XX|GT|LT]", "Sets the time to live in milliseconds; zero or less removes the key."),
-        command("pexpireat", -3, &[Write, Fast], Generic).runs(|tx, args| expire(tx, args, TtlUnit::Milliseconds, ExpireTime::At)).over(ONE_KEY, Scope::Key).says("key unix-ms [NX|XX|GT|LT]", "Sets the time of expiry in Unix milliseconds."),
-        command("pexpiretime", 2, &[ReadOnly, Fast], Generic).runs(|tx, args| ttl(tx, args, TtlUnit::Milliseconds, true)).over(ONE_KEY, Scope::Key).says("key", "Returns the time of expiry in Unix milliseconds; -1: never, -2: no such key."),
-        command("pttl", 2, &[ReadOnly, Fast], Generic).runs(|tx, args| ttl(tx, args, TtlUnit::Milliseconds, false)).over(ONE_KEY, Scope::Key).says("key", "Returns the remaining time to live in milliseconds; -1: no expiry, -2: no such key."),
-        command("rename", 3, &[Write], Generic).runs(|tx, args| copy::rename(tx, args, true)).over(TWO_KEYS, Scope::Partition).says("source destination", "Renames a key. Between partitions it copies the value in pages, and writes of the two keys wait meanwhile."),
-        command("renamenx", 3, &[Write], Generic).runs(|tx, args| copy::rename(tx, args, false)).over(TWO_KEYS, Scope::Partition).says("source destination", "The same as `RENAME` unless the destination exists; returns 1 or 0."),
-        command("restore", -4, &[Write, DenyOom], Generic).runs(dump::restore).over(ONE_KEY, Scope::Key).says("key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "Creates a key from a `DUMP` of Flin, Redis up to 8.8 or Valkey up to 9.1, without pending ids of deleted stream entries; `IDLETIME` and `FREQ` have no effect."),
-        command("sort", -2, &[Write, DenyOom], Generic).runs(|tx, args| sort::sort(tx, args, true)).over(ONE_KEY, Scope::Partition).says("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]", "Sorts the elements of a list, set or sorted set; `ALPHA` compares bytes."),
-        command("sort_ro", -2, &[ReadOnly], Generic).runs(|tx, args| sort::sort(tx, args, false)).over(ONE_KEY, Scope::Partition).says("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]", "The same as `SORT`, without `STORE`."),
-        command("touch", -2, &[ReadOnly, Fast], Generic).runs(exists).over(ALL_KEYS, Scope::PartitionEach).says("key [key ...]", "The same as `EXISTS`."),
-        command("ttl", 2, &[ReadOnly, Fast], Generic).runs(|tx, args| ttl(tx, args, TtlUnit::Seconds, false)).over(ONE_KEY, Scope::Key).says("key", "Returns the remaining time to live in seconds; -1: no expiry, -2: no such key."),
-        command("type", 2, &[ReadOnly, Fast], Generic).runs(type_of).over(ONE_KEY, Scope::Key).says("key", "Returns what a key holds: string, hash, set, zset, list, queue, stream, topic or none."),
-        command("unlink", -2, &[Write, Fast], Generic).runs(del).over(ALL_KEYS, Scope::PartitionEach).says("key [key ...]", "The same as `DEL`."),
+        command("copy", -3, &[Write, DenyOom], Generic)
+            .handler(copy::copy)
+            .keys(TWO_KEYS, Scope::Partition)
+            .docs(
+                "source destination [DB db] [REPLACE]",
+                "Copies a value with its expiry, but no queue or topic; returns 1 or 0.",
+            ),
+        command("del", -2, &[Write], Generic)
+            .handler(del)
+            .keys(ALL_KEYS, Scope::PartitionEach)
+            .docs("key [key ...]", "Removes keys and returns how many there were."),
+        command("dump", 2, &[ReadOnly], Generic)
+            .handler(dump::dump)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns any value but a queue or topic in the format of Redis."),
+        command("exists", -2, &[ReadOnly, Fast], Generic)
+            .handler(exists)
+            .keys(ALL_KEYS, Scope::PartitionEach)
+            .docs(
+                "key [key ...]",
+                "Counts the keys that exist; a key that is given twice counts twice.",
+            ),
+        command("expire", -3, &[Write, Fast], Generic)
+            .handler(|tx, args| expire(tx, args, TtlUnit::Seconds, ExpireTime::In))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key seconds [NX|XX|GT|LT]",
+                "Sets the time to live; zero or less removes the key.",
+            ),
+        command("expireat", -3, &[Write, Fast], Generic)
+            .handler(|tx, args| expire(tx, args, TtlUnit::Seconds, ExpireTime::At))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key unix-seconds [NX|XX|GT|LT]", "Sets the time of expiry."),
+        command("expiretime", 2, &[ReadOnly, Fast], Generic)
+            .handler(|tx, args| ttl(tx, args, TtlUnit::Seconds, true))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the time of expiry in Unix seconds; -1: never, -2: no such key."),
+        command("memory", -2, &[ReadOnly], Server)
+            .handler(memory)
+            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs("subcommand", "Measures keys.")
+            .subcommands(MEMORY),
+        command("move", 3, &[Write], Generic)
+            .handler(copy::move_to_database)
+            .keys(ONE_KEY, Scope::Partition)
+            .docs(
+                "key db",
+                "Moves a key to another database unless it exists there; returns 1 or 0.",
+            ),
+        command("object", -2, &[ReadOnly], Generic)
+            .handler(object)
+            .keys(KEY_OF_SUBCOMMAND, Scope::Key)
+            .docs("subcommand", "Describes keys.")
+            .subcommands(OBJECT),
+        command("persist", 2, &[Write, Fast], Generic)
+            .handler(persist)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Removes the expiry of a key; returns 1 if it had one, else 0."),
+        command("pexpire", -3, &[Write, Fast], Generic)
+            .handler(|tx, args| expire(tx, args, TtlUnit::Milliseconds, ExpireTime::In))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key ms [NX|XX|GT|LT]",
+                "Sets the time to live in milliseconds; zero or less removes the key.",
+            ),
+        command("pexpireat", -3, &[Write, Fast], Generic)
+            .handler(|tx, args| expire(tx, args, TtlUnit::Milliseconds, ExpireTime::At))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key unix-ms [NX|XX|GT|LT]", "Sets the time of expiry in Unix milliseconds."),
+        command("pexpiretime", 2, &[ReadOnly, Fast], Generic)
+            .handler(|tx, args| ttl(tx, args, TtlUnit::Milliseconds, true))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key",
+                "Returns the time of expiry in Unix milliseconds; -1: never, -2: no such key.",
+            ),
+        command("pttl", 2, &[ReadOnly, Fast], Generic)
+            .handler(|tx, args| ttl(tx, args, TtlUnit::Milliseconds, false))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key",
+                "Returns the remaining time to live in milliseconds; -1: no expiry, -2: no such \
+                 key.",
+            ),
+        command("rename", 3, &[Write], Generic)
+            .handler(|tx, args| copy::rename(tx, args, true))
+            .keys(TWO_KEYS, Scope::Partition)
+            .docs(
+                "source destination",
+                "Renames a key. Between partitions it copies the value in pages, and writes of the \
+                 two keys wait meanwhile.",
+            ),
+        command("renamenx", 3, &[Write], Generic)
+            .handler(|tx, args| copy::rename(tx, args, false))
+            .keys(TWO_KEYS, Scope::Partition)
+            .docs(
+                "source destination",
+                "The same as `RENAME` unless the destination exists; returns 1 or 0.",
+            ),
+        command("restore", -4, &[Write, DenyOom], Generic)
+            .handler(dump::restore)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+                "Creates a key from a `DUMP` of Flin, Redis up to 8.8 or Valkey up to 9.1, without \
+                 pending ids of deleted stream entries; `IDLETIME` and `FREQ` have no effect.",
+            ),
+        command("sort", -2, &[Write, DenyOom], Generic)
+            .handler(|tx, args| sort::sort(tx, args, true))
+            .keys(ONE_KEY, Scope::Partition)
+            .docs(
+                "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE \
+                 destination]",
+                "Sorts the elements of a list, set or sorted set; `ALPHA` compares bytes.",
+            ),
+        command("sort_ro", -2, &[ReadOnly], Generic)
+            .handler(|tx, args| sort::sort(tx, args, false))
+            .keys(ONE_KEY, Scope::Partition)
+            .docs(
+                "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]",
+                "The same as `SORT`, without `STORE`.",
+            ),
+        command("touch", -2, &[ReadOnly, Fast], Generic)
+            .handler(exists)
+            .keys(ALL_KEYS, Scope::PartitionEach)
+            .docs("key [key ...]", "The same as `EXISTS`."),
+        command("ttl", 2, &[ReadOnly, Fast], Generic)
+            .handler(|tx, args| ttl(tx, args, TtlUnit::Seconds, false))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key",
+                "Returns the remaining time to live in seconds; -1: no expiry, -2: no such key.",
+            ),
+        command("type", 2, &[ReadOnly, Fast], Generic)
+            .handler(type_of)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key",
+                "Returns what a key holds: string, hash, set, zset, list, queue, stream, topic or \
+                 none.",
+            ),
+        command("unlink", -2, &[Write, Fast], Generic)
+            .handler(del)
+            .keys(ALL_KEYS, Scope::PartitionEach)
+            .docs("key [key ...]", "The same as `DEL`."),
     ]
 };
 

@@ -18,20 +18,78 @@ use crate::errors::SYNTAX;
 use crate::reply::first;
 use crate::{Args, Command, Result, Tx};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
-        command("geoadd", -5, &[Write, DenyOom], Geo).runs(geoadd).over(ONE_KEY, Scope::Key).says("key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]", "Sets the positions of members and returns how many are new."),
-        command("geodist", -4, &[ReadOnly], Geo).runs(geodist).over(ONE_KEY, Scope::Key).says("key member1 member2 [M|KM|FT|MI]", "Returns the distance between two members."),
-        command("geohash", -2, &[ReadOnly], Geo).runs(geohash).over(ONE_KEY, Scope::Key).says("key [member ...]", "Returns the geohashes of members."),
-        command("geopos", -2, &[ReadOnly], Geo).runs(geopos).over(ONE_KEY, Scope::Key).says("key [member ...]", "Returns the longitudes and latitudes of members."),
-        command("georadius", -6, &[Write, DenyOom], Geo).runs(|tx, args| georadius(tx, args, coordinates, true)).over(ONE_KEY, Scope::Partition).says("key longitude latitude radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] [STORE key | STOREDIST key]", "Returns or stores the members in a circle."),
-        command("georadius_ro", -6, &[ReadOnly], Geo).runs(|tx, args| georadius(tx, args, coordinates, false)).over(ONE_KEY, Scope::Key).says("key longitude latitude radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", "The read-only form of `GEORADIUS`."),
-        command("georadiusbymember", -5, &[Write, DenyOom], Geo).runs(|tx, args| georadius(tx, args, member, true)).over(ONE_KEY, Scope::Partition).says("key member radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] [STORE key | STOREDIST key]", "Returns or stores the members in a circle around a member."),
-        command("georadiusbymember_ro", -5, &[ReadOnly], Geo).runs(|tx, args| georadius(tx, args, member, false)).over(ONE_KEY, Scope::Key).says("key member radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", "The read-only form of `GEORADIUSBYMEMBER`."),
-        command("geosearch", -7, &[ReadOnly], Geo).runs(|tx, args| geosearch(tx, args, false)).over(ONE_KEY, Scope::Key).says("key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius M|KM|FT|MI | BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", "Returns the members in a circle or a box."),
-        command("geosearchstore", -8, &[Write, DenyOom], Geo).runs(|tx, args| geosearch(tx, args, true)).over(TWO_KEYS, Scope::Partition).says("destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius M|KM|FT|MI | BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", "Stores the result of `GEOSEARCH`."),
+        command("geoadd", -5, &[Write, DenyOom], Geo)
+            .handler(geoadd)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
+                "Sets the positions of members and returns how many are new.",
+            ),
+        command("geodist", -4, &[ReadOnly], Geo)
+            .handler(geodist)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key member1 member2 [M|KM|FT|MI]", "Returns the distance between two members."),
+        command("geohash", -2, &[ReadOnly], Geo)
+            .handler(geohash)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key [member ...]", "Returns the geohashes of members."),
+        command("geopos", -2, &[ReadOnly], Geo)
+            .handler(geopos)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key [member ...]", "Returns the longitudes and latitudes of members."),
+        command("georadius", -6, &[Write, DenyOom], Geo)
+            .handler(|tx, args| georadius(tx, args, coordinates, true))
+            .keys(ONE_KEY, Scope::Partition)
+            .docs(
+                "key longitude latitude radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] \
+                 [WITHCOORD] [WITHDIST] [WITHHASH] [STORE key | STOREDIST key]",
+                "Returns or stores the members in a circle.",
+            ),
+        command("georadius_ro", -6, &[ReadOnly], Geo)
+            .handler(|tx, args| georadius(tx, args, coordinates, false))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key longitude latitude radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] \
+                 [WITHCOORD] [WITHDIST] [WITHHASH]",
+                "The read-only form of `GEORADIUS`.",
+            ),
+        command("georadiusbymember", -5, &[Write, DenyOom], Geo)
+            .handler(|tx, args| georadius(tx, args, member, true))
+            .keys(ONE_KEY, Scope::Partition)
+            .docs(
+                "key member radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] \
+                 [WITHDIST] [WITHHASH] [STORE key | STOREDIST key]",
+                "Returns or stores the members in a circle around a member.",
+            ),
+        command("georadiusbymember_ro", -5, &[ReadOnly], Geo)
+            .handler(|tx, args| georadius(tx, args, member, false))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key member radius M|KM|FT|MI [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] \
+                 [WITHDIST] [WITHHASH]",
+                "The read-only form of `GEORADIUSBYMEMBER`.",
+            ),
+        command("geosearch", -7, &[ReadOnly], Geo)
+            .handler(|tx, args| geosearch(tx, args, false))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius \
+                 M|KM|FT|MI | BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] \
+                 [WITHCOORD] [WITHDIST] [WITHHASH]",
+                "Returns the members in a circle or a box.",
+            ),
+        command("geosearchstore", -8, &[Write, DenyOom], Geo)
+            .handler(|tx, args| geosearch(tx, args, true))
+            .keys(TWO_KEYS, Scope::Partition)
+            .docs(
+                "destination source <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS \
+                 radius M|KM|FT|MI | BYBOX width height M|KM|FT|MI> [ASC|DESC] [COUNT count [ANY]] \
+                 [STOREDIST]",
+                "Stores the result of `GEOSEARCH`.",
+            ),
     ]
 };
 

@@ -23,47 +23,214 @@ use crate::errors::{SYNTAX, constant};
 use crate::reply::{first, plain, scan_page};
 use crate::{Args, Command, Result, Tx};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     const INPUTS: Keys = Keys::Counted { at: 1, destination: false };
     const DESTINATION_AND_INPUTS: Keys = Keys::Counted { at: 2, destination: true };
     &[
-        command("bzmpop", -5, &[Write, Blocking, MovableKeys], SortedSet).runs(pops::blocking_multi_pop::<Direction>).over(Keys::Counted { at: 2, destination: false }, Scope::Key).says("timeout numkeys key [key ...] MIN|MAX [COUNT count]", "The same as `ZMPOP`, but waits for a member up to this many seconds; 0 waits without limit."),
-        command("bzpopmax", -3, &[Write, Blocking, Fast], SortedSet).runs(|tx, args| blocking_pop(tx, args, Descending)).over(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key).says("key [key ...] timeout", "The same as `BZPOPMIN` for the highest score."),
-        command("bzpopmin", -3, &[Write, Blocking, Fast], SortedSet).runs(|tx, args| blocking_pop(tx, args, Ascending)).over(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key).says("key [key ...] timeout", "Pops the member with the lowest score from the first sorted set that is not empty, or waits for one up to this many seconds; 0 waits without limit."),
-        command("zadd", -4, &[Write, DenyOom, Fast], SortedSet).runs(|tx, args| zadd(tx, args, false)).over(ONE_KEY, Scope::Key).says("key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]", "Sets the scores of members and returns how many are new."),
-        command("zcard", 2, &[ReadOnly, Fast], SortedSet).runs(zcard).over(ONE_KEY, Scope::Key).says("key", "Returns the number of members."),
-        command("zcount", 4, &[ReadOnly, Fast], SortedSet).runs(|tx, args| zcount(tx, args, By::Score)).over(ONE_KEY, Scope::Key).says("key min max", "Counts the members in a range of scores."),
-        command("zdiff", -3, &[ReadOnly, MovableKeys], SortedSet).runs(|tx, args| combine(tx, args, Difference)).over(INPUTS, Scope::Partition).says("numkeys key [key ...] [WITHSCORES]", "Returns the members of the first key that no other has."),
-        command("zdiffstore", -4, &[Write, DenyOom, MovableKeys], SortedSet).runs(|tx, args| store(tx, args, Difference)).over(DESTINATION_AND_INPUTS, Scope::Partition).says("destination numkeys key [key ...]", "Stores the result of `ZDIFF`."),
-        command("zincrby", 4, &[Write, DenyOom, Fast], SortedSet).runs(|tx, args| zadd(tx, args, true)).over(ONE_KEY, Scope::Key).says("key increment member", "Adds to a score and returns the sum."),
-        command("zinter", -3, &[ReadOnly, MovableKeys], SortedSet).runs(|tx, args| combine(tx, args, Intersection)).over(INPUTS, Scope::Partition).says("numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]", "Returns the intersection of sorted sets and sets."),
-        command("zintercard", -3, &[ReadOnly, MovableKeys], SortedSet).runs(zintercard).over(INPUTS, Scope::Partition).says("numkeys key [key ...] [LIMIT limit]", "Returns the size of an intersection."),
-        command("zinterstore", -4, &[Write, DenyOom, MovableKeys], SortedSet).runs(|tx, args| store(tx, args, Intersection)).over(DESTINATION_AND_INPUTS, Scope::Partition).says("destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]", "Stores the result of `ZINTER`."),
-        command("zlexcount", 4, &[ReadOnly, Fast], SortedSet).runs(|tx, args| zcount(tx, args, By::Lex)).over(ONE_KEY, Scope::Key).says("key min max", "Counts the members in a lexicographic range; all scores must be equal."),
-        command("zmpop", -4, &[Write, MovableKeys], SortedSet).runs(pops::multi_pop::<Direction>).over(INPUTS, Scope::Partition).says("numkeys key [key ...] MIN|MAX [COUNT count]", "Pops members from the first sorted set that is not empty."),
-        command("zmscore", -3, &[ReadOnly, Fast], SortedSet).runs(zmscore).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Returns the scores of members."),
-        command("zpopmax", -2, &[Write, Fast], SortedSet).runs(|tx, args| pop(tx, args, Descending)).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns the member with the highest score, or several."),
-        command("zpopmin", -2, &[Write, Fast], SortedSet).runs(|tx, args| pop(tx, args, Ascending)).over(ONE_KEY, Scope::Key).says("key [count]", "Removes and returns the member with the lowest score, or several."),
-        command("zrandmember", -2, &[ReadOnly], SortedSet).runs(zrandmember).over(ONE_KEY, Scope::Key).says("key [count [WITHSCORES]]", "Returns random members; a negative count, down to -10000, allows repetitions."),
-        command("zrange", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, None)).over(ONE_KEY, Scope::Key).says("key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", "Returns a range by rank, by score or in lexicographic order."),
-        command("zrangebylex", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, Some((By::Lex, Ascending)))).over(ONE_KEY, Scope::Key).says("key min max [LIMIT offset count]", "The same as `ZRANGE` with `BYLEX`."),
-        command("zrangebyscore", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, Some((By::Score, Ascending)))).over(ONE_KEY, Scope::Key).says("key min max [WITHSCORES] [LIMIT offset count]", "The same as `ZRANGE` with `BYSCORE`."),
-        command("zrangestore", -5, &[Write, DenyOom], SortedSet).runs(zrangestore).over(TWO_KEYS, Scope::Partition).says("destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]", "Stores the result of `ZRANGE`."),
-        command("zrank", -3, &[ReadOnly, Fast], SortedSet).runs(|tx, args| zrank(tx, args, Ascending)).over(ONE_KEY, Scope::Key).says("key member [WITHSCORE]", "Returns the rank of a member, 0 for the lowest score."),
-        command("zrem", -3, &[Write, Fast], SortedSet).runs(zrem).over(ONE_KEY, Scope::Key).says("key member [member ...]", "Removes members and returns how many existed."),
-        command("zremrangebylex", 4, &[Write], SortedSet).runs(|tx, args| zremrange(tx, args, By::Lex)).over(ONE_KEY, Scope::Key).says("key min max", "Removes a lexicographic range; all scores must be equal."),
-        command("zremrangebyrank", 4, &[Write], SortedSet).runs(|tx, args| zremrange(tx, args, By::Rank)).over(ONE_KEY, Scope::Key).says("key start stop", "Removes a range of ranks."),
-        command("zremrangebyscore", 4, &[Write], SortedSet).runs(|tx, args| zremrange(tx, args, By::Score)).over(ONE_KEY, Scope::Key).says("key min max", "Removes a range of scores."),
-        command("zrevrange", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, Some((By::Rank, Descending)))).over(ONE_KEY, Scope::Key).says("key start stop [WITHSCORES]", "The same as `ZRANGE` with `REV`."),
-        command("zrevrangebylex", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, Some((By::Lex, Descending)))).over(ONE_KEY, Scope::Key).says("key max min [LIMIT offset count]", "The same as `ZRANGE` with `BYLEX REV`."),
-        command("zrevrangebyscore", -4, &[ReadOnly], SortedSet).runs(|tx, args| zrange(tx, args, Some((By::Score, Descending)))).over(ONE_KEY, Scope::Key).says("key max min [WITHSCORES] [LIMIT offset count]", "The same as `ZRANGE` with `BYSCORE REV`."),
-        command("zrevrank", -3, &[ReadOnly, Fast], SortedSet).runs(|tx, args| zrank(tx, args, Descending)).over(ONE_KEY, Scope::Key).says("key member [WITHSCORE]", "Returns the rank of a member, 0 for the highest score."),
-        command("zscan", -3, &[ReadOnly], SortedSet).runs(zscan).over(ONE_KEY, Scope::Key).says("key cursor [MATCH pattern] [COUNT count] [NOSCORES]", "Iterates over members and their scores."),
-        command("zscore", 3, &[ReadOnly, Fast], SortedSet).runs(zscore).over(ONE_KEY, Scope::Key).says("key member", "Returns the score of a member."),
-        command("zunion", -3, &[ReadOnly, MovableKeys], SortedSet).runs(|tx, args| combine(tx, args, Union)).over(INPUTS, Scope::Partition).says("numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]", "Returns the union of sorted sets and sets."),
-        command("zunionstore", -4, &[Write, DenyOom, MovableKeys], SortedSet).runs(|tx, args| store(tx, args, Union)).over(DESTINATION_AND_INPUTS, Scope::Partition).says("destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT]", "Stores the result of `ZUNION`."),
+        command("bzmpop", -5, &[Write, Blocking, MovableKeys], SortedSet)
+            .handler(pops::blocking_multi_pop::<Direction>)
+            .keys(Keys::Counted { at: 2, destination: false }, Scope::Key)
+            .docs(
+                "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
+                "The same as `ZMPOP`, but waits for a member up to this many seconds; 0 waits \
+                 without limit.",
+            ),
+        command("bzpopmax", -3, &[Write, Blocking, Fast], SortedSet)
+            .handler(|tx, args| blocking_pop(tx, args, Descending))
+            .keys(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key)
+            .docs("key [key ...] timeout", "The same as `BZPOPMIN` for the highest score."),
+        command("bzpopmin", -3, &[Write, Blocking, Fast], SortedSet)
+            .handler(|tx, args| blocking_pop(tx, args, Ascending))
+            .keys(Keys::Range { first: 1, last: -2, step: 1 }, Scope::Key)
+            .docs(
+                "key [key ...] timeout",
+                "Pops the member with the lowest score from the first sorted set that is not \
+                 empty, or waits for one up to this many seconds; 0 waits without limit.",
+            ),
+        command("zadd", -4, &[Write, DenyOom, Fast], SortedSet)
+            .handler(|tx, args| zadd(tx, args, false))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
+                "Sets the scores of members and returns how many are new.",
+            ),
+        command("zcard", 2, &[ReadOnly, Fast], SortedSet)
+            .handler(zcard)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the number of members."),
+        command("zcount", 4, &[ReadOnly, Fast], SortedSet)
+            .handler(|tx, args| zcount(tx, args, By::Score))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key min max", "Counts the members in a range of scores."),
+        command("zdiff", -3, &[ReadOnly, MovableKeys], SortedSet)
+            .handler(|tx, args| combine(tx, args, Difference))
+            .keys(INPUTS, Scope::Partition)
+            .docs(
+                "numkeys key [key ...] [WITHSCORES]",
+                "Returns the members of the first key that no other has.",
+            ),
+        command("zdiffstore", -4, &[Write, DenyOom, MovableKeys], SortedSet)
+            .handler(|tx, args| store(tx, args, Difference))
+            .keys(DESTINATION_AND_INPUTS, Scope::Partition)
+            .docs("destination numkeys key [key ...]", "Stores the result of `ZDIFF`."),
+        command("zincrby", 4, &[Write, DenyOom, Fast], SortedSet)
+            .handler(|tx, args| zadd(tx, args, true))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key increment member", "Adds to a score and returns the sum."),
+        command("zinter", -3, &[ReadOnly, MovableKeys], SortedSet)
+            .handler(|tx, args| combine(tx, args, Intersection))
+            .keys(INPUTS, Scope::Partition)
+            .docs(
+                "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] \
+                 [WITHSCORES]",
+                "Returns the intersection of sorted sets and sets.",
+            ),
+        command("zintercard", -3, &[ReadOnly, MovableKeys], SortedSet)
+            .handler(zintercard)
+            .keys(INPUTS, Scope::Partition)
+            .docs("numkeys key [key ...] [LIMIT limit]", "Returns the size of an intersection."),
+        command("zinterstore", -4, &[Write, DenyOom, MovableKeys], SortedSet)
+            .handler(|tx, args| store(tx, args, Intersection))
+            .keys(DESTINATION_AND_INPUTS, Scope::Partition)
+            .docs(
+                "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE \
+                 SUM|MIN|MAX|COUNT]",
+                "Stores the result of `ZINTER`.",
+            ),
+        command("zlexcount", 4, &[ReadOnly, Fast], SortedSet)
+            .handler(|tx, args| zcount(tx, args, By::Lex))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key min max",
+                "Counts the members in a lexicographic range; all scores must be equal.",
+            ),
+        command("zmpop", -4, &[Write, MovableKeys], SortedSet)
+            .handler(pops::multi_pop::<Direction>)
+            .keys(INPUTS, Scope::Partition)
+            .docs(
+                "numkeys key [key ...] MIN|MAX [COUNT count]",
+                "Pops members from the first sorted set that is not empty.",
+            ),
+        command("zmscore", -3, &[ReadOnly, Fast], SortedSet)
+            .handler(zmscore)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key member [member ...]", "Returns the scores of members."),
+        command("zpopmax", -2, &[Write, Fast], SortedSet)
+            .handler(|tx, args| pop(tx, args, Descending))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [count]",
+                "Removes and returns the member with the highest score, or several.",
+            ),
+        command("zpopmin", -2, &[Write, Fast], SortedSet)
+            .handler(|tx, args| pop(tx, args, Ascending))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [count]",
+                "Removes and returns the member with the lowest score, or several.",
+            ),
+        command("zrandmember", -2, &[ReadOnly], SortedSet)
+            .handler(zrandmember)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [count [WITHSCORES]]",
+                "Returns random members; a negative count, down to -10000, allows repetitions.",
+            ),
+        command("zrange", -4, &[ReadOnly], SortedSet)
+            .handler(|tx, args| zrange(tx, args, None))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
+                "Returns a range by rank, by score or in lexicographic order.",
+            ),
+        command("zrangebylex", -4, &[ReadOnly], SortedSet)
+            .handler(|tx, args| zrange(tx, args, Some((By::Lex, Ascending))))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key min max [LIMIT offset count]", "The same as `ZRANGE` with `BYLEX`."),
+        command("zrangebyscore", -4, &[ReadOnly], SortedSet)
+            .handler(|tx, args| zrange(tx, args, Some((By::Score, Ascending))))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key min max [WITHSCORES] [LIMIT offset count]",
+                "The same as `ZRANGE` with `BYSCORE`.",
+            ),
+        command("zrangestore", -5, &[Write, DenyOom], SortedSet)
+            .handler(zrangestore)
+            .keys(TWO_KEYS, Scope::Partition)
+            .docs(
+                "destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
+                "Stores the result of `ZRANGE`.",
+            ),
+        command("zrank", -3, &[ReadOnly, Fast], SortedSet)
+            .handler(|tx, args| zrank(tx, args, Ascending))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key member [WITHSCORE]",
+                "Returns the rank of a member, 0 for the lowest score.",
+            ),
+        command("zrem", -3, &[Write, Fast], SortedSet)
+            .handler(zrem)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key member [member ...]", "Removes members and returns how many existed."),
+        command("zremrangebylex", 4, &[Write], SortedSet)
+            .handler(|tx, args| zremrange(tx, args, By::Lex))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key min max", "Removes a lexicographic range; all scores must be equal."),
+        command("zremrangebyrank", 4, &[Write], SortedSet)
+            .handler(|tx, args| zremrange(tx, args, By::Rank))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key start stop", "Removes a range of ranks."),
+        command("zremrangebyscore", 4, &[Write], SortedSet)
+            .handler(|tx, args| zremrange(tx, args, By::Score))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key min max", "Removes a range of scores."),
+        command("zrevrange", -4, &[ReadOnly], SortedSet)
+            .handler(|tx, args| zrange(tx, args, Some((By::Rank, Descending))))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key start stop [WITHSCORES]", "The same as `ZRANGE` with `REV`."),
+        command("zrevrangebylex", -4, &[ReadOnly], SortedSet)
+            .handler(|tx, args| zrange(tx, args, Some((By::Lex, Descending))))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key max min [LIMIT offset count]", "The same as `ZRANGE` with `BYLEX REV`."),
+        command("zrevrangebyscore", -4, &[ReadOnly], SortedSet)
+            .handler(|tx, args| zrange(tx, args, Some((By::Score, Descending))))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key max min [WITHSCORES] [LIMIT offset count]",
+                "The same as `ZRANGE` with `BYSCORE REV`.",
+            ),
+        command("zrevrank", -3, &[ReadOnly, Fast], SortedSet)
+            .handler(|tx, args| zrank(tx, args, Descending))
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key member [WITHSCORE]",
+                "Returns the rank of a member, 0 for the highest score.",
+            ),
+        command("zscan", -3, &[ReadOnly], SortedSet).handler(zscan).keys(ONE_KEY, Scope::Key).docs(
+            "key cursor [MATCH pattern] [COUNT count] [NOSCORES]",
+            "Iterates over members and their scores.",
+        ),
+        command("zscore", 3, &[ReadOnly, Fast], SortedSet)
+            .handler(zscore)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key member", "Returns the score of a member."),
+        command("zunion", -3, &[ReadOnly, MovableKeys], SortedSet)
+            .handler(|tx, args| combine(tx, args, Union))
+            .keys(INPUTS, Scope::Partition)
+            .docs(
+                "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX|COUNT] \
+                 [WITHSCORES]",
+                "Returns the union of sorted sets and sets.",
+            ),
+        command("zunionstore", -4, &[Write, DenyOom, MovableKeys], SortedSet)
+            .handler(|tx, args| store(tx, args, Union))
+            .keys(DESTINATION_AND_INPUTS, Scope::Partition)
+            .docs(
+                "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE \
+                 SUM|MIN|MAX|COUNT]",
+                "Stores the result of `ZUNION`.",
+            ),
     ]
 };
 

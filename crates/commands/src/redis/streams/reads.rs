@@ -51,9 +51,9 @@ pub(super) fn xreadgroup(tx: &mut Tx, args: &mut Args) -> Result {
             }
             (b"$", _) => {
                 return Err(constant(
-                    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \
-                     history of this consumer by specifying a proper ID, or use the > ID to get new \
-                     messages. The $ ID would just return an empty result set.",
+                    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read \
+                     the history of this consumer by specifying a proper ID, or use the > ID to \
+                     get new messages. The $ ID would just return an empty result set.",
                 ));
             }
             _ => ConsumerGroupWrite::Redeliver { consumer, after: id(after)?, count },
@@ -156,7 +156,8 @@ impl<'a> ReadOptions<'a> {
 
         if !args.rest().len().is_multiple_of(2) {
             return Err(constant(
-                "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.",
+                "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be \
+                 specified.",
             ));
         }
         Ok(options)

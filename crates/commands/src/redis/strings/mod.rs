@@ -14,37 +14,154 @@ use crate::errors::{SYNTAX, constant};
 use crate::reply::{check_size, first, ok_or_null, one_or_zero, plain};
 use crate::{Args, Command, Operation, Result, Stop, Tx};
 
-#[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = {
     use crate::command::row::*;
     &[
-        command("append", 3, &[Write, DenyOom, Fast], String).runs(append).over(ONE_KEY, Scope::Key).says("key value", "Appends to a value, which is created if absent, and returns its new length."),
-        command("decr", 2, &[Write, DenyOom, Fast], String).runs(|tx, args| increment(tx, args, -1)).over(ONE_KEY, Scope::Key).says("key", "Subtracts one from a counter; an absent key counts from zero."),
-        command("decrby", 3, &[Write, DenyOom, Fast], String).runs(decrby).over(ONE_KEY, Scope::Key).says("key decrement", "Subtracts from a counter."),
-        command("delex", -2, &[Write, Fast], String).runs(delex).over(ONE_KEY, Scope::Key).says("key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]", "Removes a key if its value or `DIGEST` equals the given one, or differs from it; returns 1 or 0."),
-        command("delifeq", 3, &[Write, Fast], String).runs(delifeq).over(ONE_KEY, Scope::Key).says("key value", "Removes a key if it has exactly this value; returns 1 or 0 (as in Valkey)."),
-        command("digest", 2, &[ReadOnly, Fast], String).runs(digest).over(ONE_KEY, Scope::Key).says("key", "Returns the XXH3 hash of a value as 16 hexadecimal digits."),
-        command("get", 2, &[ReadOnly, Fast], String).runs(get).over(ONE_KEY, Scope::Key).says("key", "Returns a value."),
-        command("getdel", 2, &[Write, Fast], String).runs(getdel).over(ONE_KEY, Scope::Key).says("key", "Returns a value and removes it."),
-        command("getex", -2, &[Write, Fast], String).runs(getex).over(ONE_KEY, Scope::Key).says("key [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST]", "Returns a value and changes its time to live."),
-        command("getrange", 4, &[ReadOnly], String).runs(getrange).over(ONE_KEY, Scope::Key).says("key start end", "Returns a part of a value; negative positions count from its end."),
-        command("getset", 3, &[Write, DenyOom, Fast], String).runs(getset).over(ONE_KEY, Scope::Key).says("key value", "Sets a value and returns the old one; deprecated, use `SET` with `GET`."),
-        command("incr", 2, &[Write, DenyOom, Fast], String).runs(|tx, args| increment(tx, args, 1)).over(ONE_KEY, Scope::Key).says("key", "Adds one to a counter; an absent key counts from zero."),
-        command("incrby", 3, &[Write, DenyOom, Fast], String).runs(incrby).over(ONE_KEY, Scope::Key).says("key increment", "Adds to a counter."),
-        command("incrbyfloat", 3, &[Write, DenyOom, Fast], String).runs(incrbyfloat).over(ONE_KEY, Scope::Key).says("key increment", "Adds a decimal number to a counter, and rounds the sum to 17 places."),
-        command("increx", -2, &[Write, DenyOom, Fast], String).runs(bounded_counter::increx).over(ONE_KEY, Scope::Key).says("key [BYINT increment | BYFLOAT increment] [LBOUND least] [UBOUND most] [SATURATE] [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST] [ENX]", "Adds to a counter unless it would pass a bound, or up to the bound with `SATURATE`; returns the counter and what was added. `ENX` keeps an existing expiry."),
-        command("lcs", -3, &[ReadOnly], String).runs(lcs::lcs).over(TWO_KEYS, Scope::Partition).says("key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", "Returns the longest common subsequence of two values, whose lengths multiply to at most 16 million."),
-        command("mget", -2, &[ReadOnly, Fast], String).runs(mget).over(ALL_KEYS, Scope::Partition).says("key [key ...]", "Returns several values."),
-        command("mset", -3, &[Write, DenyOom], String).runs(mset).over(PAIRS, Scope::Partition).says("key value [key value ...]", "Sets several values."),
-        command("msetex", -4, &[Write, DenyOom, MovableKeys], String).runs(msetex).over(Keys::CountedPairs, Scope::Partition).says("numkeys key value [key value ...] [NX|XX] [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | KEEPTTL]", "Sets several values with one expiry, all or none; returns 1 or 0."),
-        command("msetnx", -3, &[Write, DenyOom], String).runs(msetnx).over(PAIRS, Scope::Partition).says("key value [key value ...]", "Sets several values if all keys are absent; returns 1 or 0."),
-        command("psetex", 4, &[Write, DenyOom], String).runs(|tx, args| setex(tx, args, TtlUnit::Milliseconds)).over(ONE_KEY, Scope::Key).says("key ms value", "Sets a value with a time to live in milliseconds."),
-        command("set", -3, &[Write, DenyOom], String).runs(set).over(ONE_KEY, Scope::Key).says("key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | KEEPTTL]", "Sets a value; the `IF` options compare the old value, as in `DELEX`."),
-        command("setex", 4, &[Write, DenyOom], String).runs(|tx, args| setex(tx, args, TtlUnit::Seconds)).over(ONE_KEY, Scope::Key).says("key seconds value", "Sets a value with a time to live."),
-        command("setnx", 3, &[Write, DenyOom, Fast], String).runs(setnx).over(ONE_KEY, Scope::Key).says("key value", "Sets a value if the key is absent; returns 1 or 0."),
-        command("setrange", 4, &[Write, DenyOom], String).runs(setrange).over(ONE_KEY, Scope::Key).says("key offset value", "Overwrites a part of a value, padded with zeros, and returns its length."),
-        command("strlen", 2, &[ReadOnly, Fast], String).runs(strlen).over(ONE_KEY, Scope::Key).says("key", "Returns the length of a value."),
-        command("substr", 4, &[ReadOnly], String).runs(getrange).over(ONE_KEY, Scope::Key).says("key start end", "The same as `GETRANGE`; deprecated."),
+        command("append", 3, &[Write, DenyOom, Fast], String)
+            .handler(append)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key value",
+                "Appends to a value, which is created if absent, and returns its new length.",
+            ),
+        command("decr", 2, &[Write, DenyOom, Fast], String)
+            .handler(|tx, args| increment(tx, args, -1))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Subtracts one from a counter; an absent key counts from zero."),
+        command("decrby", 3, &[Write, DenyOom, Fast], String)
+            .handler(decrby)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key decrement", "Subtracts from a counter."),
+        command("delex", -2, &[Write, Fast], String).handler(delex).keys(ONE_KEY, Scope::Key).docs(
+            "key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]",
+            "Removes a key if its value or `DIGEST` equals the given one, or differs from it; \
+                 returns 1 or 0.",
+        ),
+        command("delifeq", 3, &[Write, Fast], String)
+            .handler(delifeq)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key value",
+                "Removes a key if it has exactly this value; returns 1 or 0 (as in Valkey).",
+            ),
+        command("digest", 2, &[ReadOnly, Fast], String)
+            .handler(digest)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the XXH3 hash of a value as 16 hexadecimal digits."),
+        command("get", 2, &[ReadOnly, Fast], String)
+            .handler(get)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns a value."),
+        command("getdel", 2, &[Write, Fast], String)
+            .handler(getdel)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns a value and removes it."),
+        command("getex", -2, &[Write, Fast], String).handler(getex).keys(ONE_KEY, Scope::Key).docs(
+            "key [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST]",
+            "Returns a value and changes its time to live.",
+        ),
+        command("getrange", 4, &[ReadOnly], String)
+            .handler(getrange)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key start end",
+                "Returns a part of a value; negative positions count from its end.",
+            ),
+        command("getset", 3, &[Write, DenyOom, Fast], String)
+            .handler(getset)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key value",
+                "Sets a value and returns the old one; deprecated, use `SET` with `GET`.",
+            ),
+        command("incr", 2, &[Write, DenyOom, Fast], String)
+            .handler(|tx, args| increment(tx, args, 1))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Adds one to a counter; an absent key counts from zero."),
+        command("incrby", 3, &[Write, DenyOom, Fast], String)
+            .handler(incrby)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key increment", "Adds to a counter."),
+        command("incrbyfloat", 3, &[Write, DenyOom, Fast], String)
+            .handler(incrbyfloat)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key increment",
+                "Adds a decimal number to a counter, and rounds the sum to 17 places.",
+            ),
+        command("increx", -2, &[Write, DenyOom, Fast], String)
+            .handler(bounded_counter::increx)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key [BYINT increment | BYFLOAT increment] [LBOUND least] [UBOUND most] [SATURATE] \
+                 [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | PERSIST] [ENX]",
+                "Adds to a counter unless it would pass a bound, or up to the bound with \
+                 `SATURATE`; returns the counter and what was added. `ENX` keeps an existing \
+                 expiry.",
+            ),
+        command("lcs", -3, &[ReadOnly], String)
+            .handler(lcs::lcs)
+            .keys(TWO_KEYS, Scope::Partition)
+            .docs(
+                "key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]",
+                "Returns the longest common subsequence of two values, whose lengths multiply to \
+                 at most 16 million.",
+            ),
+        command("mget", -2, &[ReadOnly, Fast], String)
+            .handler(mget)
+            .keys(ALL_KEYS, Scope::Partition)
+            .docs("key [key ...]", "Returns several values."),
+        command("mset", -3, &[Write, DenyOom], String)
+            .handler(mset)
+            .keys(PAIRS, Scope::Partition)
+            .docs("key value [key value ...]", "Sets several values."),
+        command("msetex", -4, &[Write, DenyOom, MovableKeys], String)
+            .handler(msetex)
+            .keys(Keys::CountedPairs, Scope::Partition)
+            .docs(
+                "numkeys key value [key value ...] [NX|XX] [EX seconds | PX ms | EXAT unix-seconds \
+                 | PXAT unix-ms | KEEPTTL]",
+                "Sets several values with one expiry, all or none; returns 1 or 0.",
+            ),
+        command("msetnx", -3, &[Write, DenyOom], String)
+            .handler(msetnx)
+            .keys(PAIRS, Scope::Partition)
+            .docs(
+                "key value [key value ...]",
+                "Sets several values if all keys are absent; returns 1 or 0.",
+            ),
+        command("psetex", 4, &[Write, DenyOom], String)
+            .handler(|tx, args| setex(tx, args, TtlUnit::Milliseconds))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key ms value", "Sets a value with a time to live in milliseconds."),
+        command("set", -3, &[Write, DenyOom], String).handler(set).keys(ONE_KEY, Scope::Key).docs(
+            "key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] \
+                 [EX seconds | PX ms | EXAT unix-seconds | PXAT unix-ms | KEEPTTL]",
+            "Sets a value; the `IF` options compare the old value, as in `DELEX`.",
+        ),
+        command("setex", 4, &[Write, DenyOom], String)
+            .handler(|tx, args| setex(tx, args, TtlUnit::Seconds))
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key seconds value", "Sets a value with a time to live."),
+        command("setnx", 3, &[Write, DenyOom, Fast], String)
+            .handler(setnx)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key value", "Sets a value if the key is absent; returns 1 or 0."),
+        command("setrange", 4, &[Write, DenyOom], String)
+            .handler(setrange)
+            .keys(ONE_KEY, Scope::Key)
+            .docs(
+                "key offset value",
+                "Overwrites a part of a value, padded with zeros, and returns its length.",
+            ),
+        command("strlen", 2, &[ReadOnly, Fast], String)
+            .handler(strlen)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key", "Returns the length of a value."),
+        command("substr", 4, &[ReadOnly], String)
+            .handler(getrange)
+            .keys(ONE_KEY, Scope::Key)
+            .docs("key start end", "The same as `GETRANGE`; deprecated."),
     ]
 };
 
