@@ -27,7 +27,8 @@ fuzz_target!(|data: &[u8]| {
         1 => Crash::LoseUnsynced,
         _ => Crash::Torn { seed: input.word() },
     };
-    let (damage_count, damage_input) = (input.below(5), input.bytes(32));
+    let damage_count = input.below(5);
+    let damage_input = input.bytes(32);
     let disk = MemoryDisk::new();
     let history = write(&disk, &mut input);
     disk.crash(crash);

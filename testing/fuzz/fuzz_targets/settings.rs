@@ -36,7 +36,8 @@ thread_local! {
 fuzz_target!(|data: &[u8]| {
     let mut parts = data.split(|byte| *byte == 0);
     let file = parts.next().unwrap_or_default();
-    let (mut arguments, mut environment) = (Vec::new(), Vec::new());
+    let mut arguments = Vec::new();
+    let mut environment = Vec::new();
     for part in parts.filter_map(|part| std::str::from_utf8(part).ok()) {
         match part.split_once('=').filter(|(name, _)| name.starts_with("FLIN_")) {
             Some((name, value)) => environment.push((name.to_owned(), value.to_owned())),

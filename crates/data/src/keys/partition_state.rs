@@ -362,7 +362,8 @@ mod tests {
 
         #[test]
         fn separate_partition_states_round_trip(state in states(), epoch: u64, target in 1..u16::MAX) {
-            let (epoch, target) = (HandoverId(epoch), GroupId(target));
+            let epoch = HandoverId(epoch);
+            let target = GroupId(target);
             for owner in [Owner::Listed { epoch }, Owner::Frozen { epoch, target }] {
                 let state = PartitionState { owner, ..state.clone() };
                 prop_assert_eq!(PartitionState::decode(state.encode()), Ok(state));

@@ -119,7 +119,9 @@ proptest! {
     fn queue_keeps_every_lasting_message_in_any_order_of_times(
         steps in vec((0..100_u64, 0..6_u8, 1..50_u64), 1..60),
     ) {
-        let (mut partition, mut ids, mut lasting) = (Partition::of_format_3(), Vec::new(), 0);
+        let mut partition = Partition::of_format_3();
+        let mut ids = Vec::new();
+        let mut lasting = 0;
         for (now, action, ms) in steps {
             // Only messages with a time to live are acknowledged, in any of their first deliveries.
             let receipt = |id: &u64| Receipt { id: *id, delivery: 1 + ms as u32 % 2 };

@@ -134,7 +134,8 @@ proptest! {
 
     #[test]
     fn digests_agree_whatever_the_runs_and_the_cache(commands in commands(), run in 1..20_usize) {
-        let (mut leader, mut follower) = (Partition::default(), Partition::default());
+        let mut leader = Partition::default();
+        let mut follower = Partition::default();
         let entries = commands.into_iter().map(|command| lead_command(&mut leader, command));
         for run in entries.collect::<Vec<_>>().chunks(run) {
             prop_assert!(!follow(&mut follower, run).contains(&false));

@@ -132,8 +132,10 @@ impl Model {
 proptest! {
     #[test]
     fn fields_expire_as_in_the_model_wherever_runs_end(steps in vec((0..3_u64, any_write()), 1..50), run in 2..9_usize) {
-        let (mut partition, mut model) = (Partition::default(), Model::default());
-        let (mut now, mut commands) = (1, Vec::new());
+        let mut partition = Partition::default();
+        let mut model = Model::default();
+        let mut now = 1;
+        let mut commands = Vec::new();
         for (pause, write) in steps {
             now += pause;
             model.apply(now.cast_signed(), &write);

@@ -254,7 +254,9 @@ proptest! {
     #[test]
     fn groups_keep_their_order_and_their_books_and_never_stall(steps in steps()) {
         let mut jobs = Jobs::new(&[(QueueSetting::MaxDeliveries, 2), (QueueSetting::RetryDelayMs, 10)]);
-        let (mut taken, mut pushed, mut ever_dead) = (Vec::<QueueMessage>::new(), Vec::new(), BTreeSet::new());
+        let mut taken = Vec::<QueueMessage>::new();
+        let mut pushed = Vec::new();
+        let mut ever_dead = BTreeSet::new();
         for (ms, step) in steps {
             jobs.now += ms;
             let recent = |which| taken.iter().nth_back(which);

@@ -79,7 +79,8 @@ proptest! {
         delimiter in prop::option::of(prop::sample::select(vec![b':', 0xFF])),
     ) {
         let database = |number| Database::new(number).expect("it exists");
-        let (mut partition, mut expected) = (Partition::default(), BTreeSet::new());
+        let mut partition = Partition::default();
+        let mut expected = BTreeSet::new();
         for (own, name) in keys {
             set(&mut partition, database(own).key(&name), "v".into(), Expiry::None);
             if let Some(rest) = name.strip_prefix(&prefix[..]).filter(|_| own == number) {

@@ -142,7 +142,8 @@ proptest! {
     fn partitions_get_the_same_rows_together_as_alone(entries in entries()) {
         let (leader, log) = lead(&entries, |_| true);
 
-        let (mut together, mut alone) = (Replica::new(), Replica::new());
+        let mut together = Replica::new();
+        let mut alone = Replica::new();
         together.follow(&log, &PARTITIONS);
         for partition in PARTITIONS {
             log.chunks(1).for_each(|entry| alone.follow(entry, &[partition]));
@@ -160,7 +161,8 @@ proptest! {
     #[test]
     fn reads_in_an_entry_see_what_it_stores(entries in entries(), reads in vec(read(), 40)) {
         let reads = reads.into_iter().filter(|it| it.names_its_keys() && it.keys().len() == 1);
-        let (reads, mut leader) = (reads.into_iter().collect::<Vec<_>>(), Replica::new());
+        let reads = reads.into_iter().collect::<Vec<_>>();
+        let mut leader = Replica::new();
         for (requests, stamp) in entries.iter().zip((100..).step_by(20)) {
             let mut replies = Vec::new();
             leader.lead(stamp, |entry| {

@@ -47,7 +47,8 @@ proptest! {
     fn a_partition_does_what_the_model_does(
         commands in commands(), cuts in prop::collection::vec(1..6_usize, 20),
     ) {
-        let (mut partition, mut model) = (Partition::default(), Model::default());
+        let mut partition = Partition::default();
+        let mut model = Model::default();
         let mut cuts = cuts.into_iter().cycle();
         let mut rest = &commands[..];
         while !rest.is_empty() {
@@ -86,7 +87,8 @@ proptest! {
     fn reads_answer_what_the_model_answers(
         commands in commands(), reads in prop::collection::vec((0..40_i64, read()), 1..8),
     ) {
-        let (mut partition, mut model) = (Partition::default(), Model::default());
+        let mut partition = Partition::default();
+        let mut model = Model::default();
         for command in &commands {
             model.now = model.now.max(command.stamp.0 as i64);
             command.writes.iter().for_each(|w| drop(model.write(command.stamp.0 as i64, w)));
@@ -107,7 +109,8 @@ proptest! {
     fn who_watches_a_key_notices_every_change(
         commands in commands(), key in key(), writes in prop::collection::vec(single_write(), 0..6),
     ) {
-        let (mut partition, mut model) = (Partition::default(), Model::default());
+        let mut partition = Partition::default();
+        let mut model = Model::default();
         for command in &commands {
             model.now = model.now.max(command.stamp.0 as i64);
             command.writes.iter().for_each(|w| drop(model.write(command.stamp.0 as i64, w)));
@@ -118,12 +121,14 @@ proptest! {
             panic!("a mark is a number")
         };
         let held = |model: &Model| format!("{:?}", model.any(&key));
-        let (before, is_untouched) = (held(&model), writes.is_empty());
+        let before = held(&model);
+        let is_untouched = writes.is_empty();
         for write in writes {
             model.write(now as i64, &write);
             partition.write(now, write);
         }
-        let (marks, done) = (vec![(key.clone(), mark as u64)], vec![Write::set("done", "1")]);
+        let marks = vec![(key.clone(), mark as u64)];
+        let done = vec![Write::set("done", "1")];
         let reply = partition.write(now, Write::IfUnchanged { marks, writes: done });
         if held(&model) != before {
             prop_assert_eq!(reply, Reply::Nil);
@@ -149,7 +154,8 @@ proptest! {
         keys.sort();
         prop_assert_eq!(&keys, &model.live_keys());
 
-        let (mut from, mut pairs) = (Bytes::new(), Vec::new());
+        let mut from = Bytes::new();
+        let mut pairs = Vec::new();
         loop {
             let read = Read::ScanRange { from: from.clone(), to: None, limit };
             let Reply::Pairs(page) = partition.read(now, &read) else { panic!("no page") };
@@ -174,7 +180,9 @@ proptest! {
         for other in 0..20 {
             partition.write(1, Write::set(format!("other{other}"), "x"));
         }
-        let (mut position, mut met, mut others) = (0, 0, others.into_iter());
+        let mut position = 0;
+        let mut met = 0;
+        let mut others = others.into_iter();
         loop {
             let read = Read::ScanByHash { position, count: 2, pattern: None, kind: None };
             let Reply::Keys(page) = partition.read(1, &read) else { panic!("no page") };

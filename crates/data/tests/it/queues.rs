@@ -429,8 +429,10 @@ proptest! {
     fn a_queue_does_what_the_model_does(
         steps in prop::collection::vec((step(), 0..12_u64, 0..30_u64), 1..60),
     ) {
-        let (mut partition, mut model) = (Partition::default(), Model::default());
-        let (mut now, mut given) = (100, Vec::<Receipt>::new());
+        let mut partition = Partition::default();
+        let mut model = Model::default();
+        let mut now = 100;
+        let mut given = Vec::<Receipt>::new();
         let key = Bytes::from_static(b"jobs");
         for (step, later, look) in steps {
             now += later;

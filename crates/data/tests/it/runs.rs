@@ -107,7 +107,9 @@ proptest! {
 
     #[test]
     fn transactions_and_restores_do_not_depend_on_runs(steps in vec(step(), 1..40), is_format_3: bool) {
-        let (mut apart, mut commands, mut replies) = (empty(is_format_3), Vec::new(), Vec::new());
+        let mut apart = empty(is_format_3);
+        let mut commands = Vec::new();
+        let mut replies = Vec::new();
         for step in steps {
             let writes: Vec<_> = step.into_write(&apart).into_iter().collect();
             let command = Command { stamp: Timestamp(NOW), writes };

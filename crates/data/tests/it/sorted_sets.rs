@@ -113,7 +113,8 @@ proptest! {
 
     #[test]
     fn a_sorted_set_behaves_as_its_model(writes in vec(any_write(), 1..24)) {
-        let (mut partition, mut model) = (Partition::default(), BTreeMap::new());
+        let mut partition = Partition::default();
+        let mut model = BTreeMap::new();
         let pop_all = SortedSetWrite::Pop { count: u32::MAX, direction: Ascending };
         for operation in writes.into_iter().chain([pop_all]) {
             write(&mut partition, operation.clone());

@@ -353,7 +353,8 @@ proptest! {
     fn a_stream_does_what_the_model_does(
         steps in prop::collection::vec((stream_write(), 0..6_u64, id(), id()), 1..60),
     ) {
-        let (mut partition, mut model) = (Partition::default(), Model::default());
+        let mut partition = Partition::default();
+        let mut model = Model::default();
         let key = Bytes::from_static(b"events");
         let ask = |read| Read::Stream { key: Bytes::from_static(b"events"), read };
         for (write, later, one, other) in steps {
@@ -366,7 +367,8 @@ proptest! {
             let length = Reply::Int(model.entries.len() as i64);
             prop_assert_eq!(partition.read(now, &ask(StreamRead::Length)), length);
             prop_assert_eq!(partition.read(now, &ask(StreamRead::Last)), name(model.last));
-            let (from, to) = (one.min(other), one.max(other));
+            let from = one.min(other);
+            let to = one.max(other);
             let mut range: Vec<_> =
                 model.entries.range(from..=to).map(|(id, fields)| told(*id, Some(fields))).collect();
             for reversed in [false, true] {
@@ -408,7 +410,8 @@ proptest! {
                         Reply::Int(pending.deliveries as i64),
                     ])
                 };
-                let (from, to) = (EntryId::default(), EntryId::MAX);
+                let from = EntryId::default();
+                let to = EntryId::MAX;
                 for consumer in [None, Some(Bytes::from("ada"))] {
                     let own = group.pending.iter().filter(|(_, pending)| {
                         consumer.as_ref().is_none_or(|name| *name == pending.consumer)

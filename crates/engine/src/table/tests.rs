@@ -70,14 +70,16 @@ proptest! {
         has_flusher: bool,
         lost: prop::sample::Index,
     ) {
-        let (plain, below) = (MemoryEngine::new(), MemoryEngine::new());
+        let plain = MemoryEngine::new();
+        let below = MemoryEngine::new();
         let engine = if has_flusher {
             Table::with_flusher(below.clone(), sealing_at(dirty_bytes)).expect("a thread")
         } else {
             Table::new(below.clone(), sealing_at(dirty_bytes))
         };
         let mut states = vec![content(&plain)];
-        let (mut flushed, mut touched) = (0, Vec::new());
+        let mut flushed = 0;
+        let mut touched = Vec::new();
         for (edits, then) in steps {
             for each in [&plain as &dyn Engine, &engine] {
                 each.write(WriteBatch { edits: edits.clone() }).expect("write");

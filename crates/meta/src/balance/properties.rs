@@ -131,7 +131,8 @@ proptest! {
             let surplus: Vec<_> = simulation.state.members.keys().skip(scale).map(|n| n.0).collect();
             simulation.drain(surplus).expect("enough remain");
             let meta = simulation.state.meta.iter().filter(|p| !simulation.state.serves(p.node)).count();
-            let (needed, planned) = (simulation.additions_needed(), simulation.additions_planned());
+            let needed = simulation.additions_needed();
+            let planned = simulation.additions_planned();
             prop_assert_eq!(simulation.settle(), planned);
             prop_assert!((planned - meta) * 10 <= needed * 11 + 10, "{} of {}", planned, needed);
             simulation.assert_settled();

@@ -433,7 +433,8 @@ proptest! {
     fn no_bytes_make_a_replica_panic(kind in 0..20_u8, tail in prop::collection::vec(any::<u8>(), 0..64)) {
         let mut cluster = led();
         let bytes = [&[1, kind][..], &tail].concat();
-        let (from, to) = (ReplicaId(1), ReplicaId(2));
+        let from = ReplicaId(1);
+        let to = ReplicaId(2);
         let message = Message { group: GROUP, from, to, bytes: Bytes::from(bytes) };
         prop_assert!(cluster.replica(to).step(message).is_err());
     }

@@ -136,7 +136,8 @@ proptest! {
         let next = vec![b"PING".to_vec()];
         let wire = multi_bulk(&[request.clone(), next.clone()]);
         let (before, after) = wire.split_at(received.index(multi_bulk(std::slice::from_ref(&request)).len()));
-        let (mut decoder, mut input) = (RequestDecoder::new(Limits::default()), BytesMut::from(before));
+        let mut decoder = RequestDecoder::new(Limits::default());
+        let mut input = BytesMut::from(before);
         prop_assert_eq!(decoder.decode(&mut input), Ok(None));
         let expected = if decoder.skip() { vec![next] } else { vec![request, next] };
         let mut decoded = Vec::new();
@@ -157,7 +158,8 @@ proptest! {
             reply.encode(Protocol::Resp3, &mut wire);
         }
         let decoder = ReplyDecoder::default();
-        let (mut input, mut decoded) = (BytesMut::new(), Vec::new());
+        let mut input = BytesMut::new();
+        let mut decoded = Vec::new();
         for piece in cut(&wire, &cuts) {
             input.extend_from_slice(piece);
             while let Some(reply) = decoder.decode(&mut input).expect("it was encoded by us") {

@@ -94,7 +94,8 @@ proptest! {
         before in prop::collection::vec(any_step(), 0..80),
         after in prop::collection::vec(any_step(), 0..30),
     ) {
-        let (plain, below) = (MemoryEngine::new(), MemoryEngine::new());
+        let plain = MemoryEngine::new();
+        let below = MemoryEngine::new();
         let table = Table::new(below.clone(), sealing_at(usize::MAX));
         before.iter().for_each(|step| run(step, &table, &plain));
         plain.with_snapshot(&mut |expected| {
