@@ -32,26 +32,48 @@ use crate::tls::{MetricsEndpoint, Tls};
         status_replicas_path = ".status.replicas",
         label_selector_path = ".status.selector"
     ),
-    validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.bootstrap) && oldSelf.status.bootstrap.phase == 'Forming') || (has(oldSelf.status) && has(oldSelf.status.storage) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storage.size)) >= 0)")
-        .message("storage.size never shrinks below status.storage.size: a volume cannot be made smaller"),
-    validation = Rule::new("(has(self.spec.storage.storageClassName) == has(oldSelf.spec.storage.storageClassName) && (!has(self.spec.storage.storageClassName) || self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName)) || (has(oldSelf.status) && has(oldSelf.status.bootstrap) && oldSelf.status.bootstrap.phase == 'Forming')")
-        .message("storage.storageClassName is fixed: it can only be changed while the phase is Forming"),
-    validation = Rule::new("!has(self.spec.keyFamilies) || !has(oldSelf.status) || !has(oldSelf.status.bootstrap) || (has(oldSelf.spec.keyFamilies) && self.spec.keyFamilies == oldSelf.spec.keyFamilies) || (has(oldSelf.status.keyFamilies) && size(self.spec.keyFamilies) == size(oldSelf.status.keyFamilies) && oldSelf.status.keyFamilies.all(family, family in self.spec.keyFamilies))")
-        .message("keyFamilies is fixed when the cluster is created, because keys cannot be redistributed: to change it, restore a backup into a new cluster"),
+    validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) \
+        >= 0 || (has(oldSelf.status) && has(oldSelf.status.bootstrap) && \
+        oldSelf.status.bootstrap.phase == 'Forming') || (has(oldSelf.status) && \
+        has(oldSelf.status.storage) && \
+        quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storage.size)) >= 0)")
+        .message("storage.size never shrinks below status.storage.size: a volume cannot be made \
+                  smaller"),
+    validation = Rule::new("(has(self.spec.storage.storageClassName) == \
+        has(oldSelf.spec.storage.storageClassName) && (!has(self.spec.storage.storageClassName) || \
+        self.spec.storage.storageClassName == oldSelf.spec.storage.storageClassName)) || \
+        (has(oldSelf.status) && has(oldSelf.status.bootstrap) && oldSelf.status.bootstrap.phase == \
+        'Forming')")
+        .message("storage.storageClassName is fixed: it can only be changed while the phase is \
+                  Forming"),
+    validation = Rule::new("!has(self.spec.keyFamilies) || !has(oldSelf.status) || \
+        !has(oldSelf.status.bootstrap) || (has(oldSelf.spec.keyFamilies) && self.spec.keyFamilies \
+        == oldSelf.spec.keyFamilies) || (has(oldSelf.status.keyFamilies) && \
+        size(self.spec.keyFamilies) == size(oldSelf.status.keyFamilies) && \
+        oldSelf.status.keyFamilies.all(family, family in self.spec.keyFamilies))")
+        .message("keyFamilies is fixed when the cluster is created, because keys cannot be \
+                  redistributed: to change it, restore a backup into a new cluster"),
     validation = Rule::new("size(self.metadata.name) <= 40")
-        .message("the name of a FlinCluster may have at most 40 characters, because names and labels are derived from it"),
+        .message("the name of a FlinCluster may have at most 40 characters, because names and \
+                  labels are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
-        .message("the name of a FlinCluster must begin with a letter, end with a letter or digit and have only lower case letters, digits and '-', because Services are named after it")
+        .message("the name of a FlinCluster must begin with a letter, end with a letter or digit \
+                  and have only lower case letters, digits and '-', because Services are named \
+                  after it")
 )]
 #[x_kube(
     validation = Rule::new("self.replicas >= self.replicationFactor")
-        .message("replicas must be at least replicationFactor: each partition keeps its replicas on different nodes")
+        .message("replicas must be at least replicationFactor: each partition keeps its replicas \
+                  on different nodes")
         .field_path(".replicas"),
     validation = Rule::new("!has(self.raftGroups) || self.raftGroups <= self.partitions")
-        .message("raftGroups must be at most partitions: each Raft group owns at least one partition")
+        .message("raftGroups must be at most partitions: each Raft group owns at least one \
+                  partition")
         .field_path(".raftGroups"),
-    validation = Rule::new("!self.adopt || !has(self.bootstrap) || !has(self.bootstrap.restoreFrom)")
-        .message("adopt excludes bootstrap.restoreFrom: to restore, delete the old volumes; if their restore was complete, remove restoreFrom"),
+    validation = Rule::new("!self.adopt || !has(self.bootstrap) || \
+        !has(self.bootstrap.restoreFrom)")
+        .message("adopt excludes bootstrap.restoreFrom: to restore, delete the old volumes; if \
+                  their restore was complete, remove restoreFrom"),
     validation = Rule::new("has(self.auth) == has(oldSelf.auth)")
         .message("auth cannot be added or removed once the cluster exists")
 )]

@@ -10,10 +10,13 @@ use crate::spec::{ServiceType, TrafficPolicy};
 /// A Service for each node, whose address the node advertises to Redis Cluster clients.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
-    validation = Rule::new("self.type == 'NodePort' || (has(self.host) ? self.host.contains('{node}') : self.type == 'LoadBalancer')")
-        .message("externalAccess.host must contain {node}, so that each node has an address of its own"),
+    validation = Rule::new("self.type == 'NodePort' || (has(self.host) ? \
+        self.host.contains('{node}') : self.type == 'LoadBalancer')")
+        .message("externalAccess.host must contain {node}, so that each node has an address of its \
+                  own"),
     validation = Rule::new("self.type != 'NodePort' || !has(self.port)")
-        .message("externalAccess.port cannot be set with the type NodePort: Kubernetes chooses a port for each node"),
+        .message("externalAccess.port cannot be set with the type NodePort: Kubernetes chooses a \
+                  port for each node"),
     validation = Rule::new("self.type == 'LoadBalancer' || !has(self.loadBalancerSourceRanges)")
         .message("externalAccess.loadBalancerSourceRanges needs the type LoadBalancer"),
     validation = Rule::new("self.type == 'LoadBalancer' || !has(self.loadBalancerClass)")

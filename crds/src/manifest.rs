@@ -69,7 +69,8 @@ pub fn manifest() -> Result<String, serde_yaml::Error> {
 pub fn chart_template() -> Result<String, serde_yaml::Error> {
     let documents = documents(CHART_METADATA)?;
     Ok(format!(
-        "{{{{- /* {GENERATED} */ -}}}}\n{{{{- if .Values.crds.install }}}}\n{documents}{{{{- end }}}}\n"
+        "{{{{- /* {GENERATED} */ \
+         -}}}}\n{{{{- if .Values.crds.install }}}}\n{documents}{{{{- end }}}}\n"
     ))
 }
 

@@ -22,7 +22,8 @@ use crate::spec::RetainPolicy;
     cel
 )]
 #[x_kube(
-    validation = Rule::new("has(self.queue) == has(oldSelf.queue) && (!has(self.queue) || self.queue == oldSelf.queue)")
+    validation = Rule::new("has(self.queue) == has(oldSelf.queue) && (!has(self.queue) || \
+        self.queue == oldSelf.queue)")
         .message("queue is fixed: make another FlinQueue for another queue"),
     validation = Rule::new("!self.dropOldest || self.maxLength > 0")
         .message("dropOldest needs a maxLength")

@@ -91,8 +91,10 @@ fn default_limits() -> BTreeMap<String, Quantity> {
         .message("service.nodePorts needs service.type NodePort or LoadBalancer"),
     validation = Rule::new("!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'")
         .message("service.externalTrafficPolicy needs service.type NodePort or LoadBalancer"),
-    validation = Rule::new("self.type == 'LoadBalancer' || (!has(self.loadBalancerSourceRanges) && !has(self.loadBalancerClass))")
-        .message("service.loadBalancerSourceRanges and service.loadBalancerClass need service.type LoadBalancer")
+    validation = Rule::new("self.type == 'LoadBalancer' || (!has(self.loadBalancerSourceRanges) && \
+        !has(self.loadBalancerClass))")
+        .message("service.loadBalancerSourceRanges and service.loadBalancerClass need service.type \
+                  LoadBalancer")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Service {

@@ -11,7 +11,8 @@ use crate::defaults::number;
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.secretName) || !has(self.extraNames)")
-        .message("tls.extraNames is for the operator's certificate: with tls.secretName, add the names to your own")
+        .message("tls.extraNames is for the operator's certificate: with tls.secretName, add the \
+                  names to your own")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Tls {

@@ -21,7 +21,8 @@ use crate::spec::RetainPolicy;
     cel
 )]
 #[x_kube(
-    validation = Rule::new("has(self.topic) == has(oldSelf.topic) && (!has(self.topic) || self.topic == oldSelf.topic)")
+    validation = Rule::new("has(self.topic) == has(oldSelf.topic) && (!has(self.topic) || \
+        self.topic == oldSelf.topic)")
         .message("topic is fixed: make another FlinTopic for another topic")
 )]
 #[serde(rename_all = "camelCase")]

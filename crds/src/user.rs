@@ -17,14 +17,17 @@ use serde::{Deserialize, Serialize};
     doc = "A user of a FlinCluster, with its rights and a Secret for applications.",
     cel,
     validation = Rule::new("size(self.metadata.name) <= 63")
-        .message("the name of a FlinUser may have at most 63 characters, because it becomes a label"),
+        .message("the name of a FlinUser may have at most 63 characters, because it becomes a \
+                  label"),
     validation = Rule::new("!(self.metadata.name in ['default', 'flin-operator', 'flin-metrics'])")
-        .message("the users default, flin-operator and flin-metrics are built in: choose another name")
+        .message("the users default, flin-operator and flin-metrics are built in: choose another \
+                  name")
 )]
 #[x_kube(
     validation = Rule::new("has(self.access) || has(self.rules)")
         .message("a user needs rights: set access to read, write or admin, or give rules"),
-    validation = Rule::new("has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) || self.secretName == oldSelf.secretName)")
+    validation = Rule::new("has(self.secretName) == has(oldSelf.secretName) && \
+        (!has(self.secretName) || self.secretName == oldSelf.secretName)")
         .message("secretName is fixed when the user is created")
 )]
 #[serde(rename_all = "camelCase")]

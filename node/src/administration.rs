@@ -143,8 +143,8 @@ impl Administration for AdminHandler {
         let state = self.state_of(cluster_id)?;
         if !state.allows(FeatureLevel::FOURTH) {
             return Err(AdminError::Refused(format!(
-                "this needs feature level 4, and the cluster has {}: upgrade all nodes, then finalize \
-                 the upgrade",
+                "this needs feature level 4, and the cluster has {}: upgrade all nodes, then \
+                 finalize the upgrade",
                 state.feature_level
             )));
         }
@@ -266,7 +266,8 @@ fn check_allows(state: &ClusterState, change: &Change) -> AdminResult<()> {
         _ => return Ok(()),
     };
     Err(AdminError::Refused(format!(
-        "this needs feature level 4, and the cluster has {}: finalize the upgrade, or call {instead}",
+        "this needs feature level 4, and the cluster has {}: finalize the upgrade, or call \
+         {instead}",
         state.feature_level
     )))
 }

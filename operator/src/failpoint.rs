@@ -98,7 +98,11 @@ impl Failpoints {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => false,
             Err(error) => {
                 // Exiting without the file would repeat for ever.
-                error!(failpoint = failpoint.name(), %error, "ignoring a failpoint: its file cannot be written");
+                error!(
+                    failpoint = failpoint.name(),
+                    %error,
+                    "ignoring a failpoint: its file cannot be written"
+                );
                 false
             }
         }

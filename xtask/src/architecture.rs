@@ -69,7 +69,8 @@ impl Architecture {
         let compiler = self.tool("g++");
         ensure!(
             find(&compiler).is_some() && find(&self.emulator()).is_some(),
-            "{name} needs a cross compiler and QEMU: sudo apt-get install crossbuild-essential-{name} qemu-user"
+            "{name} needs a cross compiler and QEMU: sudo apt-get install \
+             crossbuild-essential-{name} qemu-user"
         );
         let std = run("rustc").args(["--print", "target-libdir", "--target", &target]).output()?;
         ensure!(

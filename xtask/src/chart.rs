@@ -128,8 +128,8 @@ pub(crate) fn compare_snapshots(workspace: &Workspace) -> Result<()> {
         if committed != rendered {
             let line = committed.lines().zip(rendered.lines()).take_while(|(a, b)| a == b).count();
             bail!(
-                "the chart renders to something else than {} from line {} on; if that is meant, run \
-                 `cargo xtask generate` and look at the difference",
+                "the chart renders to something else than {} from line {} on; if that is meant, \
+                 run `cargo xtask generate` and look at the difference",
                 file.display(),
                 line + 1
             );

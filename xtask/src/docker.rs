@@ -33,8 +33,8 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
     }
     if !is_root() {
         bail!(
-            "no Docker daemon answers. Start one (for example: sudo systemctl start docker) and make \
-             sure that you may use it (sudo usermod -aG docker $USER, then log in again)"
+            "no Docker daemon answers. Start one (for example: sudo systemctl start docker) and \
+             make sure that you may use it (sudo usermod -aG docker $USER, then log in again)"
         );
     }
     if Path::new("/run/systemd/system").is_dir() {

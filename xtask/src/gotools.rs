@@ -173,7 +173,8 @@ mod tests {
         let go = cache.join("go");
         write(
             &go,
-            "#!/bin/sh\nprintf '#!/bin/sh\\necho helm \"$@\"\\n' >$GOBIN/helm\nchmod +x $GOBIN/helm\n",
+            "#!/bin/sh\nprintf '#!/bin/sh\\necho helm \"$@\"\\n' >$GOBIN/helm\nchmod +x \
+             $GOBIN/helm\n",
         );
         write(&workspace.tool("helm"), &helm_script(&workspace, &go).unwrap());
         assert!(!has_helm());

@@ -417,8 +417,9 @@ error: test failed, to rerun pass `-p flin-backup --test it`
 
     #[test]
     fn failed_tests_are_quoted() {
-        let log = "test a ... ok\ntest b ... FAILED\n\nfailures:\n\n---- b stdout ----\npanicked: 1\n\n\
-                   failures:\n    b\n\ntest result: FAILED. 1 passed; 1 failed\n\n   Doc-tests c\n";
+        let log = "test a ... ok\ntest b ... FAILED\n\nfailures:\n\n---- b stdout ----\npanicked: \
+                   1\n\nfailures:\n    b\n\ntest result: FAILED. 1 passed; 1 failed\n\n   \
+                   Doc-tests c\n";
         assert_eq!(failure_output(log), "---- b stdout ----\npanicked: 1");
         assert_eq!(failure_output(LOG), "");
         let twice = format!("{log}{log}");

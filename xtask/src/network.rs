@@ -25,8 +25,9 @@ const IPV6_SUBNET: &str = "fc00:f853:ccd:e793::/64";
 pub(crate) fn isolate(workspace: &Workspace) -> Result<()> {
     if !is_root() {
         bail!(
-            "a cluster of our own node image is isolated from the network, which takes root: run this \
-             as root, or set FLIN_NODE_IMAGE=public where kind's public node image can be pulled"
+            "a cluster of our own node image is isolated from the network, which takes root: run \
+             this as root, or set FLIN_NODE_IMAGE=public where kind's public node image can be \
+             pulled"
         );
     }
     block_private_routes(workspace)?;

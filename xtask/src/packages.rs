@@ -279,8 +279,8 @@ fn ensure_go() -> Result<()> {
     let said = match find("go") {
         Some(go) => run(go).arg("version").output()?,
         None => bail!(
-            "Go is missing: kind, helm, the cluster's programs and a client are built from their Go modules.\n\
-             Install Go {}.{} or newer and put its folder `bin` on PATH.",
+            "Go is missing: kind, helm, the cluster's programs and a client are built from their \
+             Go modules.\nInstall Go {}.{} or newer and put its folder `bin` on PATH.",
             GO_OLDEST.0,
             GO_OLDEST.1
         ),

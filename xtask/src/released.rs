@@ -269,8 +269,8 @@ fn extract_source(
     let Release { version, commit, .. } = release;
     ensure!(
         git(workspace).args(["cat-file", "-e", &format!("{commit}^{{commit}}")]).succeeds(),
-        "the repository does not have the commit {commit} of version {version}; if it is a shallow clone, run \
-         `git fetch --unshallow`"
+        "the repository does not have the commit {commit} of version {version}; if it is a shallow \
+         clone, run `git fetch --unshallow`"
     );
     std::fs::create_dir_all(source).with_context(|| format!("make {}", source.display()))?;
     let archive = source.with_extension("tar");

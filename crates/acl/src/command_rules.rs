@@ -7,18 +7,20 @@ use crate::error::Problem;
 
 /// Includes what client libraries send when they connect. Scripts are allowed, because each of
 /// their commands is checked.
-const READ_ROLE: &str = "-@all +@read +@connection +@transaction +@pubsub +@scripting +cluster +acl -@write -@admin \
-    -publish -spublish -script|flush -script|kill -function|kill +info +time +role +config|get";
+const READ_ROLE: &str = "-@all +@read +@connection +@transaction +@pubsub +@scripting +cluster \
+    +acl -@write -@admin -publish -spublish -script|flush -script|kill -function|kill +info +time \
+    +role +config|get";
 
 /// What the write role adds. It leaves out what ignores patterns of keys, and functions, which
 /// other users run.
-const WRITE_ROLE: &str = "+@write +publish +spublish -flushall -flushdb -swapdb -function +function|list \
-    +function|dump +function|stats +function|help";
+const WRITE_ROLE: &str = "+@write +publish +spublish -flushall -flushdb -swapdb -function \
+    +function|list +function|dump +function|stats +function|help";
 
 /// Commands of Redis that Flin may lack. Rules that were written for Redis can name them.
-const REDIS_COMMANDS: &str = "bgrewriteaof bgsave debug failover latency lolwut migrate module monitor pfdebug \
-    pfselftest psync replconf replicaof restore-asking shutdown slaveof slowlog swapdb sync client|pause \
-    client|unpause cluster|failover cluster|replicas cluster|reset memory|doctor memory|stats script|debug";
+const REDIS_COMMANDS: &str = "bgrewriteaof bgsave debug failover latency lolwut migrate module \
+    monitor pfdebug pfselftest psync replconf replicaof restore-asking shutdown slaveof slowlog \
+    swapdb sync client|pause client|unpause cluster|failover cluster|replicas cluster|reset \
+    memory|doctor memory|stats script|debug";
 
 /// Rules about commands, and their result.
 #[derive(Clone, Debug, PartialEq, Eq)]

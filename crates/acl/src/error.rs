@@ -45,8 +45,8 @@ pub enum Problem {
     UnknownRole,
     /// A pattern of `keys` or `channels` would not restrict them.
     #[error(
-        "Adding a pattern after the * pattern (or the 'all{0}' flag) is not valid and does not have any \
-         effect. Try 'reset{0}' to start with an empty list of patterns"
+        "Adding a pattern after the * pattern (or the 'all{0}' flag) is not valid and does not \
+         have any effect. Try 'reset{0}' to start with an empty list of patterns"
     )]
     PatternAfterAll(&'static str),
     /// The user does not have this password.
@@ -54,7 +54,8 @@ pub enum Problem {
     UnknownPassword,
     /// It is no SHA-256.
     #[error(
-        "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
+        "The password hash must be exactly 64 characters and contain only lowercase hexadecimal \
+         characters"
     )]
     BadHash,
 }

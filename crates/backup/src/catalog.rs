@@ -94,7 +94,8 @@ impl Repository {
             Some(error) if selection.name.is_some() => return Err(error),
             Some(error) => {
                 return Err(Error::Refused(format!(
-                    "{error}; it may be the newest: name the backup that you mean, or delete this one"
+                    "{error}; it may be the newest: name the backup that you mean, or delete this \
+                     one"
                 )));
             }
             None => {}
@@ -192,7 +193,8 @@ fn check_order(backups: &[Manifest]) -> Result<()> {
     let later = backups.iter().rfind(|backup| backup.log_entries() > last.log_entries());
     let Some(later) = later else { return Ok(()) };
     Err(Error::Refused(format!(
-        "the backup {} is dated in the future, and {} has later writes: name the backup that you mean",
+        "the backup {} is dated in the future, and {} has later writes: name the backup that you \
+         mean",
         last.name, later.name
     )))
 }
@@ -202,6 +204,7 @@ pub(crate) fn check_one_cluster<'a>(mut ids: impl Iterator<Item = &'a String>) -
     let Some(first) = ids.next() else { return Ok(()) };
     let Some(other) = ids.find(|id| *id != first) else { return Ok(()) };
     Err(Error::Refused(format!(
-        "the store has such backups of several clusters: give a cluster id, such as {first} or {other}"
+        "the store has such backups of several clusters: give a cluster id, such as {first} or \
+         {other}"
     )))
 }

@@ -264,7 +264,8 @@ pub fn check_name(name: &str) -> Result<()> {
         return Ok(());
     }
     Err(Error::Refused(format!(
-        "a name has at most {NAME_BYTES_MAX} lower-case letters, digits, dots and dashes, and begins with a letter or digit"
+        "a name has at most {NAME_BYTES_MAX} lower-case letters, digits, dots and dashes, and \
+         begins with a letter or digit"
     )))
 }
 

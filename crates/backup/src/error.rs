@@ -32,8 +32,8 @@ pub enum Error {
     Denied(String),
     /// The nodes have dropped log entries that were not copied yet, or have another history.
     #[error(
-        "the nodes no longer have the log of partition {0}: the store was too slow for their log budget, or the \
-         partition was recovered or rolled back"
+        "the nodes no longer have the log of partition {0}: the store was too slow for their log \
+         budget, or the partition was recovered or rolled back"
     )]
     Gap(PartitionId),
     /// The log of a backup cannot be continued, because versions that can read its manifest could
@@ -67,8 +67,9 @@ pub enum Error {
     },
     /// The same in a standby, whose partitions are then at no common moment.
     #[error(
-        "partition {0} of the standby has computed another result than the source, so the standby cannot be promoted: make a full \
-         backup, with which it begins again, or restore an earlier time into another cluster"
+        "partition {0} of the standby has computed another result than the source, so the standby \
+         cannot be promoted: make a full backup, with which it begins again, or restore an earlier \
+         time into another cluster"
     )]
     StandbyDiverged(PartitionId),
     /// The key is wrong, missing, or given for a backup without encryption.
@@ -76,7 +77,8 @@ pub enum Error {
     Key(String),
     /// This backup has another key than the running archiver, whose key may therefore be outdated.
     #[error(
-        "the new backup {0} does not have the key of this archive: start the archive again with the current passphrase"
+        "the new backup {0} does not have the key of this archive: start the archive again with \
+         the current passphrase"
     )]
     KeyChanged(String),
     /// The request does not fit the store or the cluster.

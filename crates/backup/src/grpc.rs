@@ -259,8 +259,8 @@ impl From<Status> for Error {
                 Error::Refused("backups need version 0.2.0 or later on all nodes".into())
             }
             Code::Unauthenticated => Error::Denied(format!(
-                "the cluster refuses the password: {}\n\
-                 start again with the current one; a changed password can take a minute to reach all nodes",
+                "the cluster refuses the password: {}\nstart again with the current one; a changed \
+                 password can take a minute to reach all nodes",
                 status.message()
             )),
             Code::PermissionDenied => Error::Denied(format!(

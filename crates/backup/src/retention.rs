@@ -150,7 +150,9 @@ impl Repository {
         // Without a key, encrypted backups are pruned by their checksums.
         if intact.is_none() || (restorable.is_none() && self.passphrase.is_some()) {
             return Err(Error::Refused(
-                "nothing was deleted, because each backup is damaged or has another key: `flin backup verify NAME` says which".into(),
+                "nothing was deleted, because each backup is damaged or has another key: `flin \
+                 backup verify NAME` says which"
+                    .into(),
             ));
         }
         let with_keys = match [newest(Integrity::Intact, 1)?, newest(Integrity::Restorable, 1)?] {

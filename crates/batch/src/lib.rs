@@ -73,7 +73,8 @@ pub enum BatchError {
     Empty,
     /// There are more than [`BATCH_ENTRIES_MAX`] entries or [`BATCH_BYTES_MAX`] bytes in it.
     #[error(
-        "the batch is too large, use smaller ones: {BATCH_ENTRIES_MAX} entries and {BATCH_BYTES_MAX} bytes before compression are the most"
+        "the batch is too large, use smaller ones: {BATCH_ENTRIES_MAX} entries and \
+         {BATCH_BYTES_MAX} bytes before compression are the most"
     )]
     TooLarge,
     /// A key is longer than [`KEY_BYTES_MAX`].

@@ -92,7 +92,8 @@ impl Publication<'_> {
             parts.into_iter().map(|(shard, part)| (shard, split(part, most))).collect();
         if once.is_some() && parts.iter().any(|(_, batches)| batches.len() > 1) {
             let words = format!(
-                "a shard takes at most {BATCH_ENTRIES_MAX} entries and {BATCH_BYTES_MAX} bytes at once that may be repeated"
+                "a shard takes at most {BATCH_ENTRIES_MAX} entries and {BATCH_BYTES_MAX} bytes at \
+                 once that may be repeated"
             );
             return Err(Error::Refused(words));
         }

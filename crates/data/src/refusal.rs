@@ -78,7 +78,8 @@ pub enum Refusal {
     EntryIdsExhausted = 20,
     /// A consumer group needs a stream, and there is none.
     #[error(
-        "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically."
+        "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use \
+         the MKSTREAM option to create an empty stream automatically."
     )]
     NoStream = 21,
     /// There is no such consumer group.
@@ -111,12 +112,14 @@ pub enum Refusal {
     /// The name has a hash tag, by which all shards of a topic or a queue would be in one
     /// partition.
     #[error(
-        "a name with a {{ cannot have shards, because all would be in one partition: use a name without it"
+        "a name with a {{ cannot have shards, because all would be in one partition: use a name \
+         without it"
     )]
     TagWithShards = 31,
     /// A producer has already sent a greater sequence number.
     #[error(
-        "this producer has sent a greater number before, so whether this one was added is not known: send one after the other"
+        "this producer has sent a greater number before, so whether this one was added is not \
+         known: send one after the other"
     )]
     SequenceTooSmall = 32,
     /// The topic has reached the maximum number of groups.
@@ -127,7 +130,8 @@ pub enum Refusal {
     NameTooLong = 34,
     /// The number of shards of a queue cannot be reduced.
     #[error(
-        "a queue can get more shards but not fewer, because they may hold messages: empty and delete it with Q.DELETE first"
+        "a queue can get more shards but not fewer, because they may hold messages: empty and \
+         delete it with Q.DELETE first"
     )]
     FewerShards = 35,
     /// A message for a shard of a queue that has no shards any more.
@@ -135,7 +139,8 @@ pub enum Refusal {
     NoShard = 36,
     /// An operation that would affect only the first of several shards of a queue.
     #[error(
-        "a queue with several shards cannot expire or be replaced: remove it with Q.DELETE, or use PERSIST before you add shards"
+        "a queue with several shards cannot expire or be replaced: remove it with Q.DELETE, or use \
+         PERSIST before you add shards"
     )]
     SpreadQueue = 37,
     /// A compressed batch has to be sent to one shard of a topic.
@@ -183,7 +188,8 @@ pub enum Refusal {
     ReservedField = 66,
     /// A restore has begun and not finished.
     #[error(
-        "a backup is being restored: wait for it, repeat it if it was interrupted, or abandon it with FLUSHALL"
+        "a backup is being restored: wait for it, repeat it if it was interrupted, or abandon it \
+         with FLUSHALL"
     )]
     Restoring = 80,
     /// The write is of a feature level that the cluster has not reached.
@@ -191,12 +197,14 @@ pub enum Refusal {
     NeedsUpgrade = 81,
     /// A message would expire before its delay is over.
     #[error(
-        "the message would expire before its delay is over: use a shorter DELAY, or a longer TTL or retention-ms"
+        "the message would expire before its delay is over: use a shorter DELAY, or a longer TTL \
+         or retention-ms"
     )]
     DelayOutlastsTtl = 82,
     /// New shards would divide FIFO groups.
     #[error(
-        "shards cannot be added while the queue has messages of groups, dead ones included: stop the producers until it has none"
+        "shards cannot be added while the queue has messages of groups, dead ones included: stop \
+         the producers until it has none"
     )]
     GroupsFixShards = 83,
     /// Several shards have a message with this id.

@@ -76,18 +76,20 @@ type Result<T> = std::result::Result<T, DataDirError>;
 pub enum DataDirError {
     /// Another process holds the lock.
     #[error(
-        "the data directory {path} is in use by another process; stop that one, or choose another directory"
+        "the data directory {path} is in use by another process; stop that one, or choose another \
+         directory"
     )]
     InUse { path: PathBuf },
     /// The directory has files, but no identity that says that they are Flin's.
     #[error(
-        "{path} is not a data directory of Flin: it has `{found}`, but no identity; choose an empty directory"
+        "{path} is not a data directory of Flin: it has `{found}`, but no identity; choose an \
+         empty directory"
     )]
     Foreign { path: PathBuf, found: String },
     /// A newer version of Flin wrote it.
     #[error(
-        "the data directory {path} has format {found}, this version reads up to {}; start the newer \
-         version of Flin again",
+        "the data directory {path} has format {found}, this version reads up to {}; start the \
+         newer version of Flin again",
         FeatureLevel::NEWEST
     )]
     Newer { path: PathBuf, found: FeatureLevel },

@@ -144,7 +144,8 @@ impl From<DataDirError> for Error {
     fn from(error: DataDirError) -> Error {
         match error {
             DataDirError::InUse { path } => Error::try_later(format!(
-                "the database in {} is open already, in this process or another: clone its handle, or close it first",
+                "the database in {} is open already, in this process or another: clone its handle, \
+                 or close it first",
                 path.display()
             )),
             error @ DataDirError::Disk { .. } => Error::of_opening(error),

@@ -1,8 +1,8 @@
 //! What a cluster that is used as a cache evicts, and how its Raft groups divide the limit.
 
 /// Why a full cache refuses a write.
-pub const CACHE_IS_FULL: &str = "the data exceed evict_above_bytes, and eviction_policy allows no key to be evicted; delete keys, or \
-                                 raise the limit";
+pub const CACHE_IS_FULL: &str = "the data exceed evict_above_bytes, and eviction_policy allows no \
+    key to be evicted; delete keys, or raise the limit";
 
 /// The limit of a cache, and its policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -50,8 +50,8 @@ pub enum Rejected {
     TooManyMembers,
     /// Fewer members would serve than each group has replicas.
     #[error(
-        "{serving} nodes would serve, and replicationFactor {replication_factor} needs as many: it takes {} \
-         more, or a lower replicationFactor",
+        "{serving} nodes would serve, and replicationFactor {replication_factor} needs as many: it \
+         takes {} more, or a lower replicationFactor",
         usize::from(*replication_factor).saturating_sub(*serving)
     )]
     TooFewServing {
@@ -110,8 +110,8 @@ pub enum Rejected {
     ReplicaCount { group: GroupId, replicas: usize, replication_factor: u8 },
     /// A group that is to begin anew has a replica on a node that is not gone.
     #[error(
-        "node {node} holds a replica of group {group}: it must not begin anew. If that replica has discarded its data \
-         for a snapshot, stop the node and name it as lost too"
+        "node {node} holds a replica of group {group}: it must not begin anew. If that replica has \
+         discarded its data for a snapshot, stop the node and name it as lost too"
     )]
     StillHeld { group: GroupId, node: NodeId },
     /// Not a number of replicas that a group can have.
@@ -122,7 +122,8 @@ pub enum Rejected {
     BadMaxMoves(u32),
     /// A node that joins could not read what the cluster uses.
     #[error(
-        "the cluster uses feature level {needed}, and the node knows {known}: start it with Flin {} or later",
+        "the cluster uses feature level {needed}, and the node knows {known}: start it with Flin \
+         {} or later",
         needed.version().unwrap_or("of a newer version")
     )]
     TooOld { known: FeatureLevel, needed: FeatureLevel },
@@ -160,8 +161,8 @@ pub enum Rejected {
     NoGroupIds,
     /// Not a number of groups that the partitions can be divided into.
     #[error(
-        "raftGroups must be from 1 to the {partitions} partitions, not {count}: choose such a number, or unset \
-         it so that it follows the nodes"
+        "raftGroups must be from 1 to the {partitions} partitions, not {count}: choose such a \
+         number, or unset it so that it follows the nodes"
     )]
     BadRaftGroups { count: u16, partitions: u16 },
     /// The partition of a stored key would change.

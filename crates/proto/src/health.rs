@@ -49,7 +49,8 @@ impl Cluster {
             add(format!("not heard of: {}", silent.join(", ")), advice);
         }
         if let Some(rebalance) = self.rebalance.as_ref().filter(|it| !it.stalled.is_empty()) {
-            let advice = "It goes on by itself once the cause is gone. `flin cluster rebalance` lists all transfers.";
+            let advice = "It goes on by itself once the cause is gone. `flin cluster rebalance` \
+                lists all transfers.";
             add(rebalance.stalled.clone(), advice);
         }
         problems

@@ -13,7 +13,8 @@ pub enum Error {
     NotRdb,
     /// The format is newer than this crate.
     #[error(
-        "it has RDB version {0}, which is newer than Redis 8.8 and Valkey 9.1: import from a server that has loaded it"
+        "it has RDB version {0}, which is newer than Redis 8.8 and Valkey 9.1: import from a \
+         server that has loaded it"
     )]
     Version(u16),
     /// The end is missing.
@@ -30,7 +31,8 @@ pub enum Error {
     UnknownType(u8),
     /// Valkey saved it in the middle of a migration of slots.
     #[error(
-        "Valkey saved it while it was importing slots from another shard: finish or cancel that migration, and use a new snapshot"
+        "Valkey saved it while it was importing slots from another shard: finish or cancel that \
+         migration, and use a new snapshot"
     )]
     SlotImport,
     /// Decoding would take too much memory.

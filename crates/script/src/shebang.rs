@@ -86,7 +86,8 @@ pub(crate) fn library_name(source: &[u8]) -> Result<String, String> {
 pub(crate) fn check_name(name: &str) -> Result<(), &'static str> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
         return Err(
-            "ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one character long",
+            "ERR Library names can only contain letters, numbers, or underscores(_) and must be at \
+             least one character long",
         );
     }
     Ok(())

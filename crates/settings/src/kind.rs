@@ -71,8 +71,8 @@ const DECIMAL_UNITS: [(&str, u64); 6] = [
     ("B", 1),
 ];
 
-const UNKNOWN_UNIT: &str = "must be a whole number of bytes, or have one of the units KiB, MiB, GiB, TiB \
-                            (powers of 1024) or kB, MB, GB, TB (powers of 1000)";
+const UNKNOWN_UNIT: &str = "must be a whole number of bytes, or have one of the units KiB, MiB, \
+    GiB, TiB (powers of 1024) or kB, MB, GB, TB (powers of 1000)";
 
 impl Kind {
     /// Parses the text of a setting.

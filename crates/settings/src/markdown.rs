@@ -119,7 +119,8 @@ mod tests {
         let committed = fs::read_to_string(&file).unwrap_or_default();
         assert!(
             committed == markdown(),
-            "docs/reference/configuration.md is stale: run this test with UPDATE_DOCS=1, or `flin-node config --markdown`"
+            "docs/reference/configuration.md is stale: run this test with UPDATE_DOCS=1, or \
+             `flin-node config --markdown`"
         );
     }
 }

@@ -24,8 +24,8 @@ impl Settings {
         let Settings { log_segment_bytes, log_budget_bytes, .. } = self;
         if *log_budget_bytes < LOG_SEGMENTS_MIN * log_segment_bytes {
             return Err(format!(
-                "log_budget_bytes = {log_budget_bytes} must be at least four times log_segment_bytes \
-                 = {log_segment_bytes}: the log is cut a segment at a time"
+                "log_budget_bytes = {log_budget_bytes} must be at least four times \
+                 log_segment_bytes = {log_segment_bytes}: the log is cut a segment at a time"
             ));
         }
         self.check_ports()

@@ -11,8 +11,8 @@ use strum::IntoStaticStr;
 pub enum Refusal {
     /// A plain connection where TLS is required.
     #[error(
-        "this node requires TLS: connect with a rediss:// or https:// URL, `redis-cli --tls --cacert \
-         ca.crt` or `flin --ca-file ca.crt`"
+        "this node requires TLS: connect with a rediss:// or https:// URL, `redis-cli --tls \
+         --cacert ca.crt` or `flin --ca-file ca.crt`"
     )]
     Plain,
     /// A TLS connection where TLS is off.
@@ -36,7 +36,8 @@ pub enum Refusal {
     Expired,
     /// A certificate is refused for another reason, usually its names.
     #[error(
-        "the certificate is not accepted: connect by a name that it lists, with the cluster's ca.crt"
+        "the certificate is not accepted: connect by a name that it lists, with the cluster's \
+         ca.crt"
     )]
     BadCertificate,
     /// The handshake took too long.

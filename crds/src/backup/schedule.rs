@@ -22,7 +22,8 @@ use crate::spec::PodTemplate;
     doc = "Regular backups of a FlinCluster, and an archive of its log.",
     cel,
     validation = Rule::new("size(self.metadata.name) <= 40")
-        .message("the name of a FlinBackupSchedule may have at most 40 characters, because names of Jobs are derived from it")
+        .message("the name of a FlinBackupSchedule may have at most 40 characters, because names \
+                  of Jobs are derived from it")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct FlinBackupScheduleSpec {

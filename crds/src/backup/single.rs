@@ -21,7 +21,8 @@ use crate::spec::PodTemplate;
     doc = "A full backup of a FlinCluster. Deleting the resource keeps the data in the store.",
     cel,
     validation = Rule::new("size(self.metadata.name) <= 54")
-        .message("the name of a FlinBackup may have at most 54 characters, because names of Jobs are derived from it")
+        .message("the name of a FlinBackup may have at most 54 characters, because names of Jobs \
+                  are derived from it")
 )]
 #[x_kube(validation = Rule::new("self == oldSelf").message("a FlinBackup cannot be changed: create another one"))]
 #[serde(rename_all = "camelCase")]

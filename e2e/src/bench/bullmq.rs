@@ -124,8 +124,9 @@ async fn remove_queues(kubernetes: &Kubernetes) -> Result<()> {
 pub(super) fn figures(report: &Report) -> String {
     let Report { environment, has_tls, seconds, rounds, per_second } = report;
     let mut text = format!(
-        "{}.\n\nOne worker runs {CONCURRENCY} jobs at a time, {} TLS; medians of {rounds} rounds of {seconds} s, with the lowest \
-         and highest round.\n\n| unfinished jobs | jobs/s | range |\n|---:|---:|---:|\n",
+        "{}.\n\nOne worker runs {CONCURRENCY} jobs at a time, {} TLS; medians of {rounds} rounds \
+         of {seconds} s, with the lowest and highest round.\n\n| unfinished jobs | jobs/s | range \
+         |\n|---:|---:|---:|\n",
         environment.summary(),
         if *has_tls { "with" } else { "without" },
     );

@@ -45,8 +45,8 @@ pub(super) fn run_line(run: &Run) -> String {
 /// One outage in one line.
 pub(super) fn outage_line(outage: &Outage) -> String {
     format!(
-        "{}: after SIGKILL of a leader the longest wait of {} writers was {} ms (median {} ms, {} waited over \
-         500 ms); {} writes acknowledged, {} unknown, {} lost",
+        "{}: after SIGKILL of a leader the longest wait of {} writers was {} ms (median {} ms, {} \
+         waited over 500 ms); {} writes acknowledged, {} unknown, {} lost",
         outage.store,
         outage.writers,
         outage.longest_ms,
@@ -64,8 +64,8 @@ pub(super) fn table(report: &Report) -> String {
     let settings = &report.settings;
     writeln!(
         text,
-        "{} connections with one request in flight each, {} keys, values of {} bytes, {} replicas, {} \
-         partitions; medians of {} rounds of {} s, with the lowest and highest round.\n",
+        "{} connections with one request in flight each, {} keys, values of {} bytes, {} replicas, \
+         {} partitions; medians of {} rounds of {} s, with the lowest and highest round.\n",
         settings.connections,
         settings.keys,
         settings.value_bytes,

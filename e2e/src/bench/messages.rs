@@ -124,8 +124,9 @@ async fn load(namespace: &TestNamespace, job: JobOptions, timeout: Duration) -> 
 pub(super) fn figures(report: &Report) -> String {
     let Report { environment, seconds, rounds, runs } = report;
     let mut text = format!(
-        "{}.\n\n64 workers or publishers with one request in flight each, messages of 1 KiB on three nodes; medians of \
-         {rounds} rounds of {seconds} s, with the lowest and highest round.\n\n",
+        "{}.\n\n64 workers or publishers with one request in flight each, messages of 1 KiB on \
+         three nodes; medians of {rounds} rounds of {seconds} s, with the lowest and highest \
+         round.\n\n",
         environment.summary()
     );
     text += "| workload | store | messages/s | range | p50 | p99 | to NATS |\n";

@@ -76,12 +76,12 @@ pub(super) async fn measure(kubernetes: &Kubernetes, keys: u32) -> Result<Report
 pub(super) fn figures(report: &Report) -> String {
     let Report { environment, keys, value_bytes, connections, think_ms, partitions, .. } = report;
     let mut text = format!(
-        "{}.\n\n{connections} connections, half of them routed, each resting {think_ms} ms between two \
-         requests; {keys} keys of {value_bytes} bytes, {partitions} partitions.\n\n",
+        "{}.\n\n{connections} connections, half of them routed, each resting {think_ms} ms between \
+         two requests; {keys} keys of {value_bytes} bytes, {partitions} partitions.\n\n",
         environment.summary()
     );
-    text += "| nodes | time | replicas moved (least) | bytes sent | to the least | longest stall, routed | \
-             proxied | writes/s before | meanwhile | worst second |\n";
+    text += "| nodes | time | replicas moved (least) | bytes sent | to the least | longest stall, \
+             routed | proxied | writes/s before | meanwhile | worst second |\n";
     text += "|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n";
     for phase in &report.phases {
         let ScaleResult {
@@ -97,8 +97,8 @@ pub(super) fn figures(report: &Report) -> String {
         let ratio = phase.bytes_ratio().map_or("-".to_owned(), |ratio| format!("{ratio:.2}x"));
         writeln!(
             text,
-            "| {from} to {to} | {seconds:.0} s | {replicas_moved} ({replicas_minimum}) | {:.0} MiB | {ratio} | \
-             {} ms | {} ms | {} | {} | {} |",
+            "| {from} to {to} | {seconds:.0} s | {replicas_moved} ({replicas_minimum}) | {:.0} MiB \
+             | {ratio} | {} ms | {} ms | {} | {} | {} |",
             mib(*bytes_sent),
             impact.longest_routed_ms,
             impact.longest_proxied_ms,

@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn a_metric_is_found_by_its_whole_name() {
-        let text = "# TYPE flin_raft_replicas gauge\nflin_raft_replicas_all 7\nflin_raft_replicas 65\n# EOF\n";
+        let text = "# TYPE flin_raft_replicas gauge\nflin_raft_replicas_all 7\nflin_raft_replicas \
+                    65\n# EOF\n";
         assert_eq!(metric_value(text, "flin_raft_replicas"), Some(65));
         assert_eq!(metric_value(text, "flin_raft"), None);
     }

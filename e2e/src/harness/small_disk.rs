@@ -63,7 +63,8 @@ impl SmallDisks {
         let name = self.name;
         let path = self.path();
         let script = format!(
-            "mkdir -p {path}; mount -t tmpfs -o size={mebibytes}m {name} {path}; mkdir {path}/volume"
+            "mkdir -p {path}; mount -t tmpfs -o size={mebibytes}m {name} {path}; mkdir \
+             {path}/volume"
         );
         for machine in &self.machines {
             machine.run(&script).await?;

@@ -83,7 +83,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "collections",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a FlinQueue and a FlinTopic are created, counted, changed, and deleted with their data",
+        about: "a FlinQueue and a FlinTopic are created, counted, changed, and deleted with their \
+                data",
         run: |kubernetes| collections::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -111,119 +112,136 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "backup-settings",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "Secrets and store change under writes; the newest settings alone restore the last write",
+        about: "Secrets and store change under writes; the newest settings alone restore the last \
+                write",
         run: |kubernetes| backup::settings::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "standby",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a standby follows a source that scales, takes over by plan, and is replaced by it after its loss",
+        about: "a standby follows a source that scales, takes over by plan, and is replaced by it \
+                after its loss",
         run: |kubernetes| backup::standby::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "overload",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "2,500 connections and 16 values of 16 MiB at once: nothing lost, no node out of memory",
+        about: "2,500 connections and 16 values of 16 MiB at once: nothing lost, no node out of \
+                memory",
         run: |kubernetes| overload::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "scale",
         tier: Tier::Default,
         time_max: TIME_MAX,
-        about: "3 -> 5 -> 3 -> 4 -> 3 nodes under load: nothing lost, balanced, no more replicas moved than needed",
+        about: "3 -> 5 -> 3 -> 4 -> 3 nodes under load: nothing lost, balanced, no more replicas \
+                moved than needed",
         run: |kubernetes| scale::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "scale-faults",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "operator and nodes are killed and changes are reverted while replicas move; the cluster still settles",
+        about: "operator and nodes are killed and changes are reverted while replicas move; the \
+                cluster still settles",
         run: |kubernetes| scale_faults::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "scale-large",
         tier: Tier::Long,
         time_max: scale_large::TIME_MAX,
-        about: "3 -> 5 -> 3 nodes with 2 GiB; senders of snapshots are killed and receivers deleted: balanced, with every key",
+        about: "3 -> 5 -> 3 nodes with 2 GiB; senders of snapshots are killed and receivers \
+                deleted: balanced, with every key",
         run: |kubernetes| scale_large::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "scale-jobs",
         tier: Tier::Long,
         time_max: scale_jobs::TIME_MAX,
-        about: "3 -> 6 -> 3 nodes with BullMQ and a cache of 2 GiB: the cache spreads, and no job stalls",
+        about: "3 -> 6 -> 3 nodes with BullMQ and a cache of 2 GiB: the cache spreads, and no job \
+                stalls",
         run: |kubernetes| scale_jobs::spread(kubernetes).boxed_local(),
     },
     Scenario {
         name: "scale-tied",
         tier: Tier::Long,
         time_max: scale_jobs::TIME_MAX,
-        about: "the same without key families: the data stays on three nodes until their disks fill up",
+        about: "the same without key families: the data stays on three nodes until their disks \
+                fill up",
         run: |kubernetes| scale_jobs::tied(kubernetes).boxed_local(),
     },
     Scenario {
         name: "bad-scale",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "invalid numbers of nodes are refused; of two changes within a second the last counts",
+        about: "invalid numbers of nodes are refused; of two changes within a second the last \
+                counts",
         run: |kubernetes| bad_scale::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "no-room",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "more replicas than the disks hold are refused with the sizes; an unschedulable node is waited for",
+        about: "more replicas than the disks hold are refused with the sizes; an unschedulable \
+                node is waited for",
         run: |kubernetes| no_room::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "refusals",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "each kind of object is refused while a cluster forms, scales and restarts: the status says so, and no node is lost",
+        about: "each kind of object is refused while a cluster forms, scales and restarts: the \
+                status says so, and no node is lost",
         run: |kubernetes| refusals::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "rollout",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a change restarts one pod at a time under load; a bad image stops the rollout at the first pod",
+        about: "a change restarts one pod at a time under load; a bad image stops the rollout at \
+                the first pod",
         run: |kubernetes| rollout::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "upgrade",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "from the released version half of the way, back, and forward under load; final, it cannot go back",
+        about: "from the released version half of the way, back, and forward under load; final, it \
+                cannot go back",
         run: |kubernetes| upgrade::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "security",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "plain clients, wrong passwords and missing rights are refused; CA and passwords change under load",
+        about: "plain clients, wrong passwords and missing rights are refused; CA and passwords \
+                change under load",
         run: |kubernetes| security::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "tls-on",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a plain cluster under load comes to require TLS, without a restart or a client error",
+        about: "a plain cluster under load comes to require TLS, without a restart or a client \
+                error",
         run: |kubernetes| security::run_switch_on(kubernetes).boxed_local(),
     },
     Scenario {
         name: "own-certificate",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a certificate from a Secret is replaced by one of another issuer, without a client error",
+        about: "a certificate from a Secret is replaced by one of another issuer, without a client \
+                error",
         run: |kubernetes| security::run_own_certificate(kubernetes).boxed_local(),
     },
     Scenario {
         name: "workers",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "queues, topics and transactions through 3 -> 5 -> 3 -> 4 -> 3 nodes and a restart of each: every message done once, or dead",
+        about: "queues, topics and transactions through 3 -> 5 -> 3 -> 4 -> 3 nodes and a restart \
+                of each: every message done once, or dead",
         run: |kubernetes| workers::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -237,28 +255,32 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "volume-lost",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a node whose volume is deleted is replaced by a new one, which gets its replicas again",
+        about: "a node whose volume is deleted is replaced by a new one, which gets its replicas \
+                again",
         run: |kubernetes| volume_lost::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "recreate",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a FlinCluster that is deleted and created again waits, and adopts the old volumes when told to",
+        about: "a FlinCluster that is deleted and created again waits, and adopts the old volumes \
+                when told to",
         run: |kubernetes| recreate::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "copied-cluster",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "copies in other namespaces leave the original alone, and a clone becomes independent",
+        about: "copies in other namespaces leave the original alone, and a clone becomes \
+                independent",
         run: |kubernetes| copied_cluster::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "quorum-lost",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "two of three volumes are lost: `flin cluster recover` keeps every key on the last one",
+        about: "two of three volumes are lost: `flin cluster recover` keeps every key on the last \
+                one",
         run: |kubernetes| quorum_lost::run(kubernetes).boxed_local(),
     },
     Scenario {
@@ -272,63 +294,72 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "operator-steps",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "the operator exits at every failpoint between two of its steps; the next one continues",
+        about: "the operator exits at every failpoint between two of its steps; the next one \
+                continues",
         run: |kubernetes| operator_steps::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "control-plane-away",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "the control plane is down for a minute while replicas move; clients and moves continue",
+        about: "the control plane is down for a minute while replicas move; clients and moves \
+                continue",
         run: |kubernetes| control_plane_away::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "volumes",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "volumes grow without a restart; a class that cannot is named, and the request is withdrawn",
+        about: "volumes grow without a restart; a class that cannot is named, and the request is \
+                withdrawn",
         run: |kubernetes| operations::volumes::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "full-volumes",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "all volumes fill up until no node starts; the status says to grow them, and then every key is back",
+        about: "all volumes fill up until no node starts; the status says to grow them, and then \
+                every key is back",
         run: |kubernetes| operations::full_volumes::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "lifecycle",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "data outlives hibernation, its StatefulSet and its status; a protected cluster cannot be deleted",
+        about: "data outlives hibernation, its StatefulSet and its status; a protected cluster \
+                cannot be deleted",
         run: |kubernetes| operations::lifecycle::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "pod-template",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a forming cluster shrinks; other units restart nothing; mistakes in the pod template are named",
+        about: "a forming cluster shrinks; other units restart nothing; mistakes in the pod \
+                template are named",
         run: |kubernetes| operations::pod_template::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "addresses",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "running nodes learn their zones and advertise node ports, through which clients route",
+        about: "running nodes learn their zones and advertise node ports, through which clients \
+                route",
         run: |kubernetes| operations::addresses::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "maintenance",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a requested restart, maintenance and the eviction of an empty node, without a client error",
+        about: "a requested restart, maintenance and the eviction of an empty node, without a \
+                client error",
         run: |kubernetes| operations::evictions::run_maintenance(kubernetes).boxed_local(),
     },
     Scenario {
         name: "worker-drained",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "every machine is drained in turn without a client error; a second eviction is refused",
+        about: "every machine is drained in turn without a client error; a second eviction is \
+                refused",
         run: |kubernetes| operations::evictions::run_drain(kubernetes).boxed_local(),
     },
     Scenario {
@@ -342,28 +373,32 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "out-of-service",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "the taint frees the pod of a stopped machine; with its volume it returns as the same node",
+        about: "the taint frees the pod of a stopped machine; with its volume it returns as the \
+                same node",
         run: |kubernetes| worker_stopped::run_out_of_service(kubernetes).boxed_local(),
     },
     Scenario {
         name: "worker-stopped",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "a machine is stopped for good: its replicas, then its node, are replaced on other machines",
+        about: "a machine is stopped for good: its replicas, then its node, are replaced on other \
+                machines",
         run: |kubernetes| worker_stopped::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "tenants",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "an operator with a class watches two namespaces; editors of a namespace may create clusters",
+        about: "an operator with a class watches two namespaces; editors of a namespace may create \
+                clusters",
         run: |kubernetes| tenants::run(kubernetes).boxed_local(),
     },
     Scenario {
         name: "lease",
         tier: Tier::Long,
         time_max: TIME_MAX,
-        about: "the clock of another operator does not matter; a leader that cannot renew its lease steps down",
+        about: "the clock of another operator does not matter; a leader that cannot renew its \
+                lease steps down",
         run: |kubernetes| lease::run(kubernetes).boxed_local(),
     },
     Scenario {

@@ -30,15 +30,20 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         let cluster = FlinCluster::create_available(namespace, "tried", spec).await?;
         let options = LoadOptions::modest(KEYS, PARTITIONS);
         let (kills, settled) = with_load(&cluster, &options, async |loaded| {
-            let up = scale_killing_operators(loaded, 4).await.context("3 -> 4, killing the operator")?;
+            let up =
+                scale_killing_operators(loaded, 4).await.context("3 -> 4, killing the operator")?;
             revert_draining(loaded).await.context("4 -> 3, reverted while it drains")?;
-            let down = scale_killing_operators(loaded, 3).await.context("4 -> 3, killing the operator")?;
-            scale_killing_nodes(loaded).await.context("3 -> 5, killing nodes, reverted half way")?;
+            let down =
+                scale_killing_operators(loaded, 3).await.context("4 -> 3, killing the operator")?;
+            scale_killing_nodes(loaded)
+                .await
+                .context("3 -> 5, killing nodes, reverted half way")?;
             Ok(up + down)
         })
         .await?;
         Ok(format!(
-            "the operator was killed {kills} times, two nodes were killed, two changes were reverted; {}",
+            "the operator was killed {kills} times, two nodes were killed, two changes were \
+             reverted; {}",
             summarize(&settled)
         ))
     })

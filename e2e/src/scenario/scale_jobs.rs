@@ -142,8 +142,9 @@ async fn grow_until_split(loaded: &LoadedCluster) -> Result<String> {
 
     for step in 1.. {
         let line = format!(
-            "bench --reads 0 --no-fill --warm-up 0 --order sequential --prefix new{step}: --keys {keys} \
-             --requests {keys} --rate {GROWTH_PER_SECOND} --value-size {VALUE_BYTES} --timeout 30 -o json"
+            "bench --reads 0 --no-fill --warm-up 0 --order sequential --prefix new{step}: --keys \
+             {keys} --requests {keys} --rate {GROWTH_PER_SECOND} --value-size {VALUE_BYTES} \
+             --timeout 30 -o json"
         );
         let words: Vec<_> = line.split(' ').collect();
         let report: Value =

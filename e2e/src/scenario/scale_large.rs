@@ -91,7 +91,8 @@ pub(super) async fn bulk(cluster: &FlinCluster, verb: &str) -> Result<()> {
     let address = cluster.address();
     let keys = DATA_BYTES / VALUE_BYTES;
     let args = format!(
-        "load {verb} --target {address} --mode cluster --request-timeout-ms 30000 --keys {keys} --value-bytes {VALUE_BYTES}"
+        "load {verb} --target {address} --mode cluster --request-timeout-ms 30000 --keys {keys} \
+         --value-bytes {VALUE_BYTES}"
     );
     let job = cluster.job(verb, args.split(' ').map(str::to_owned).collect());
     let mut job = cluster.namespace.start_job(job, BULK_TIMEOUT).await?;

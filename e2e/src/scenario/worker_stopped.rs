@@ -154,7 +154,8 @@ async fn off_and_on(loaded: &LoadedCluster, victim: &Machine) -> Result<String> 
     victim.start().await?;
     loaded.settled(NODES, TIMEOUT).await.context("after the machine came back")?;
     Ok(format!(
-        "{seconds} s after {} was off the replicas of {name} were elsewhere; node {old} was replaced by {new}",
+        "{seconds} s after {} was off the replicas of {name} were elsewhere; node {old} was \
+         replaced by {new}",
         victim.name
     ))
 }

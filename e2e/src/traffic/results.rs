@@ -111,8 +111,8 @@ impl fmt::Display for QueueResult {
         let Self { messages, redeliveries, dead, unknown, longest_wait_ms } = self;
         write!(
             out,
-            "{messages} messages, each done once or among {dead} dead, {redeliveries} redeliveries, {unknown} requests \
-             without an answer, longest wait {longest_wait_ms} ms"
+            "{messages} messages, each done once or among {dead} dead, {redeliveries} \
+             redeliveries, {unknown} requests without an answer, longest wait {longest_wait_ms} ms"
         )
     }
 }

@@ -17,7 +17,8 @@ use crate::client::{Answer, Client};
 
 const CLIENTS: u32 = 4;
 const PAUSE: Duration = Duration::from_millis(40);
-const SCRIPT: &str = "return {redis.call('INCR', KEYS[1]), redis.call('INCR', KEYS[2]), redis.call('INCR', KEYS[3])}";
+const SCRIPT: &str = "return \
+    {redis.call('INCR', KEYS[1]), redis.call('INCR', KEYS[2]), redis.call('INCR', KEYS[3])}";
 
 /// Sends scripts until SIGTERM.
 ///

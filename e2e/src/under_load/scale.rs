@@ -280,8 +280,8 @@ impl fmt::Display for ScaleResult {
         let Self { from, to, seconds, replicas_moved, replicas_minimum, impact, .. } = self;
         write!(
             out,
-            "{from} -> {to} in {seconds:.1} s: {replicas_moved} replicas moved ({replicas_minimum} at least), \
-             {:.1} MiB sent ({:.1} at least); {impact}",
+            "{from} -> {to} in {seconds:.1} s: {replicas_moved} replicas moved ({replicas_minimum} \
+             at least), {:.1} MiB sent ({:.1} at least); {impact}",
             mib(self.bytes_sent),
             mib(self.bytes_minimum)
         )

@@ -44,7 +44,11 @@ impl Account {
             None => User::default().with(rules),
         };
         let mut user = parsed.unwrap_or_else(|error| {
-            error!(user = name, %error, "this version cannot read the rules of a user, which is off here");
+            error!(
+                user = name,
+                %error,
+                "this version cannot read the rules of a user, which is off here"
+            );
             User::default()
         });
         // No rule opens a node that has a password file.

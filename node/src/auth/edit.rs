@@ -37,7 +37,8 @@ pub(crate) enum Edit {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
     #[error(
-        "Usernames can't contain spaces or control characters, and are 1 to {NAME_BYTES_MAX} bytes of UTF-8"
+        "Usernames can't contain spaces or control characters, and are 1 to {NAME_BYTES_MAX} bytes \
+         of UTF-8"
     )]
     BadName,
     #[error("The user '{0}' is built in and cannot be changed; choose another name")]

@@ -11,7 +11,8 @@ use super::audit::Client;
 use super::authenticator::Auth;
 use super::login::{Login, LoginError};
 
-const HOW: &str = "send the metadata `authorization: Bearer <client password>`, or `Basic` and user:password in base64";
+const HOW: &str = "send the metadata `authorization: Bearer <client password>`, or `Basic` and \
+    user:password in base64";
 
 /// Why a request has no login.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -12,15 +12,15 @@ use crate::settings::Settings;
 pub enum JoinError {
     /// It does not know the addresses at which others reach it.
     #[error(
-        "{name} has an empty data directory and is not among the first members ({members}), so it must join \
-         the cluster; set advertised_peer_address and advertised_client_address to where others reach it, \
-         or check node_name"
+        "{name} has an empty data directory and is not among the first members ({members}), so it \
+         must join the cluster; set advertised_peer_address and advertised_client_address to where \
+         others reach it, or check node_name"
     )]
     NoAddress { name: String, members: String },
     /// It knows no node to ask.
     #[error(
-        "{name} has an empty data directory, and neither the bootstrap file nor join_address names another \
-         node; restore its volume, or set join_address if the cluster has other nodes"
+        "{name} has an empty data directory, and neither the bootstrap file nor join_address names \
+         another node; restore its volume, or set join_address if the cluster has other nodes"
     )]
     NobodyToAsk { name: String },
 }

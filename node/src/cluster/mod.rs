@@ -78,7 +78,11 @@ pub(crate) async fn distribute(
                 Ok(()) => cluster_view.set_stored_revision(state.revision),
                 Err(error) => {
                     let path = path.display();
-                    warn!(%error, %path, "cannot write the cluster state that a restart would need");
+                    warn!(
+                        %error,
+                        %path,
+                        "cannot write the cluster state that a restart would need"
+                    );
                 }
             }
             groups.tell_blocking(Input::Cluster(state))

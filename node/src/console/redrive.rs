@@ -96,7 +96,8 @@ pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
     let key = call.key_for("q.redrive", &queue)?;
     if !(1..=RATE_MAX).contains(&rate) || reason.0.len() > NAME_BYTES_MAX {
         return Err(ApiError::invalid(format!(
-            "the speed is 1 to {RATE_MAX} messages a second, and the text at most {NAME_BYTES_MAX} bytes"
+            "the speed is 1 to {RATE_MAX} messages a second, and the text at most {NAME_BYTES_MAX} \
+             bytes"
         )));
     }
     let busy = |_| ApiError::unavailable(format!("this node runs {JOBS_MAX} such jobs already"));

@@ -71,8 +71,8 @@ pub enum DevError {
     PortsInUse { ports: Vec<u16> },
     /// The directory holds a cluster with other options. `path` is its bootstrap file.
     #[error(
-        "{path} describes another cluster ({found}); start it with the same --nodes, --base-port and \
-         --partitions, or choose another --data"
+        "{path} describes another cluster ({found}); start it with the same --nodes, --base-port \
+         and --partitions, or choose another --data"
     )]
     OtherCluster { path: PathBuf, found: String },
     /// The directory is in use.

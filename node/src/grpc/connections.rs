@@ -57,7 +57,12 @@ impl Admitted {
     fn poll_progress_timeout(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         while self.checks.poll_tick(cx).is_ready() {
             if let Some(bytes) = self.unsent.overdue() {
-                info!(peer = %self.stream.origin().address, bytes, reason = "it takes no replies", "let a client go");
+                info!(
+                    peer = %self.stream.origin().address,
+                    bytes,
+                    reason = "it takes no replies",
+                    "let a client go"
+                );
                 self.memory.record_slow_client();
                 return Err(io::ErrorKind::TimedOut.into());
             }

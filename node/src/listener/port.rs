@@ -126,7 +126,14 @@ impl Origin {
         if self.port.may_log(refusal, Instant::now()) {
             let port = self.port.kind.name();
             let reason = refusal.label();
-            warn!(port, reason, client = %self.address, total, advice = %refusal, "a connection was refused");
+            warn!(
+                port,
+                reason,
+                client = %self.address,
+                total,
+                advice = %refusal,
+                "a connection was refused"
+            );
         }
     }
 }

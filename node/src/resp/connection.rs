@@ -277,7 +277,11 @@ impl Connection<'_> {
                 }
                 Err(error) => {
                     options.stats.protocol_errors.inc();
-                    tracing::info!(peer = %self.session.info.peer, %error, "a client broke the protocol");
+                    tracing::info!(
+                        peer = %self.session.info.peer,
+                        %error,
+                        "a client broke the protocol"
+                    );
                     pipeline.push_reply(None, self.session.protocol, errors::protocol(&error));
                     return (pipeline, Flow::Close);
                 }

@@ -124,8 +124,8 @@ impl Session {
         let (user, password) = match arguments {
             [_] if self.anonymous(options).is_some() => {
                 return errors::constant(
-                    "ERR AUTH <password> called without any password configured for the default user. \
-                     Are you sure your configuration is correct?",
+                    "ERR AUTH <password> called without any password configured for the default \
+                     user. Are you sure your configuration is correct?",
                 );
             }
             [password] => (DEFAULT_USER.as_bytes(), password),
@@ -236,8 +236,8 @@ impl Session {
         if self.login.is_none() {
             return errors::constant(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
-                 HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and \
-                 select the RESP protocol version at the same time",
+                 HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client \
+                 and select the RESP protocol version at the same time",
             );
         }
         if let Some(name) = name {

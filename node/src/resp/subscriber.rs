@@ -135,7 +135,8 @@ pub(super) fn restricted_reply(command: &Command, rest: &[Bytes]) -> Option<Valu
             let subcommand = rest.first().and_then(|name| command.subcommand(name));
             let suffix = subcommand.map_or(String::new(), |it| format!("|{}", it.name));
             Some(Value::error(format!(
-                "ERR Can't execute '{name}{suffix}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+                "ERR Can't execute '{name}{suffix}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING \
+                 / QUIT / RESET are allowed in this context"
             )))
         }
     }

@@ -103,7 +103,8 @@ impl Transaction {
         if queued_bytes > QUEUED_BYTES_MAX {
             self.abort();
             return Value::error(format!(
-                "ERR the transaction is too large: its commands exceed {} MiB, use smaller transactions",
+                "ERR the transaction is too large: its commands exceed {} MiB, use smaller \
+                 transactions",
                 QUEUED_BYTES_MAX >> 20
             ));
         }

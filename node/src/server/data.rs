@@ -52,20 +52,21 @@ pub enum DataError {
     Read { path: PathBuf, source: io::Error },
     /// The data belong to another cluster.
     #[error(
-        "{path} holds data of cluster {found}, but this node is told to serve cluster {wanted}; give it \
-         the right volume, or an empty one"
+        "{path} holds data of cluster {found}, but this node is told to serve cluster {wanted}; \
+         give it the right volume, or an empty one"
     )]
     OtherCluster { path: PathBuf, found: ClusterId, wanted: ClusterId },
     /// The data belong to another node.
     #[error(
-        "{path} holds data of node {found}, which is {owner}, but this node is {name}; volumes were \
-         swapped or cloned: give each node its own, and a new node an empty one"
+        "{path} holds data of node {found}, which is {owner}, but this node is {name}; volumes \
+         were swapped or cloned: give each node its own, and a new node an empty one"
     )]
     OtherNode { path: PathBuf, name: String, found: NodeId, owner: String },
     /// There is an identity and no log.
     #[error(
-        "{path} has an identity but no log: the log was removed. The node will not vote without it. \
-         Restore the volume; if it is gone for good, empty the directory, and the node joins as a new one"
+        "{path} has an identity but no log: the log was removed. The node will not vote without \
+         it. Restore the volume; if it is gone for good, empty the directory, and the node joins \
+         as a new one"
     )]
     LogGone { path: PathBuf },
     /// An earlier process has learned that the log lacks entries, and has noted the `cause`.

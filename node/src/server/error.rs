@@ -36,8 +36,8 @@ pub enum ServerError {
     Removed,
     /// Another node took this one's name while the cluster still counted on its data.
     #[error(
-        "another node took the name of this one; its data are kept until the cluster has replaced every \
-         replica elsewhere, then it is removed and joins as a new node"
+        "another node took the name of this one; its data are kept until the cluster has replaced \
+         every replica elsewhere, then it is removed and joins as a new node"
     )]
     Replaced,
     /// The node has to force the recovery of groups that lost their quorum, which it does at its

@@ -134,7 +134,11 @@ impl Call {
         let (batches, stream) = mpsc::channel(BATCHES_MAX);
         let request = context.credentials.request(context.peer.node, ReceiverStream::new(stream));
         let response = open(connection.client().forward(request)).await.inspect_err(|status| {
-            debug!(peer = %context.peer.node, reason = %status.message(), "peer refuses forwarding");
+            debug!(
+                peer = %context.peer.node,
+                reason = %status.message(),
+                "peer refuses forwarding"
+            );
         });
         let results = response.ok()?.into_inner();
         Some(Call { batches, results, sent: PendingRequests::default() })

@@ -112,7 +112,8 @@ impl Credentials {
             && !proves(metadata, secret)
         {
             return Err(Status::unauthenticated(
-                "wrong peer secret: nodes of one cluster share the file given by --peer-secret-file",
+                "wrong peer secret: nodes of one cluster share the file given by \
+                 --peer-secret-file",
             ));
         }
         let cluster = text(metadata, CLUSTER).unwrap_or("none");

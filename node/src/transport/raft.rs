@@ -39,7 +39,12 @@ pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<R
         let address = context.peer.address.host_port();
         match context.peer.address.connect().await {
             Ok(connection) => {
-                info!(peer = %context.peer.node, %address, tls = !connection.is_plain, "connected to peer");
+                info!(
+                    peer = %context.peer.node,
+                    %address,
+                    tls = !connection.is_plain,
+                    "connected to peer"
+                );
                 logged_error = None;
                 let upgrade = context.peer.address.upgrade(connection.is_plain);
                 let end = tokio::select! {
@@ -49,7 +54,11 @@ pub(crate) async fn send_loop(context: PeerContext, mut outbox: mpsc::Receiver<R
                     secure = upgrade => stream(&context, secure, &mut outbox, &mut reports).await,
                 };
                 let Some(status) = end else { return };
-                info!(peer = %context.peer.node, reason = %status.message(), "lost the connection to peer");
+                info!(
+                    peer = %context.peer.node,
+                    reason = %status.message(),
+                    "lost the connection to peer"
+                );
             }
             Err(error) if logged_error != Some(error.to_string()) => {
                 info!(peer = %context.peer.node, %address, %error, "cannot reach peer");

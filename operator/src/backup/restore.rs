@@ -45,8 +45,8 @@ pub(crate) async fn reconcile(step: ClusterStep<'_>) -> Result<Option<Restore>> 
         (_, Some(from)) => Some(closed(advance(step, from).await?)),
         (_, None) => Some(closed(TransferStatus::new(
             Failed,
-            "spec.bootstrap.restoreFrom was removed before the restore was complete: add it again, or \
-             delete the cluster and its volumes",
+            "spec.bootstrap.restoreFrom was removed before the restore was complete: add it again, \
+             or delete the cluster and its volumes",
         ))),
     })
 }

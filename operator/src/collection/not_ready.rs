@@ -26,7 +26,8 @@ impl NotReady {
 
     pub(super) fn key_in_use(reference: &CollectionRef<'_>, holds: &str) -> Self {
         let message = format!(
-            "the key {:?} of FlinCluster {} holds {holds}, which is not changed: delete it, or use another key",
+            "the key {:?} of FlinCluster {} holds {holds}, which is not changed: delete it, or use \
+             another key",
             reference.key, reference.cluster
         );
         Self { reason: reason::KEY_IN_USE, message }
@@ -42,7 +43,12 @@ impl NotReady {
 
     /// Converts a failed call to a cluster.
     pub(super) fn from_call(reference: &CollectionRef<'_>, error: &NodeError) -> Self {
-        debug!(cluster = reference.cluster, key = reference.key, error = %error_chain(error), "call to the cluster failed");
+        debug!(
+            cluster = reference.cluster,
+            key = reference.key,
+            error = %error_chain(error),
+            "call to the cluster failed"
+        );
         let NodeError::Call { status, .. } = error else {
             return Self::cluster_not_available(reference);
         };

@@ -59,8 +59,9 @@ impl Collection for FlinTopic {
         let existing = observed.topic.shards.len();
         if existing != shards as usize {
             let message = format!(
-                "the topic has {existing} shards, and spec.shards is {shards}: the number is fixed. Create the FlinTopic again \
-                 with {existing}, or delete the topic with its entries"
+                "the topic has {existing} shards, and spec.shards is {shards}: the number is \
+                 fixed. Create the FlinTopic again with {existing}, or delete the topic with its \
+                 entries"
             );
             return Err(NotReady { reason: reason::SHARDS_FIXED, message });
         }

@@ -132,8 +132,8 @@ impl Observer<'_> {
         let name = format!("{}.", self.cluster.nodes_host());
         let error = self.nodes.resolve(&name).await.err()?;
         let summary = format!(
-            "the nodes cannot find each other by the name `{name}`. Check DNS, and that the operator's \
-             clusterDomain is that of Kubernetes"
+            "the nodes cannot find each other by the name `{name}`. Check DNS, and that the \
+             operator's clusterDomain is that of Kubernetes"
         );
         let words = Some(error.to_string());
         Some(Obstacle { reason: reason::NAME_NOT_RESOLVED, summary, words })

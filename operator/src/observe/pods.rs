@@ -248,8 +248,8 @@ mod tests {
     #[test]
     fn data_dir_error_is_reported_between_restarts() {
         let ended = json!({"terminated": {
-            "exitCode": 78, "message": "starting\n2026-01-01T00:00:00Z ERROR flin_node: node ended exit_code=78 \
-                        reason=\"this member's data is gone\"\n"}});
+            "exitCode": 78, "message": "starting\n2026-01-01T00:00:00Z ERROR flin_node: node ended \
+                exit_code=78 reason=\"this member's data is gone\"\n"}});
         let waiting = json!({"waiting": {"reason": "CrashLoopBackOff"}});
         let container = json!({"name": "node", "image": "", "imageID": "", "ready": false,
             "restartCount": 1, "state": waiting, "lastState": ended});

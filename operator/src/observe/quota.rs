@@ -70,10 +70,12 @@ mod tests {
         assert!(!fits("requested: pods=1, used: pods=3, limited: pods=2"));
         assert!(!fits("requested: pods=1, used: pods=0, limited: pods=0"));
         assert!(fits(
-            "requested: limits.memory=1536Mi,pods=1, used: limits.memory=3Gi,pods=3, limited: limits.memory=3584Mi,pods=3"
+            "requested: limits.memory=1536Mi,pods=1, used: limits.memory=3Gi,pods=3, limited: \
+             limits.memory=3584Mi,pods=3"
         ));
         assert!(!fits(
-            "requested: limits.memory=2Gi,pods=1, used: limits.memory=3Gi,pods=3, limited: limits.memory=3584Mi,pods=3"
+            "requested: limits.memory=2Gi,pods=1, used: limits.memory=3Gi,pods=3, limited: \
+             limits.memory=3584Mi,pods=3"
         ));
         assert!(!fits_instead("pods \"db-2\" is forbidden: violates PodSecurity", &old));
     }

@@ -35,8 +35,8 @@ impl fmt::Display for DiskShortage {
         let Self { node, nodes, needed_bytes, room_bytes } = self;
         write!(
             out,
-            "on {nodes} nodes {node} would have to take in {} and has room for {} ({RESERVE_PERCENT} % of \
-             its disk are kept free, at most {})",
+            "on {nodes} nodes {node} would have to take in {} and has room for {} \
+             ({RESERVE_PERCENT} % of its disk are kept free, at most {})",
             bytes_roughly(*needed_bytes),
             bytes_roughly(*room_bytes),
             bytes_roughly(RESERVE_BYTES_MAX)

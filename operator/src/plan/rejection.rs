@@ -137,25 +137,29 @@ impl Rejection {
     pub fn message(&self) -> String {
         match self {
             Self::Capacity { replicas, replication_factor, shortage } => format!(
-                "spec.replicas {replicas} with spec.replicationFactor {replication_factor} has no space for the data, \
-                 nothing was changed: {shortage}. Use more nodes, or delete data"
+                "spec.replicas {replicas} with spec.replicationFactor {replication_factor} has no \
+                 space for the data, nothing was changed: {shortage}. Use more nodes, or delete \
+                 data"
             ),
             Self::RaftGroupsCapacity { raft_groups, shortage } => format!(
-                "spec.raftGroups {raft_groups} has no space for the data, nothing was changed: {shortage}. Use more \
-                 Raft groups, or larger volumes"
+                "spec.raftGroups {raft_groups} has no space for the data, nothing was changed: \
+                 {shortage}. Use more Raft groups, or larger volumes"
             ),
             Self::InvalidSpec(message) => format!("{message}; nothing was changed"),
             Self::ByKubernetes(message) => message.clone(),
             Self::ByNodes(message) => format!("the nodes refused: {message}"),
             Self::StorageResize { current, requested, cause } => format!(
-                "spec.storage.size is {requested} and the volumes have {current}: {cause}. Resolve that, or set \
-                 the size back to {current}"
+                "spec.storage.size is {requested} and the volumes have {current}: {cause}. Resolve \
+                 that, or set the size back to {current}"
             ),
-            Self::VolumesExist => "spec.storage needs other volumes, and no node answers that the present ones are \
-                 empty. If they are, delete the FlinCluster and its PersistentVolumeClaims, and create it again".to_owned(),
+            Self::VolumesExist => "spec.storage needs other volumes, and no node answers that the \
+                present ones are empty. If they are, delete the FlinCluster and its \
+                PersistentVolumeClaims, and create it again"
+                .to_owned(),
             Self::VersionTooOld { image, oldest } => format!(
-                "the image {image} is older than version {oldest}, which the data of this cluster needs since its \
-                 last upgrade became final: no node was changed. Set spec.image to version {oldest} or newer"
+                "the image {image} is older than version {oldest}, which the data of this cluster \
+                 needs since its last upgrade became final: no node was changed. Set spec.image to \
+                 version {oldest} or newer"
             ),
             Self::SkippedDowngrade { image } => format!(
                 "a rolling downgrade to the image {image} begins at 0.4.0: no node was changed. \

@@ -114,8 +114,8 @@ fn without_report(input: &Input<'_>) -> Scale {
         Some("waiting for a node that answers the operator".to_owned())
     } else if replicas != spec_replicas {
         Some(format!(
-            "spec.replicas is {spec_replicas} and there are {replicas} nodes: waiting for a node that answers \
-             the operator"
+            "spec.replicas is {spec_replicas} and there are {replicas} nodes: waiting for a node \
+             that answers the operator"
         ))
     } else {
         None

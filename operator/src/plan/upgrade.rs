@@ -130,16 +130,17 @@ impl Input<'_> {
         let message = match &finalize_at {
             _ if is_due && is_ready => format!("the upgrade to {version} is being finalized"),
             _ if is_due || upgraded_at.is_none() => format!(
-                "all nodes run {version}; waiting until they are healthy and no change is in progress"
+                "all nodes run {version}; waiting until they are healthy and no change is in \
+                 progress"
             ),
             Some(at) => format!(
-                "all nodes run {version}; go back by setting the previous image until {}, when the upgrade \
-                 becomes final",
+                "all nodes run {version}; go back by setting the previous image until {}, when the \
+                 upgrade becomes final",
                 at.0.strftime("%Y-%m-%d %H:%M UTC")
             ),
             None => format!(
-                "all nodes run {version}; go back by setting the previous image, or finalize the upgrade \
-                 with spec.upgrade.finalizeVersion"
+                "all nodes run {version}; go back by setting the previous image, or finalize the \
+                 upgrade with spec.upgrade.finalizeVersion"
             ),
         };
         let status = UpgradeStatus {

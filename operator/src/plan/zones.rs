@@ -30,8 +30,9 @@ impl fmt::Display for SharedZones {
         let ending = if *zones == 1 { "" } else { "s" };
         write!(
             out,
-            "{nodes} nodes are in {zones} zone{ending}, {fullest} of them in one, and each partition has \
-             {replication_factor} replicas: a zone that is lost takes several of some partitions"
+            "{nodes} nodes are in {zones} zone{ending}, {fullest} of them in one, and each \
+             partition has {replication_factor} replicas: a zone that is lost takes several of \
+             some partitions"
         )
     }
 }

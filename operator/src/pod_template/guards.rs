@@ -80,8 +80,8 @@ pub(super) fn check_node_pod(pod: &Value) -> Result<(), String> {
     let grace = pod["terminationGracePeriodSeconds"].as_i64();
     if grace.is_some_and(|seconds| seconds < TERMINATION_GRACE_SECONDS_MIN) {
         return Err(format!(
-            "terminationGracePeriodSeconds must be at least {TERMINATION_GRACE_SECONDS_MIN}: the node \
-             hands its leaderships over"
+            "terminationGracePeriodSeconds must be at least {TERMINATION_GRACE_SECONDS_MIN}: the \
+             node hands its leaderships over"
         ));
     }
     check_volumes(pod, &VOLUMES)?;

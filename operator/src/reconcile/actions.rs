@@ -239,7 +239,15 @@ impl Pass<'_> {
         let credentials = self.observed.passwords.credentials();
         let (Some(ip), Some(credentials)) = (&target.ip, credentials) else { return false };
         let result = self.context.nodes.step_down(&address(ip), credentials, true).await;
-        result.inspect_err(|error| warn!(pod = %target.pod, error = %error_chain(error), "cannot let the node lead again")).is_ok()
+        result
+            .inspect_err(|error| {
+                warn!(
+                    pod = %target.pod,
+                    error = %error_chain(error),
+                    "cannot let the node lead again"
+                )
+            })
+            .is_ok()
     }
 
     /// Deletes this pod, and not a later one with the same name. A pod that does not exist any more

@@ -299,7 +299,11 @@ async fn confirm(context: &Context, state: &DesiredState, observed: &mut Observe
             true
         }
         Err(error) => {
-            warn!(%cluster_id, error = %error_chain(&error), "cannot tell the nodes that the cluster is formed");
+            warn!(
+                %cluster_id,
+                error = %error_chain(&error),
+                "cannot tell the nodes that the cluster is formed"
+            );
             false
         }
     }

@@ -204,13 +204,14 @@ fn deletion_protected(protection: Protection) -> ConditionState {
         }
         Protection::Missing(policy) => {
             let message = format!(
-                "spec.deletionProtection is not enforced: the admission policy {policy} or its binding is \
-                 missing. Apply crds/flin.yaml, or install the chart with crds.install"
+                "spec.deletionProtection is not enforced: the admission policy {policy} or its \
+                 binding is missing. Apply crds/flin.yaml, or install the chart with crds.install"
             );
             False.because(reason::POLICY_MISSING, message)
         }
         Protection::Unknown => {
-            let message = "the operator may not check that the admission policies exist: set rbac.clusterReads";
+            let message = "the operator may not check that the admission policies exist: set \
+                rbac.clusterReads";
             Unknown.because(reason::POLICY_NOT_READABLE, message)
         }
     }

@@ -263,7 +263,8 @@ impl<'a> Health<'a> {
         }
         if !self.full.is_empty() {
             let message = format!(
-                "{} cannot start on a full volume. No data is lost: raise spec.storage.size, and keep the volumes",
+                "{} cannot start on a full volume. No data is lost: raise spec.storage.size, and \
+                 keep the volumes",
                 join_names(&self.full)
             );
             return True.because(reason::DISKS_FULL, message);
@@ -291,8 +292,8 @@ impl<'a> Health<'a> {
             return True.because(reason::PARTITIONS_LEADERLESS, self.leaderless(report));
         }
         if !report.meta_led {
-            let message = "the meta group has no leader: clients are served, but no replica can move and \
-                         no node can join";
+            let message = "the meta group has no leader: clients are served, but no replica can \
+                move and no node can join";
             return True.because(reason::META_LEADERLESS, message);
         }
         let nearly_full =
@@ -300,8 +301,8 @@ impl<'a> Health<'a> {
         let nearly_full: Vec<_> = nearly_full.map(|member| member.name.as_str()).collect();
         if !nearly_full.is_empty() {
             let message = format!(
-                "the disks of {} are nearly full: reads and deletes are served, writes that need space \
-                 are refused",
+                "the disks of {} are nearly full: reads and deletes are served, writes that need \
+                 space are refused",
                 join_names(&nearly_full)
             );
             return True.because(reason::DISKS_NEARLY_FULL, message);
@@ -339,7 +340,8 @@ impl<'a> Health<'a> {
             }
             [] => format!("the {healthy} remaining nodes are healthy"),
             joining_nodes => format!(
-                "{healthy} nodes are healthy and hold every replica; starting for the first time: {}",
+                "{healthy} nodes are healthy and hold every replica; starting for the first time: \
+                 {}",
                 join_names(joining_nodes)
             ),
         }
@@ -352,8 +354,8 @@ impl<'a> Health<'a> {
             return message;
         }
         format!(
-            "{message} while {} missing: bring the nodes back with their disks; if those are lost for good, \
-             `flin cluster recover` goes on with what is left",
+            "{message} while {} missing: bring the nodes back with their disks; if those are lost \
+             for good, `flin cluster recover` goes on with what is left",
             match self.missing.as_slice() {
                 [one] => format!("{one} is"),
                 several => format!("{} are", join_names(several)),
@@ -374,8 +376,8 @@ impl<'a> Health<'a> {
     fn data_lost(&self) -> String {
         let message = self.disk_errors.first().map_or("", |(_, message)| *message);
         format!(
-            "no node has this cluster's data any more ({message}): restore the volumes or a backup, or \
-             delete the FlinCluster and its volumes to start without the data"
+            "no node has this cluster's data any more ({message}): restore the volumes or a \
+             backup, or delete the FlinCluster and its volumes to start without the data"
         )
     }
 

@@ -124,7 +124,8 @@ impl Input<'_> {
             return Ok(None);
         }
         let message = format!(
-            "a new CA is published, and is used from {}: clients must have read ca.crt again by then",
+            "a new CA is published, and is used from {}: clients must have read ca.crt again by \
+             then",
             use_at.strftime("%Y-%m-%d %H:%M UTC")
         );
         Ok(Some(NotReady { reason: reason::NEW_CA_PUBLISHED, message }))
@@ -153,8 +154,8 @@ impl Input<'_> {
             TlsMode::Off | TlsMode::Required => TlsMode::Optional,
             TlsMode::Optional if state.is_loading => TlsMode::Optional,
             TlsMode::Optional if desired == TlsMode::Required && !self.is_upgrade_final => {
-                let message = "TLS stays optional while the cluster can go back to a version without it: \
-                               set spec.upgrade.finalizeVersion";
+                let message = "TLS stays optional while the cluster can go back to a version \
+                    without it: set spec.upgrade.finalizeVersion";
                 return Some(NotReady::new(reason::UPGRADE_NOT_FINAL, message));
             }
             TlsMode::Optional => desired,

@@ -129,11 +129,21 @@ async fn compare(
     match &result {
         Ok(()) => {}
         Err(OrphanError::Observe(error)) => {
-            warn!(namespace, cluster = name, error = %error_chain(error), "cannot compare the users");
+            warn!(
+                namespace,
+                cluster = name,
+                error = %error_chain(error),
+                "cannot compare the users"
+            );
         }
         // The conditions of the cluster report this.
         Err(error) => {
-            debug!(namespace, cluster = name, error = %error_chain(error), "cannot compare the users");
+            debug!(
+                namespace,
+                cluster = name,
+                error = %error_chain(error),
+                "cannot compare the users"
+            );
         }
     }
     (cluster.uid(), Instant::now() + if result.is_ok() { INTERVAL } else { RETRY_DELAY })

@@ -216,7 +216,12 @@ fn put_request(user: &FlinUser, passwords: &Passwords) -> PutUserRequest {
 
 fn failed_call(user: &FlinUser, error: &NodeError) -> NotReady {
     let cluster = &user.spec.cluster;
-    debug!(cluster, user = user.name_any(), error = %error_chain(error), "call to the cluster failed");
+    debug!(
+        cluster,
+        user = user.name_any(),
+        error = %error_chain(error),
+        "call to the cluster failed"
+    );
     let refusal = match error {
         NodeError::Call { status, .. } if status.code() == Code::Unimplemented => {
             Some("its version has no users; upgrade it to 0.2.0 or newer")

@@ -39,8 +39,8 @@ pub(super) async fn read(client: &Client, user: &FlinUser) -> Result<ManagedSecr
         Ok(secret) if is_ours(&secret) => Ok(secret),
         Ok(_) | Err(secrets::Error::NotOurs(_)) => {
             let message = format!(
-                "Secret {} exists and was not created for this resource: give it another name, or take \
-                 the password from it with spec.password.secretKeyRef",
+                "Secret {} exists and was not created for this resource: give it another name, or \
+                 take the password from it with spec.password.secretKeyRef",
                 name(user)
             );
             Err(NotReady { reason: reason::OBJECT_NOT_OURS, message }.into())

@@ -411,7 +411,8 @@ fn drain_counts_what_a_transfer_has_copied_and_names_a_slow_node() {
     assert_eq!(status.bytes_left, Some(3 << 30));
     assert_eq!(
         status.message.expect("it drains"),
-        "draining demo-3, 9 replicas (3.0 GiB) left; demo-1 takes only 1.0 MiB a second (check its disk and network)"
+        "draining demo-3, 9 replicas (3.0 GiB) left; demo-1 takes only 1.0 MiB a second (check its \
+         disk and network)"
     );
 }
 

@@ -366,8 +366,8 @@ async fn deleted_statefulset_is_created_with_an_image_that_the_nodes_may_run() {
 async fn too_old_image_without_a_version_stops_at_the_first_node() {
     let test = finalized().await;
     set_image(&test, "flin-node:stable");
-    let reason = "the data directory /var/lib/flin has format 2, this version reads up to 1; start the \
-                  newer version of Flin again";
+    let reason = "the data directory /var/lib/flin has format 2, this version reads up to 1; start \
+        the newer version of Flin again";
     let line = format!(
         "2026-12-20T21:00:00Z ERROR flin_node: node ended exit_code=78 reason=\"{reason}\"\n"
     );

@@ -66,14 +66,7 @@ const BOOTSTRAP: &[u8] = br#"{"clusterId":"00000000-0000-0000-0000-000000c0ffee"
 
 const FLINCLUSTERS: [&[u8]; 6] = [
     b"\0{\"storage\":{\"size\":\"2Gi\"}}",
-    b"\0{\"replicas\":5,\"replicationFactor\":3,\"partitions\":8,\"image\":\"flin-node:1\",\"adopt\":true,\
-\"storage\":{\"size\":\"1.5Gi\",\"storageClassName\":\"fast\",\"retain\":\"Delete\",\"onScaleDown\":\"Retain\"},\
-\"resources\":{\"requests\":{\"cpu\":1,\"memory\":\"256Mi\"},\"limits\":{}},\
-\"service\":{\"type\":\"NodePort\",\"nodePorts\":{\"resp\":30380},\"annotations\":{\"a\":\"b\"}},\
-\"auth\":{\"secretName\":\"own\"},\"config\":{\"logLevel\":\"warn\",\"maxConnections\":7},\
-\"scheduling\":{\"nodeSelector\":{\"a\":\"b\"},\"tolerations\":[{\"key\":\"a\",\"operator\":\"Exists\"}],\
-\"priorityClassName\":\"high\",\"imagePullSecrets\":[\"a\"]},\
-\"rebalance\":{\"paused\":true,\"maxMoves\":2,\"bytesPerSecond\":\"64Ki\",\"replaceAfterSeconds\":0}}",
+    b"\0{\"replicas\":5,\"replicationFactor\":3,\"partitions\":8,\"image\":\"flin-node:1\",\"adopt\":true,\"storage\":{\"size\":\"1.5Gi\",\"storageClassName\":\"fast\",\"retain\":\"Delete\",\"onScaleDown\":\"Retain\"},\"resources\":{\"requests\":{\"cpu\":1,\"memory\":\"256Mi\"},\"limits\":{}},\"service\":{\"type\":\"NodePort\",\"nodePorts\":{\"resp\":30380},\"annotations\":{\"a\":\"b\"}},\"auth\":{\"secretName\":\"own\"},\"config\":{\"logLevel\":\"warn\",\"maxConnections\":7},\"scheduling\":{\"nodeSelector\":{\"a\":\"b\"},\"tolerations\":[{\"key\":\"a\",\"operator\":\"Exists\"}],\"priorityClassName\":\"high\",\"imagePullSecrets\":[\"a\"]},\"rebalance\":{\"paused\":true,\"maxMoves\":2,\"bytesPerSecond\":\"64Ki\",\"replaceAfterSeconds\":0}}",
     b"\x011.25Gi",
     b"\x01999999999999999999999999999999Pi",
     b"\x02demo/demo-12",
@@ -110,10 +103,13 @@ const REQUESTS: [&[u8]; 7] = [
 
 const SETTINGS: [&[u8]; 5] = [
     b"node_name = \"demo-0\"\ntick_ms = 20\nlog_segment_bytes = \"8MiB\"\nallow_no_auth = true\n",
-    b"node_name = 'a \"b\"'\nlog_level = 'info,flin_node=debug'\nlog_format = 'json'\nzone = ''\n\0--tick-ms\x0030",
-    b"resp_address = '127.0.0.1:7000'\njoin_address = 'demo-nodes:6383'\n\0FLIN_NODE_NAME=n1\0FLIN_SERVICE_HOST=x",
+    b"node_name = 'a \"b\"'\nlog_level = 'info,flin_node=debug'\nlog_format = 'json'\nzone = \
+     ''\n\0--tick-ms\x0030",
+    b"resp_address = '127.0.0.1:7000'\njoin_address = \
+     'demo-nodes:6383'\n\0FLIN_NODE_NAME=n1\0FLIN_SERVICE_HOST=x",
     b"tick-ms = 20\n\0FLIN_DATADIR=/x\0--allow-no-auth",
-    b"node_name = 'n'\nlog_budget_bytes = 1_000\nelection_ticks = 2\nheartbeat_ticks = 2\n[tick_ms]\nvalue = 1.5",
+    b"node_name = 'n'\nlog_budget_bytes = 1_000\nelection_ticks = 2\nheartbeat_ticks = \
+     2\n[tick_ms]\nvalue = 1.5",
 ];
 
 /// Random bytes, for targets that decode choices.

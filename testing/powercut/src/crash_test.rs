@@ -112,9 +112,9 @@ impl CrashTest {
                         checked.insert(hasher.finish(), step);
                     }
                     wrong => panic!(
-                        "the power failed after change {number} of {}, {change:.300?}, and of the unsynced changes \
-                         {persisted:?} survived. Expected one of the steps {steps:?}, found {wrong:?}. The files are in \
-                         {}",
+                        "the power failed after change {number} of {}, {change:.300?}, and of the \
+                         unsynced changes {persisted:?} survived. Expected one of the steps \
+                         {steps:?}, found {wrong:?}. The files are in {}",
                         self.changes.len(),
                         save(&contents).display()
                     ),

@@ -67,9 +67,7 @@ pub enum Change {
 
 /// The system calls that change files. Those with a question mark do not exist on all
 /// architectures.
-const TRACED_CALLS: &str = "trace=?open,openat,?creat,write,writev,pwrite64,pwritev,pwritev2,truncate,ftruncate,fallocate,\
-    ?mkdir,mkdirat,?rename,?renameat,renameat2,?link,linkat,?unlink,unlinkat,?rmdir,?symlink,symlinkat,\
-    fsync,fdatasync,sync,syncfs,copy_file_range,sendfile,splice,io_uring_enter";
+const TRACED_CALLS: &str = "trace=?open,openat,?creat,write,writev,pwrite64,pwritev,pwritev2,truncate,ftruncate,fallocate,?mkdir,mkdirat,?rename,?renameat,renameat2,?link,linkat,?unlink,unlinkat,?rmdir,?symlink,symlinkat,fsync,fdatasync,sync,syncfs,copy_file_range,sendfile,splice,io_uring_enter";
 
 /// The most bytes of a single write that are recorded.
 const WRITE_BYTES_MAX: &str = "8388608";

@@ -124,9 +124,11 @@ impl Simulator {
             );
             let reported = process.cluster_view.leadership(group);
             Some(format!(
-                "  machine {} node {} replica {replica} term {term} leads {leads}: {known}; {reported:?}; {:?}; {}",
+                "  machine {} node {} replica {replica} term {term} leads {leads}: {known}; \
+                 {reported:?}; {:?}; {}",
                 machine_id.0,
-                process.node, process.stepper.ownership().get(&group),
+                process.node,
+                process.stepper.ownership().get(&group),
                 process.stepper.describe(group)
             ))
         });
@@ -178,7 +180,8 @@ impl Simulator {
             if process.stepper.configuration(group) != Some(&placed) {
                 let views = self.replica_views(group);
                 return Some(format!(
-                    "the configuration of group {group} on machine {} differs from its placement {placed:?}\n{views}",
+                    "the configuration of group {group} on machine {} differs from its placement \
+                     {placed:?}\n{views}",
                     machine_id.0
                 ));
             }
@@ -222,7 +225,11 @@ impl Simulator {
                 let first =
                     *partitions.entry((partition, state.version())).or_insert((*machine_id, hash));
                 if first.1 != hash {
-                    violations.push(format!("partition {partition} at index {}: the states on machines {} and {} differ", state.applied, first.0.0, machine_id.0));
+                    violations.push(format!(
+                        "partition {partition} at index {}: the states on \
+                        machines {} and {} differ",
+                        state.applied, first.0.0, machine_id.0
+                    ));
                 }
             }
             for (group, ..) in process.stepper.replicas() {

@@ -221,7 +221,8 @@ impl Invariants {
         let first = *self.replica_disks.entry((group, replica)).or_insert(disk_id);
         if first != disk_id {
             let violation = format!(
-                "replica {replica} of group {group} is on machine {}, and was on another disk before",
+                "replica {replica} of group {group} is on machine {}, and was on another disk \
+                 before",
                 machine_id.0
             );
             self.report_violation(violation);
@@ -253,8 +254,8 @@ impl Invariants {
         let needed = older_version::level_of_entry(group, entry);
         if needed > known {
             let violation = format!(
-                "machine {} knows feature level {known} and got an entry of level {needed}: index {} of \
-                 group {group}",
+                "machine {} knows feature level {known} and got an entry of level {needed}: index \
+                 {} of group {group}",
                 machine_id.0, entry.index
             );
             self.report_violation(violation);
@@ -307,7 +308,10 @@ impl Invariants {
             let index = section.index;
             if let Some((other, _)) = self.sections.insert((partition, index), (group, entry.index))
             {
-                self.report_violation(format!("groups {other} and {group} have both written section {index} of partition {partition}"));
+                self.report_violation(format!(
+                    "groups {other} and {group} have both written \
+                    section {index} of partition {partition}"
+                ));
             }
         }
     }

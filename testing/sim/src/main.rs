@@ -132,7 +132,8 @@ fn replay(options: &Replay) -> ExitCode {
 fn print_trace(outcome: &Outcome) {
     let plan = &outcome.plan;
     print_line!(
-        "seed {}: {} initial members on {} machines, {} partitions, {} clients, {} workers, {} operations, {} keys",
+        "seed {}: {} initial members on {} machines, {} partitions, {} clients, {} workers, {} \
+         operations, {} keys",
         plan.seed,
         plan.initial_members,
         plan.machines,

@@ -77,9 +77,10 @@ impl Report {
             format!("    \"{kind}\": {{{}}}", roles.join(", "))
         });
         format!(
-            "{{\n  \"seeds\": {},\n  \"failed\": {},\n  \"operations_per_seed\": {},\n  \"faults_per_seed\": {},\n  \
-             \"operations_checked\": {},\n  \"operations_of_unknown_outcome\": {},\n  \"deliveries\": {},\n  \"virtual_seconds\": {},\n  \
-             \"counts\": {{\n{}\n  }},\n  \"faults\": {{\n{}\n  }}\n}}\n",
+            "{{\n  \"seeds\": {},\n  \"failed\": {},\n  \"operations_per_seed\": {},\n  \
+             \"faults_per_seed\": {},\n  \"operations_checked\": {},\n  \
+             \"operations_of_unknown_outcome\": {},\n  \"deliveries\": {},\n  \"virtual_seconds\": \
+             {},\n  \"counts\": {{\n{}\n  }},\n  \"faults\": {{\n{}\n  }}\n}}\n",
             self.seeds,
             self.failed,
             self.size.operations,
@@ -98,7 +99,8 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "\n{} seeds, {} failed; {} operations checked ({} of unknown outcome), {} messages and entries delivered, in {} s of simulated time",
+            "\n{} seeds, {} failed; {} operations checked ({} of unknown outcome), {} messages and \
+             entries delivered, in {} s of simulated time",
             self.seeds,
             self.failed,
             self.operations,

@@ -38,21 +38,21 @@ pub(crate) enum Failure {
     Usage(#[from] clap::Error),
     /// Nobody answers.
     #[error(
-        "cannot connect to {address}: {reason}\n\
-         check that a node is running there and that this is its gRPC port (6381), or name another one with \
-         --address HOST:PORT or FLIN_ADDRESS"
+        "cannot connect to {address}: {reason}\ncheck that a node is running there and that this \
+         is its gRPC port (6381), or name another one with --address HOST:PORT or FLIN_ADDRESS"
     )]
     Connect { address: String, reason: String },
     /// The address is another port of a node.
     #[error(
-        "{address} is {port}\nthis program needs the gRPC port, usually {}: name it with --address or FLIN_ADDRESS",
+        "{address} is {port}\nthis program needs the gRPC port, usually {}: name it with --address \
+         or FLIN_ADDRESS",
         .port.grpc_address(.address).unwrap_or_else(|| "6381".to_owned())
     )]
     WrongPort { address: String, port: Port },
     /// Nobody answers where Redis commands go.
     #[error(
-        "cannot connect to {address}: {reason}\n\
-         Redis commands go to the RESP port of the node (6380): name it with flin shell --resp-address HOST:PORT"
+        "cannot connect to {address}: {reason}\nRedis commands go to the RESP port of the node \
+         (6380): name it with flin shell --resp-address HOST:PORT"
     )]
     ConnectResp { address: String, reason: String },
     /// A Redis command was answered with an error.
@@ -60,12 +60,14 @@ pub(crate) enum Failure {
     Reply(String),
     /// The node is there and cannot answer, or the connection broke.
     #[error(
-        "{address} cannot do this now: {words}\ntry again in a moment, or ask another node with --address"
+        "{address} cannot do this now: {words}\ntry again in a moment, or ask another node with \
+         --address"
     )]
     TryLater { address: String, words: String },
     /// Nobody knows whether it was done.
     #[error(
-        "{address} gave no clear answer: {words}\nif this was a change, check whether it took effect before you try again"
+        "{address} gave no clear answer: {words}\nif this was a change, check whether it took \
+         effect before you try again"
     )]
     Unclear { address: String, words: String },
     /// The node answered something unexpected.
@@ -107,7 +109,8 @@ pub(crate) enum Failure {
     Invalid(String),
     /// The cluster works badly or not at all.
     #[error(
-        "the cluster is not healthy: {0}\n`flin cluster members` and `flin cluster partitions` show where"
+        "the cluster is not healthy: {0}\n`flin cluster members` and `flin cluster partitions` \
+         show where"
     )]
     Unhealthy(String),
     /// It contradicts what is.
@@ -115,16 +118,15 @@ pub(crate) enum Failure {
     Refused(String),
     /// A new cluster did not become healthy within the timeout.
     #[error(
-        "the cluster was not ready in time: {0}\n\
-         check that all nodes run with the same bootstrap file and peer secret, and reach each other on their peer \
-         port (6383); then run the same command again"
+        "the cluster was not ready in time: {0}\ncheck that all nodes run with the same bootstrap \
+         file and peer secret, and reach each other on their peer port (6383); then run the same \
+         command again"
     )]
     NotFormed(String),
     /// Not every node was upgraded, or responds.
     #[error(
-        "refused: {0}\n\
-         an upgrade is finalized when every node runs the new version and responds; `flin cluster status` shows \
-         their versions"
+        "refused: {0}\nan upgrade is finalized when every node runs the new version and responds; \
+         `flin cluster status` shows their versions"
     )]
     NotFinalized(String),
     /// What cannot be taken back was not asked for in full.
@@ -137,12 +139,14 @@ pub(crate) enum Failure {
     NotRecovered { source: Box<Failure> },
     /// Somebody else wanted something else.
     #[error(
-        "draining {node} was undone by another command\nrun `flin cluster drain` again if it is still to be emptied"
+        "draining {node} was undone by another command\nrun `flin cluster drain` again if it is \
+         still to be emptied"
     )]
     DrainCancelled { node: String },
     /// Somebody else kept changing the settings back.
     #[error(
-        "the change was undone {attempts} times by another command or by the operator\nwhere the operator runs, change the FlinCluster instead"
+        "the change was undone {attempts} times by another command or by the operator\nwhere the \
+         operator runs, change the FlinCluster instead"
     )]
     Overwritten { attempts: u32 },
     /// An import or export ended early.
@@ -156,7 +160,8 @@ pub(crate) enum Failure {
     ComparisonInterrupted,
     /// An import or export is complete, except for what it has named.
     #[error(
-        "not everything was carried over\nthe lines above name what is missing; the rest is complete"
+        "not everything was carried over\nthe lines above name what is missing; the rest is \
+         complete"
     )]
     Omitted,
     /// A load could not be run.

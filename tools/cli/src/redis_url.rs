@@ -33,7 +33,8 @@ impl RedisUrl {
         if !text.contains("://") {
             return Ok(None);
         }
-        let advice = "the URL is malformed\ngive it as rediss://USER:PASSWORD@HOST:6380, or with redis:// without TLS";
+        let advice = "the URL is malformed\ngive it as rediss://USER:PASSWORD@HOST:6380, or with \
+            redis:// without TLS";
         let malformed = || Failure::Invalid(advice.to_owned());
         let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "redis" | "rediss"));
         let url = url.filter(|url| matches!(url.path(), "" | "/" | "/0")).ok_or_else(malformed)?;

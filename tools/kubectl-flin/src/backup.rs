@@ -14,7 +14,8 @@ pub(crate) fn start(cluster: &Cluster, schedule: Option<String>) -> Result<Strin
     let schedules = cluster.dependents("flinbackupschedules")?;
     ensure!(
         !schedules.is_empty(),
-        "{name} has no FlinBackupSchedule that says where to store backups: create one, or a FlinBackup"
+        "{name} has no FlinBackupSchedule that says where to store backups: create one, or a \
+         FlinBackup"
     );
     let schedule = choose(&schedules, "--schedule", schedule.as_deref())?;
     let mut backup = json!({

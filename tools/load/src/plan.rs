@@ -129,15 +129,16 @@ impl Plan {
         }
         if self.value_bytes < STAMP_BYTES {
             return Err(format!(
-                "verified values contain key, version and checksum, which takes {STAMP_BYTES} bytes; \
-                 {} are too few",
+                "verified values contain key, version and checksum, which takes {STAMP_BYTES} \
+                 bytes; {} are too few",
                 self.value_bytes
             ));
         }
         // Each key can have one write in flight, and most attempts must find a key without one.
         if self.keys < 2 * in_flight || self.keys > VERIFIED_KEYS_MAX {
             return Err(format!(
-                "with {in_flight} requests in flight {} to {VERIFIED_KEYS_MAX} keys can be verified, not {}",
+                "with {in_flight} requests in flight {} to {VERIFIED_KEYS_MAX} keys can be \
+                 verified, not {}",
                 2 * in_flight,
                 self.keys
             ));

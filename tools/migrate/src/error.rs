@@ -13,7 +13,8 @@ pub(crate) type Result<T = (), E = Error> = std::result::Result<T, E>;
 pub enum Error {
     /// The source could be overwritten while it is read.
     #[error(
-        "source and target may be the same server\ncheck the addresses; from Flin to Flin, use an empty target and no --replace"
+        "source and target may be the same server\ncheck the addresses; from Flin to Flin, use an \
+         empty target and no --replace"
     )]
     SameServer,
     /// A server cannot be reached or cannot answer now.
@@ -43,17 +44,20 @@ pub enum Error {
     Rdb(#[from] flin_rdb::Error),
     /// There is more after the end of the RDB data.
     #[error(
-        "the file continues after its RDB data, as an append-only file does\nstart Redis with it, and import from that server"
+        "the file continues after its RDB data, as an append-only file does\nstart Redis with it, \
+         and import from that server"
     )]
     TrailingData,
     /// The target has data.
     #[error(
-        "{0} already has data, and nothing was changed\nadd --replace to overwrite what has the same name"
+        "{0} already has data, and nothing was changed\nadd --replace to overwrite what has the \
+         same name"
     )]
     NotEmpty(String),
     /// The target has a library of functions with the name of one in the source, and other code.
     #[error(
-        "{address} already has another library {name}, and nothing was changed\nadd --replace to overwrite what has the same name"
+        "{address} already has another library {name}, and nothing was changed\nadd --replace to \
+         overwrite what has the same name"
     )]
     OtherLibrary {
         /// The server.
@@ -63,7 +67,8 @@ pub enum Error {
     },
     /// The target redirects clients.
     #[error(
-        "{0} is in cluster mode\nof Flin use the port 6380; for a Redis Cluster export to a single Redis, and run `redis-cli --cluster import` from there"
+        "{0} is in cluster mode\nof Flin use the port 6380; for a Redis Cluster export to a single \
+         Redis, and run `redis-cli --cluster import` from there"
     )]
     ClusterTarget(String),
     /// The server has no data of its own.
@@ -84,17 +89,20 @@ pub enum Error {
     },
     /// The comparison found this many keys that differ, and has named them.
     #[error(
-        "source and target differ in {0} of their keys\nthe lines above name them; check that nobody else writes to either side and that the target evicts no keys, then copy again"
+        "source and target differ in {0} of their keys\nthe lines above name them; check that \
+         nobody else writes to either side and that the target evicts no keys, then copy again"
     )]
     Different(u64),
     /// Keys may have moved between the shards of the source.
     #[error(
-        "the slots or primaries of the Redis Cluster are changing\nimport when no resharding or failover is in progress"
+        "the slots or primaries of the Redis Cluster are changing\nimport when no resharding or \
+         failover is in progress"
     )]
     Resharding,
     /// The source does not replicate to us.
     #[error(
-        "the source cannot be followed: {0}\nallow PSYNC and REPLCONF, or stop its writers and import without --follow; an import needs: ACL SETUSER NAME {rules}",
+        "the source cannot be followed: {0}\nallow PSYNC and REPLCONF, or stop its writers and \
+         import without --follow; an import needs: ACL SETUSER NAME {rules}",
         rules = ACL_RULES
     )]
     NoReplication(String),

@@ -51,7 +51,8 @@ pub enum Notice {
     Omitted(String),
     /// The source is scanned, because it does not replicate for this reason.
     #[error(
-        "the source does not replicate ({0}); it is scanned, which can miss writes that happen meanwhile"
+        "the source does not replicate ({0}); it is scanned, which can miss writes that happen \
+         meanwhile"
     )]
     Scanning(String),
     /// This key differs between source and target.

@@ -66,7 +66,8 @@ pub(crate) fn record_release(workspace: &Workspace, options: &Options) -> Result
     move_version(&workspace.root, &release.version, &next)?;
     released::append(workspace, &release)?;
     println!(
-        "{} is recorded, and the workspace is at {next}. Run `cargo xtask generate`, and commit everything.",
+        "{} is recorded, and the workspace is at {next}. Run `cargo xtask generate`, and commit \
+         everything.",
         release.version
     );
     Ok(())
@@ -184,7 +185,8 @@ fn missing_samples(root: &Path, release: &Release) -> Result<Vec<Sample>> {
             sample.files().partition(|file| root.join(sample.folder).join(file).exists());
         ensure!(
             present.is_empty() || absent.is_empty(),
-            "{} has {present:?} but not {absent:?}, and a sample is never overwritten; restore or remove its files",
+            "{} has {present:?} but not {absent:?}, and a sample is never overwritten; restore or \
+             remove its files",
             sample.folder
         );
         if present.is_empty() {

@@ -197,8 +197,9 @@ mod tests {
 
     #[test]
     fn seeds_count_as_tests() {
-        let said = "2 recorded seeds, then 100 from 5 on\nseed 7 FAILED: two leaders\n  left: 1\n100 of 102 seeds\n\n\
-                    102 seeds, 1 failed; 9 operations checked (0 of unknown outcome) in 3 s of simulated time\n";
+        let said = "2 recorded seeds, then 100 from 5 on\nseed 7 FAILED: two leaders\n  left: \
+                    1\n100 of 102 seeds\n\n102 seeds, 1 failed; 9 operations checked (0 of unknown \
+                    outcome) in 3 s of simulated time\n";
         let tests = count(said);
         assert_eq!((tests.passed, tests.failed), (101, 1));
         assert_eq!(tests.failures, [Failure::new("sim::seed_7", "two leaders\n  left: 1")]);

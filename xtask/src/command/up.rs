@@ -215,7 +215,8 @@ fn print_what_next(workspace: &Workspace) -> Result<()> {
         kubectl.display().to_string()
     };
     let secret = format!(
-        "{kubectl} get secret demo-auth -n {0} -o go-template='{{{{index .data \"client-password\" | base64decode}}}}'",
+        "{kubectl} get secret demo-auth -n {0} -o \
+         go-template='{{{{index .data \"client-password\" | base64decode}}}}'",
         flincluster::NAMESPACE
     );
     println!(

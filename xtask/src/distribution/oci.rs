@@ -50,7 +50,8 @@ impl Layout {
             let architecture = &manifest["platform"]["architecture"];
             ensure!(
                 seen.insert(architecture.as_str()),
-                "two images are for {architecture}: merge the output of a machine with another architecture"
+                "two images are for {architecture}: merge the output of a machine with another \
+                 architecture"
             );
         }
         self.add_json(INDEX, &index(manifests))

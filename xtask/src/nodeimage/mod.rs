@@ -99,8 +99,9 @@ impl NodeImage {
     fn make(&self, workspace: &Workspace, progress: &Progress) -> Result<()> {
         if !is_root() {
             bail!(
-                "making a node image takes root (it unpacks a system and mounts file systems): run this \
-                 as root, or set FLIN_NODE_IMAGE=public where kind's public node image can be pulled"
+                "making a node image takes root (it unpacks a system and mounts file systems): run \
+                 this as root, or set FLIN_NODE_IMAGE=public where kind's public node image can be \
+                 pulled"
             );
         }
         let base = progress

@@ -17,8 +17,8 @@ pub(super) fn check(file: &SourceFile) -> Vec<String> {
     let lines = lines_without_tests(&file.text);
     if lines > LINES_MAX && !LONG_FILES.iter().any(|(path, _)| *path == file.path) {
         problems.push(format!(
-            "{}: {lines} lines without tests, more than {LINES_MAX}: split it, or say why not in LONG in \
-             xtask/src/tidy/shape.rs",
+            "{}: {lines} lines without tests, more than {LINES_MAX}: split it, or say why not in \
+             LONG in xtask/src/tidy/shape.rs",
             file.path
         ));
     }

@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn comments_and_strings_are_no_code() {
-        let text = "let a = \"HashMap\"; // HashMap\n/* HashMap */ let b = r#\"HashMap \"#;\nlet c = '\"';\n";
+        let text = "let a = \"HashMap\"; // HashMap\n/* HashMap */ let b = r#\"HashMap \"#;\nlet c \
+                    = '\"';\n";
         assert_eq!(line_with(&code(text), "HashMap"), None);
         assert_eq!(
             line_with(&code("\n// x\nuse std::collections::HashMap;\n"), "std::collections"),

@@ -29,8 +29,10 @@ fn readers_and_writers_can_connect_and_cannot_administer() {
     for role in ["role:read ~* &*", "role:write ~* &*"] {
         assert_rights(
             role,
-            "hello 3, info, echo a, ping, select 1, client setinfo a b, cluster slots, command, acl whoami",
-            "flushall, flushdb, acl setuser a, acl list, config set a b, client kill a, function load a, script flush",
+            "hello 3, info, echo a, ping, select 1, client setinfo a b, cluster slots, command, \
+             acl whoami",
+            "flushall, flushdb, acl setuser a, acl list, config set a b, client kill a, function \
+             load a, script flush",
         );
     }
 }
@@ -76,7 +78,8 @@ fn keys_in_options_are_checked() {
     assert_rights(
         "+@all ~a* %W~w",
         "sort a by nosort get # store w, sort a by store alpha, set w get",
-        "sort a by a*, sort_ro a get a*, sort a get get STORE b, georadius a 0 0 1 m storedist b, set w 1 ifeq 2",
+        "sort a by a*, sort_ro a get a*, sort a get get STORE b, georadius a 0 0 1 m storedist b, \
+         set w 1 ifeq 2",
     );
     assert_rights("+@all %R~*", "sort a by b* get c*", "sort a store b");
 }
@@ -93,7 +96,8 @@ fn flush_needs_the_right_to_write_all_keys() {
 fn writes_that_return_values_need_the_right_to_read() {
     assert_rights(
         "+@all %W~w ~a",
-        "xclaim w g c 0 1-1 JUSTID, xautoclaim w g c 0 0 justid, zadd w 1 incr, xclaim a g c 0 1-1, zadd a incr 1 m",
+        "xclaim w g c 0 1-1 JUSTID, xautoclaim w g c 0 0 justid, zadd w 1 incr, xclaim a g c 0 \
+         1-1, zadd a incr 1 m",
         "xclaim w g c 0 1-1, xautoclaim w g justid 0 0, zadd w xx INCR 0 m",
     );
 }

@@ -32,7 +32,8 @@ impl Passphrase {
         let text = text.trim_start_matches('\u{feff}').trim();
         if text.len() < PASSPHRASE_BYTES_MIN || text.contains(char::is_control) {
             return Err(Error::Key(format!(
-                "a key is one line of UTF-8 with at least {PASSPHRASE_BYTES_MIN} characters, as from `openssl rand -hex 32`"
+                "a key is one line of UTF-8 with at least {PASSPHRASE_BYTES_MIN} characters, as \
+                 from `openssl rand -hex 32`"
             )));
         }
         Ok(Passphrase { text: text.to_owned(), iterations: ITERATIONS })

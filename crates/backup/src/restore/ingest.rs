@@ -84,7 +84,11 @@ impl<'a> Ingest<'a> {
         if self.step(write)?.iter().all(|status| expected.contains(status)) {
             return Ok(());
         }
-        Err(Error::Refused("a client or another restore has changed the target: stop it, run FLUSHALL, and restore again".into()))
+        Err(Error::Refused(
+            "a client or another restore has changed the target: stop it, run \
+            FLUSHALL, and restore again"
+                .into(),
+        ))
     }
 
     fn step(&self, write: RestoreWrite) -> Result<Vec<RestoreStatus>> {

@@ -91,8 +91,8 @@ fn check_fit(backup: &Manifest, standby: &Partitions<'_>) -> Result<()> {
         )
     } else if backup.key_families != *families && !standby.layout.may_adopt_key_families {
         format!(
-            "a standby needs the key families of its source, {}, and this cluster keeps {families}: \
-             create it with version 0.5.0 or later, and leave its key families unset",
+            "a standby needs the key families of its source, {}, and this cluster keeps \
+             {families}: create it with version 0.5.0 or later, and leave its key families unset",
             backup.key_families
         )
     } else if backup.feature_level < FeatureLevel::THIRD {
@@ -109,12 +109,13 @@ fn replaced(status: &StandbyStatus, snapshot: &Snapshot) -> Result<u64> {
         Role::Standby(ref standby) => Ok(standby.id),
         Role::Demoted { token } if snapshot.succeeds == Some(token) => Ok(token),
         Role::Demoted { .. } => Err(Error::Refused(
-            "the newest backup is not of a standby that has taken over from this cluster, which therefore keeps its data: \
-             make a backup of that standby after its planned promotion"
+            "the newest backup is not of a standby that has taken over from this cluster, which \
+             therefore keeps its data: make a backup of that standby after its planned promotion"
                 .into(),
         )),
         Role::Primary | Role::Promoted { .. } => Err(Error::Refused(
-            "the cluster is in use, and keeps its data: a standby begins as a new cluster, or as the demoted source of a planned switch"
+            "the cluster is in use, and keeps its data: a standby begins as a new cluster, or as \
+             the demoted source of a planned switch"
                 .into(),
         )),
     }

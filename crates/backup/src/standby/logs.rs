@@ -107,7 +107,8 @@ impl<'a> Backups<'a> {
         let names = self.repository.names(&Selection::of_cluster(cluster_id))?;
         if names.is_empty() {
             return Err(Error::Refused(format!(
-                "the store has no backup of cluster {cluster_id}, which this standby follows: check the store and its path"
+                "the store has no backup of cluster {cluster_id}, which this standby follows: \
+                 check the store and its path"
             )));
         }
         if names != self.names {

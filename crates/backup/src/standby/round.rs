@@ -162,7 +162,9 @@ fn next_cursor(
     let mut both = ends.iter().zip(&last.ends);
     if log.has_restore || both.clone().any(|(new, old)| new.term != old.term) {
         return Err(Error::Refused(
-            "the source was restored or recovered, and its log does not continue what the standby has: make a full backup".into(),
+            "the source was restored or recovered, and its log does not continue what the standby \
+             has: make a full backup"
+                .into(),
         ));
     }
 

@@ -53,7 +53,8 @@ impl Store for Folder {
     fn check_exists(&self) -> Result<()> {
         self.at("list", "", |path| fs::read_dir(path).map(drop))?.ok_or_else(|| {
             Error::Refused(format!(
-                "the folder {} does not exist: check the path of the store, and that its volume is mounted here",
+                "the folder {} does not exist: check the path of the store, and that its volume is \
+                 mounted here",
                 self.0.display()
             ))
         })

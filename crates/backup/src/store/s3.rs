@@ -87,8 +87,8 @@ impl S3 {
                 return Error::storage(format!("{verb} /{path}"), reason);
             }
             Error::Denied(format!(
-                "the store refuses to {verb} /{path}: {reason}\n\
-                 check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that the bucket allows them to {verb}; then start again"
+                "the store refuses to {verb} /{path}: {reason}\ncheck AWS_ACCESS_KEY_ID and \
+                 AWS_SECRET_ACCESS_KEY, and that the bucket allows them to {verb}; then start again"
             ))
         })
     }

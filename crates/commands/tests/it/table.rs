@@ -11,7 +11,8 @@ fn the_generated_page_is_committed() {
     let committed = std::fs::read_to_string(path).expect("docs/reference/commands.md is committed");
     assert!(
         committed == crate::page::markdown(),
-        "docs/reference/commands.md is stale: cargo run -p flin-commands --example commands > docs/reference/commands.md"
+        "docs/reference/commands.md is stale: cargo run -p flin-commands --example commands > \
+         docs/reference/commands.md"
     );
 }
 

@@ -133,7 +133,8 @@ impl<F> Index<F> {
         for (id, group) in &mut self.groups {
             group.locations.finish_replay().map_err(|entry| {
                 format!(
-                    "entry {entry} of group {id} is in no segment; an older one was removed or is damaged"
+                    "entry {entry} of group {id} is in no segment; an older one was removed or is \
+                     damaged"
                 )
             })?;
             group.check_terms().map_err(|what| format!("the log of group {id} {what}"))?;

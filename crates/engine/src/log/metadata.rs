@@ -128,7 +128,8 @@ pub(super) fn apply(
             let before = metadata.term(LogIndex(first.0 - 1), term_of);
             if let Some(term) = before.filter(|term| *term > first_term) {
                 return Err(format!(
-                    "append to group {group}: entry {first} of term {first_term} follows term {term}"
+                    "append to group {group}: entry {first} of term {first_term} follows term \
+                     {term}"
                 ));
             }
             Ok(GroupMetadata { last, last_term, ..metadata })

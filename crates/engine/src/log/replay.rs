@@ -41,7 +41,8 @@ impl<F> Replay<'_, F> {
             let replayed = self.index.metadata(group);
             if replayed != Some(metadata) {
                 return Err(format!(
-                    "the checkpoint has {metadata:?} for group {group}, and the older segments lead to {replayed:?}"
+                    "the checkpoint has {metadata:?} for group {group}, and the older segments \
+                     lead to {replayed:?}"
                 ));
             }
         }

@@ -246,7 +246,11 @@ impl<D: ValueDisk> Collection<'_, D> {
                 match self.files.read(key, *pointer, Vec::new()) {
                     Ok(value) => values.push((key.clone(), *pointer, value)),
                     Err(error) if segments.remove(&pointer.segment) => {
-                        warn!(%error, cause = error.source, "a file stays until this key is set or deleted");
+                        warn!(
+                            %error,
+                            cause = error.source,
+                            "a file stays until this key is set or deleted"
+                        );
                     }
                     Err(_) => {}
                 }

@@ -54,8 +54,8 @@ impl<D: ValueDisk> Database<D> {
         let last = log.last_index(GROUP);
         if applied.next() < first {
             return Err(Error::unusable(format!(
-                "the state ends at write {applied}, and the log begins at {first}: some of the data was removed or is \
-                 damaged; restore the directory"
+                "the state ends at write {applied}, and the log begins at {first}: some of the \
+                 data was removed or is damaged; restore the directory"
             )));
         }
         if applied > last {

@@ -205,7 +205,8 @@ impl<D: ValueDisk> Database<D> {
     pub fn check_directory(&self) -> Result<()> {
         match self.directory.as_ref().filter(|directory| directory.is_deleted()) {
             Some(directory) => Err(Error::stopped(format!(
-                "the directory {} was deleted, or moved to another disk, while the database was open",
+                "the directory {} was deleted, or moved to another disk, while the database was \
+                 open",
                 directory.path().display()
             ))),
             None => Ok(()),

@@ -163,7 +163,8 @@ impl Executor {
             return Ok(());
         }
         Err(RequestError::Refused(format!(
-            "the request would remove {rows} rows at once, and the memory of the node allows {rows_max}: remove fewer at a time"
+            "the request would remove {rows} rows at once, and the memory of the node allows \
+             {rows_max}: remove fewer at a time"
         )))
     }
 

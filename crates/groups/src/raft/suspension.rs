@@ -39,7 +39,10 @@ impl Worker {
         if self.groups.contains_key(&group)
             && !self.shared.ownership.lock().reserve(engine, group, &content.partitions)?
         {
-            info!(%group, "ignored a snapshot: another replica of this node has some of its partitions");
+            info!(
+                %group,
+                "ignored a snapshot: another replica of this node has some of its partitions"
+            );
         } else if let Some(hosted) = self.groups.get_mut(&group) {
             self.staged.insert(group, content.partitions.keys().copied().collect());
             if let Err(error) = hosted.replica.step(message) {
@@ -80,7 +83,11 @@ impl Worker {
         if !state.is_some_and(|state| state.is_separate && state.needed_snapshot.is_none()) {
             return Ok(());
         }
-        warn!(%group, "discarding the outdated data of a replica: the disk has no room for a snapshot beside them");
+        warn!(
+            %group,
+            "discarding the outdated data of a replica: the disk has no room for a snapshot beside \
+             them"
+        );
         self.begin_replacement(group, NewState::Discarded(needed), None, Some(done))
     }
 

@@ -91,7 +91,12 @@ async fn resolve(
             let is_final = |status: &_| matches!(status, Ok(Status::Aborted | Status::Forgotten));
             // If one has forgotten a commit, all have finished it, and nothing can be aborted.
             if commit || statuses.values().any(is_final) {
-                info!(%partition, participants = all.len(), commit, "resolving an abandoned transaction");
+                info!(
+                    %partition,
+                    participants = all.len(),
+                    commit,
+                    "resolving an abandoned transaction"
+                );
                 participants.finish(id, all, commit).await;
             }
         }

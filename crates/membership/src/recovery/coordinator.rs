@@ -133,7 +133,8 @@ impl<S: Survivors> Coordinator<'_, S> {
         for (node, answer) in join_all(asked).await {
             let (sightings, known) = answer.map_err(|reason| {
                 Refusal::Rejected(format!(
-                    "{} is not named as lost and does not answer ({reason}): bring it back first, or name it too",
+                    "{} is not named as lost and does not answer ({reason}): bring it back first, \
+                     or name it too",
                     label(state, node)
                 ))
             })?;

@@ -61,7 +61,11 @@ pub(super) fn blocked(
 
     if state.group_ids_left() == 0 && outline.handovers.iter().any(|wanted| wanted.target.is_none())
     {
-        reasons.push("no group can be split, because the ids for new groups are used up: restore a backup into a new cluster".to_owned());
+        reasons.push(
+            "no group can be split, because the ids for new groups are used up: restore a \
+            backup into a new cluster"
+                .to_owned(),
+        );
     }
     reasons
 }

@@ -184,7 +184,8 @@ fn blocked(state: &ClusterState, work: &[GroupWork]) -> Vec<String> {
         work.iter().filter(|work| !work.can_decide).map(|w| w.group).collect();
     if let Some(first) = without_majority.first() {
         reasons.push(format!(
-            "{} groups have lost most of their replicas, group {first} first: bring their nodes back",
+            "{} groups have lost most of their replicas, group {first} first: bring their nodes \
+             back",
             without_majority.len()
         ));
     }

@@ -213,8 +213,8 @@ fn a_fixed_number_is_changed_at_will_and_data_stay_even_where_it_allows_that() {
         simulation.assert_regrouped();
         assert_eq!(simulation.plan().uneven.is_none(), even, "{count}: {:?}", simulation.held());
     }
-    let reason = "with raftGroups 1, the 5 nodes hold from 0 to 64 partitions: set it to 5, or unset it so \
-                  that it follows the nodes";
+    let reason = "with raftGroups 1, the 5 nodes hold from 0 to 64 partitions: set it to 5, or \
+        unset it so that it follows the nodes";
     assert_eq!(simulation.plan().uneven.unwrap().message, reason);
     simulation.fix_groups(None).unwrap();
     simulation.settle();

@@ -26,8 +26,8 @@ pub fn uneven_zones(state: &ClusterState) -> Option<String> {
     let size = zone_sizes(&candidates.zones)[candidates.zones[emptiest]];
     let zone = state.zone_of(candidates.nodes[emptiest]).filter(|_| most > least + 1)?;
     Some(format!(
-        "zone {zone} has {size} of the {} nodes: to keep replicas in different zones, nodes hold from {least} to \
-         {most} partitions. For even data, give each zone equally many nodes",
+        "zone {zone} has {size} of the {} nodes: to keep replicas in different zones, nodes hold \
+         from {least} to {most} partitions. For even data, give each zone equally many nodes",
         each.len()
     ))
 }
@@ -48,7 +48,8 @@ pub fn exposed_to_zone(state: &ClusterState) -> Option<String> {
 
     let (zone, count) = exposed.into_iter().max_by_key(|(_, count)| *count)?;
     Some(format!(
-        "{count} of {} partitions have their majority in zone {zone}, and stop while that zone is down",
+        "{count} of {} partitions have their majority in zone {zone}, and stop while that zone is \
+         down",
         state.partitions
     ))
 }
@@ -119,8 +120,8 @@ mod tests {
             held.iter().zip([32, 32, 64, 32, 32]).all(|(it, share)| it.abs_diff(share) <= 1),
             "{held:?}"
         );
-        let words = "zone a has 2 of the 5 nodes: to keep replicas in different zones, nodes hold from 32 to 64 \
-                     partitions. For even data, give each zone equally many nodes";
+        let words = "zone a has 2 of the 5 nodes: to keep replicas in different zones, nodes hold \
+                     from 32 to 64 partitions. For even data, give each zone equally many nodes";
         assert_eq!(uneven_zones(&simulation.state).as_deref(), Some(words));
 
         scale(&mut simulation, 6);

@@ -353,8 +353,7 @@ fn any_snapshot() -> impl Strategy<Value = eraftpb::Snapshot> {
             let nodes: Vec<_> = nodes.into_iter().map(|id| format!("\"{id}\":{id}")).collect();
             let nodes = nodes.join(",");
             let data = format!(
-                "{{\"voters\":{voters:?},\"learners\":{learners:?},\"voters_outgoing\":{outgoing:?},\
-                 \"learners_next\":{next:?},\"auto_leave\":{leave},\"nodes\":{{{nodes}}}}}"
+                "{{\"voters\":{voters:?},\"learners\":{learners:?},\"voters_outgoing\":{outgoing:?},\"learners_next\":{next:?},\"auto_leave\":{leave},\"nodes\":{{{nodes}}}}}"
             );
             let metadata = Some(eraftpb::SnapshotMetadata { index, term, conf_state: None });
             eraftpb::Snapshot { data: data.into_bytes(), metadata }

@@ -22,7 +22,8 @@ const SCRIPTS: &[&str] = &[
     "return {cjson.encode(cjson.decode(ARGV[1])), pcall(cjson.decode, ARGV[3])}",
     "local c = cjson.new() c.encode_sparse_array(true) return c.encode{[99] = 1}",
     "return {cmsgpack.pack(cmsgpack.unpack(ARGV[2])), pcall(cmsgpack.unpack_one, ARGV[4])}",
-    "return {pcall(cmsgpack.unpack, '\\129\\192\\1'), #cmsgpack.unpack(('\\145'):rep(60) .. '\\1')}",
+    "return \
+     {pcall(cmsgpack.unpack, '\\129\\192\\1'), #cmsgpack.unpack(('\\145'):rep(60) .. '\\1')}",
     "return {struct.unpack('Bc0s', struct.pack('Bc0s', 2, 'ab', 3)), bit.tohex('255')}",
     "math.randomseed(1) local t = {} for a in ('a b'):gmatch('%a') do t[a] = math.random(9) end
      return {map = t}",

@@ -55,7 +55,8 @@ fn register_function(lua: &Lua) -> Result<()> {
     match (lua.argument_count(), lua.argument(1)) {
         (1, Value::Table(fields)) => register_named(lua, fields),
         (1, _) => Err(refused(
-            "calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).",
+            "calling redis.register_function with a single argument is only applicable to Lua \
+             table (representing named arguments).",
         )),
         (2, name) => {
             let name = String::from_utf8_lossy(&string(lua, name, "first argument")?).into_owned();

@@ -62,7 +62,8 @@ fn an_abort_cannot_be_caught() {
 
 #[test]
 fn a_library_runs_on_any_thread_with_the_host_of_each_call() {
-    let source = b"#!lua name=l\nlocal call redis.register_function('f', function(keys) call = call or redis.call call(keys[1]) end)";
+    let source = b"#!lua name=l\nlocal call redis.register_function('f', function(keys) call = \
+        call or redis.call call(keys[1]) end)";
     let library =
         std::thread::spawn(|| flin_script::compile_library(source).unwrap()).join().unwrap();
     for key in ["a", "b"] {

@@ -13,7 +13,8 @@ fn endless_scripts_are_stopped() {
         "while true do xpcall(spin, spin) end",
         "while true do xpcall(error, spin) end",
         "while true do coroutine.resume(coroutine.create(spin)) end",
-        "local function f(n) if n > 0 then coroutine.wrap(f)(n - 1) coroutine.wrap(f)(n - 1) end end f(60)",
+        "local function f(n) if n > 0 then coroutine.wrap(f)(n - 1) coroutine.wrap(f)(n - 1) end \
+         end f(60)",
         "while true do load(spin) end",
         "string.find(('a'):rep(99), ('a*'):rep(50) .. 'b')",
         "string.gsub('a', 'a', spin)",
@@ -58,10 +59,11 @@ fn scripts_that_need_too_much_memory_are_stopped() {
         "return many",
         "pcall(cmsgpack.pack, many)",
         "redis.pcall(unpack(many))",
-        "local all = {} while true do local it = coroutine.create(function() coroutine.yield() end) \
-         all[#all + 1] = it coroutine.resume(it, unpack(many)) end",
+        "local all = {} while true do local it = coroutine.create(function() coroutine.yield() \
+         end) all[#all + 1] = it coroutine.resume(it, unpack(many)) end",
         "s:gsub('.', {x = s})",
-        "local function f() local n = 0 s:gsub('.', function() n = n + 1 return n < 50 and s or f() end) end f()",
+        "local function f() local n = 0 s:gsub('.', function() n = n + 1 return n < 50 and s or \
+         f() end) end f()",
     ] {
         let source = format!(
             "local s, many = ('x'):rep(2^20), {{}} for i = 1, 999 do many[i] = s end {script}"
@@ -97,7 +99,8 @@ fn stack_overflow_cannot_be_caught() {
         "local function f() return 1 + f() end pcall(f)",
         "local function f() return 1 + f() end xpcall(f, function() end)",
         "local function f() return 1 + f() end coroutine.resume(coroutine.create(f))",
-        "local t = setmetatable({}, {__index = function(t, key) return t[key] end}) pcall(function() return t.x end)",
+        "local t = setmetatable({}, {__index = function(t, key) return t[key] end}) \
+         pcall(function() return t.x end)",
     ] {
         assert_fails(script, "stack overflow");
     }
@@ -125,7 +128,8 @@ fn deep_recursion_and_extreme_arguments_are_errors() {
         ("cjson.decode_max_depth(1e9) cjson.decode(('{\"a\":'):rep(1e5))", "too many nested"),
         ("cjson.encode_max_depth(1e9) local t = {} t.t = t cjson.encode(t)", "excessive nesting"),
         (
-            "local function f(n) if n == 0 then local t = {} t.t = t cjson.encode(t) end ('a'):gsub('a', function() f(n - 1) end) end f(32)",
+            "local function f(n) if n == 0 then local t = {} t.t = t cjson.encode(t) end \
+             ('a'):gsub('a', function() f(n - 1) end) end f(32)",
             "excessive nesting",
         ),
         ("cmsgpack.unpack(('\\145'):rep(1e5))", "too many nested"),

@@ -111,7 +111,8 @@ pub(super) fn summary(cluster: &Cluster) -> String {
     let replicas: Vec<_> = cluster.members.iter().map(|member| member.replicas).collect();
     let blocked = if moves.blocked.is_empty() { "" } else { "; blocked: " };
     format!(
-        "{} moving, {} MiB left, {} groups, {} partitions short of a replica, replicas {replicas:?}{blocked}{}",
+        "{} moving, {} MiB left, {} groups, {} partitions short of a replica, replicas \
+         {replicas:?}{blocked}{}",
         moves.moving,
         moves.bytes_left >> 20,
         cluster.raft_groups.len(),

@@ -148,7 +148,8 @@ fn stored_bytes(connection: &mut Connection, sizes: &[usize]) -> Result<usize> {
 
 fn figures(Report { host, flin, redis, caches }: &Report) -> String {
     let mut text = format!(
-        "{}; Flin {flin}, Redis {redis}.\n\n| cache | hits of {PHASE_REQUESTS} requests | MiB stored |\n|---|---:|---:|\n",
+        "{}; Flin {flin}, Redis {redis}.\n\n| cache | hits of {PHASE_REQUESTS} requests | MiB \
+         stored |\n|---|---:|---:|\n",
         host.summary()
     );
     for (title, (hits, bytes)) in ["Flin, one node", "Redis", "exact LRU"].iter().zip(caches) {

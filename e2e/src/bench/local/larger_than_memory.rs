@@ -187,10 +187,10 @@ fn figures(report: &Report) -> String {
     let Report { host, flin, kvrocks, memory_mib, keys, seconds, rounds, runs, resident } = report;
     let data_mib = (u64::from(*keys) * u64::from(VALUE_BYTES)) >> 20;
     let mut text = format!(
-        "{}; Flin {flin}, Kvrocks {kvrocks}.\n\n\
-         {keys} keys with random values of {VALUE_BYTES} bytes are {data_mib} MiB, and each server has {memory_mib} MiB. \
-         Medians of {rounds} rounds of {seconds} s, with the lowest and highest round.\n\n\
-         | workload | store | requests/s | range | p50 | p99 | to Kvrocks |\n|---|---|---:|---:|---:|---:|---:|\n",
+        "{}; Flin {flin}, Kvrocks {kvrocks}.\n\n{keys} keys with random values of {VALUE_BYTES} \
+         bytes are {data_mib} MiB, and each server has {memory_mib} MiB. Medians of {rounds} \
+         rounds of {seconds} s, with the lowest and highest round.\n\n| workload | store | \
+         requests/s | range | p50 | p99 | to Kvrocks |\n|---|---|---:|---:|---:|---:|---:|\n",
         host.summary(),
     );
     for (Workload { title, .. }, _) in WORKLOADS {

@@ -280,10 +280,10 @@ mod tests {
         let settings = nats_settings(Ports(20_000), 2, 3, Path::new("/data/2"));
         assert_eq!(
             settings,
-            "server_name: \"server-2\"\nlisten: \"127.0.0.1:20020\"\nhttp: \"127.0.0.1:20022\"\n\
-             jetstream { store_dir: \"/data/2\", sync_interval: always }\n\
-             cluster { name: bench, listen: \"127.0.0.1:20021\", routes: [\"nats://127.0.0.1:20001\", \
-             \"nats://127.0.0.1:20011\", \"nats://127.0.0.1:20021\"] }\n"
+            "server_name: \"server-2\"\nlisten: \"127.0.0.1:20020\"\nhttp: \
+             \"127.0.0.1:20022\"\njetstream \
+             { store_dir: \"/data/2\", sync_interval: always }\ncluster \
+             { name: bench, listen: \"127.0.0.1:20021\", routes: [\"nats://127.0.0.1:20001\", \"nats://127.0.0.1:20011\", \"nats://127.0.0.1:20021\"] }\n"
         );
     }
 

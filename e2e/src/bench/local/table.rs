@@ -208,7 +208,8 @@ pub(super) mod tests {
         assert_eq!(
             rows,
             [
-                "| | workload | Flin | Redis, fsync always | Redis, fsync every second | the generator alone |",
+                "| | workload | Flin | Redis, fsync always | Redis, fsync every second | the \
+                 generator alone |",
                 "|---|---|---:|---:|---:|---:|",
                 "| S1 | SET 1 KiB | 6000 | 4000 | 8000 | 123457 |",
                 "| | workload | Flin | Redis, fsync always | Redis, fsync every second |",

@@ -41,20 +41,22 @@ const PADDING_BYTES: usize = 16 << 20;
 const SEQUENCES: [(&str, &str); 6] = [
     (
         "set",
-        "COPY a b; DEL a; SUNIONSTORE a b; UNLINK b; SINTERSTORE b a a; SET a text; SDIFFSTORE a b none; PEXPIRE b 1; \
-      DUMP a; RESTORE b 0 payload; RENAME b a; SORT a STORE b; SPOP a all",
+        "COPY a b; DEL a; SUNIONSTORE a b; UNLINK b; SINTERSTORE b a a; SET a text; SDIFFSTORE a b \
+         none; PEXPIRE b 1; DUMP a; RESTORE b 0 payload; RENAME b a; SORT a STORE b; SPOP a all",
     ),
     (
         "sorted set",
-        "ZUNIONSTORE b 1 a; ZREMRANGEBYRANK a 0 -1; ZINTERSTORE a 1 b; ZREMRANGEBYSCORE b -inf +inf; \
-      ZDIFFSTORE b 2 a none; ZRANGESTORE a b 0 -1; GEOSEARCHSTORE b a FROMMEMBER 1 BYRADIUS 100 km; ZPOPMIN a all; DEL b",
+        "ZUNIONSTORE b 1 a; ZREMRANGEBYRANK a 0 -1; ZINTERSTORE a 1 b; ZREMRANGEBYSCORE b -inf \
+         +inf; ZDIFFSTORE b 2 a none; ZRANGESTORE a b 0 -1; GEOSEARCHSTORE b a FROMMEMBER 1 \
+         BYRADIUS 100 km; ZPOPMIN a all; DEL b",
     ),
     ("hash", "COPY a b; RENAME b a; MOVE a 1; FLUSHALL"),
     ("list", "COPY a b; LTRIM a 1 0; COPY b a; LPOP a all; DEL b"),
     ("stream", "COPY a b; XTRIM a MAXLEN 0; DEL b"),
     (
         "string",
-        "SETBIT a 200000000 1; BITOP NOT b a; COPY b a REPLACE; DUMP b; RESTORE a 0 payload REPLACE; DEL a",
+        "SETBIT a 200000000 1; BITOP NOT b a; COPY b a REPLACE; DUMP b; RESTORE a 0 payload \
+         REPLACE; DEL a",
     ),
 ];
 
@@ -236,10 +238,9 @@ fn figures(Report { host, flin, redis, elements, elections, rows }: &Report) -> 
     let late =
         rows.iter().filter(|row| is_late(row, row.fresh) || is_late(row, row.flushed)).count();
     let mut text = format!(
-        "{}; Flin {flin}, Redis {redis}.\n\n\
-         Keys of {elements} elements. Commands above the goal: {late} of {}. Elections: {elections}.\n\n\
-         | type | command | wait, fresh | wait, flushed | wait in Redis | time in Flin | time in Redis |\n\
-         |---|---|---:|---:|---:|---:|---:|\n",
+        "{}; Flin {flin}, Redis {redis}.\n\nKeys of {elements} elements. Commands above the goal: \
+         {late} of {}. Elections: {elections}.\n\n| type | command | wait, fresh | wait, flushed | \
+         wait in Redis | time in Flin | time in Redis |\n|---|---|---:|---:|---:|---:|---:|\n",
         host.summary(),
         rows.len(),
     );
@@ -255,7 +256,12 @@ fn figures(Report { host, flin, redis, elements, elections, rows }: &Report) -> 
         let name = command.split(' ').next().unwrap_or_default();
         let flin_ms = fresh.command_ms.max(flushed.command_ms);
         let Times { command_ms, wait_ms, .. } = redis;
-        writeln!(text, "| {kind} | `{name}` | {fresh_wait} | {flushed_wait} | {wait_ms} | {flin_ms} | {command_ms} |").expect(STRINGS);
+        writeln!(
+            text,
+            "| {kind} | `{name}` | {fresh_wait} | {flushed_wait} | {wait_ms} | \
+            {flin_ms} | {command_ms} |"
+        )
+        .expect(STRINGS);
     }
     text
 }

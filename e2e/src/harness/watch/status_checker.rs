@@ -117,7 +117,8 @@ fn moves(observation: &Observation, short: u32) -> Vec<(&'static str, String)> {
         && (moving > 0 || short > 0 || silent > 0)
     {
         let message = format!(
-            "a node may be disrupted while {moving} replicas move, {short} partitions miss one and {silent} are silent"
+            "a node may be disrupted while {moving} replicas move, {short} partitions miss one and \
+             {silent} are silent"
         );
         wrong.push(("budget", message));
     }

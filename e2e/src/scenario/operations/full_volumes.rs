@@ -87,7 +87,8 @@ async fn fill_and_grow(namespace: &TestNamespace, disks: &SmallDisks) -> Result<
 async fn traffic(cluster: &FlinCluster, verb: &str, prefix: &str, epoch_us: u64) -> Result<Output> {
     let target = cluster.address();
     let args = format!(
-        "traffic {verb} --target {target} --keys {KEYS} --prefix {prefix} --epoch-us {epoch_us} --seconds-max 60"
+        "traffic {verb} --target {target} --keys {KEYS} --prefix {prefix} --epoch-us {epoch_us} \
+         --seconds-max 60"
     );
     let job =
         cluster.job(&format!("{verb}-{prefix}"), args.split(' ').map(str::to_owned).collect());

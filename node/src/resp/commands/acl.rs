@@ -114,8 +114,8 @@ fn dry_run(auth: &Auth, user: &[u8], request: &[Bytes]) -> Result<Value, Value> 
 fn generate_password(bits: i64) -> Result<Value, Value> {
     if !(1..=PASSWORD_BITS_MAX).contains(&bits) {
         return Err(Value::error(format!(
-            "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
-             number up to {PASSWORD_BITS_MAX}"
+            "ERR ACL GENPASS argument must be the number of bits for the output password, a \
+             positive number up to {PASSWORD_BITS_MAX}"
         )));
     }
     let digits = (bits as usize).div_ceil(4);

@@ -17,8 +17,8 @@ pub(super) const OF_CLIENT: [&str; 5] = ["kill", "list", "pause", "unblock", "un
 
 /// A line of CLIENT LIST that parsers accept and that matches no client. The name of a node
 /// follows.
-const MISSING_LINE: &str = "id=0 addr=0.0.0.0:0 laddr=0.0.0.0:0 name= age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 \
-    multi=-1 cmd=NULL user= lib-name= lib-ver= resp=2 missing-node=";
+const MISSING_LINE: &str = "id=0 addr=0.0.0.0:0 laddr=0.0.0.0:0 name= age=0 idle=0 flags=N db=0 \
+    sub=0 psub=0 ssub=0 multi=-1 cmd=NULL user= lib-name= lib-ver= resp=2 missing-node=";
 
 /// Lets `port` execute the requests of other nodes while it is open.
 pub(in crate::resp) fn serve_peers(port: &Arc<Port>) {

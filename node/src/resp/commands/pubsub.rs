@@ -19,7 +19,8 @@ use crate::pubsub::event_filter::{EventFilter, EventSetting};
 use crate::resp::{Port, RespOptions};
 
 const INVALID_FILTER: Value = errors::constant(
-    "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
+    "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event \
+     class character. Use 'Ag$lshzxeKEtmdn'.",
 );
 
 /// `PUBSUB`

@@ -122,7 +122,8 @@ pub(super) fn caching(tracking: Option<&mut Registration>, choice: &[u8]) -> Val
     };
     if tracking.is_none() {
         return errors::constant(
-            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
+            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
+             or OPTOUT mode enabled",
         );
     }
     let Some(tracking) = tracking.filter(|tracking| tracking.options.mode == mode) else {

@@ -23,7 +23,10 @@ impl Connection<'_> {
         let name = &arguments[0];
         // A browser made to post to this port would be executing commands from the body.
         if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
-            tracing::warn!(peer = %self.session.info.peer, "an HTTP request on a RESP port; closed");
+            tracing::warn!(
+                peer = %self.session.info.peer,
+                "an HTTP request on a RESP port; closed"
+            );
             return Flow::Drop;
         }
         let position = Command::position(name);

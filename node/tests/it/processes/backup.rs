@@ -28,8 +28,9 @@ use crate::processes::stored_data::backup::{READS, WRITES, command, encrypted};
 use crate::processes::stored_data::format_4;
 
 /// Changes keys of several partitions, once for each argument.
-pub const TRANSFER: &str = "EVAL if~redis.call('SADD','done',ARGV[1])==1~then~redis.call('DECR','a')~redis.call('INCR','b')~\
-                        redis.call('Q.PUSH','journal',ARGV[1])~end 0";
+pub const TRANSFER: &str = "EVAL \
+    if~redis.call('SADD','done',ARGV[1])==1~then~redis.call('DECR','a')~redis.call('INCR','b')~redis.call('Q.PUSH','journal',ARGV[1])~end \
+    0";
 
 pub type Remote = GrpcCluster<fn(Request<()>) -> Result<Request<()>, Status>>;
 

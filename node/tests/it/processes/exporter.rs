@@ -14,11 +14,12 @@ use super::pubsub::connect;
 
 /// What the panels of the exporter's `grafana_prometheus_redis_dashboard.json` query, without
 /// `redis_`.
-const OF_PANELS: &str = "blocked_clients commands_duration_seconds_total commands_total connected_clients db_keys \
-    db_keys_expiring evicted_keys_total expired_keys_total keyspace_hits_total keyspace_misses_total memory_max_bytes \
-    memory_used_bytes net_input_bytes_total net_output_bytes_total uptime_in_seconds";
-const OTHERS: &str = "cpu_sys_seconds_total cpu_user_seconds_total latency_percentiles_usec latency_spike_last \
-    master_repl_offset rdb_last_bgsave_status slowlog_length";
+const OF_PANELS: &str = "blocked_clients commands_duration_seconds_total commands_total \
+    connected_clients db_keys db_keys_expiring evicted_keys_total expired_keys_total \
+    keyspace_hits_total keyspace_misses_total memory_max_bytes memory_used_bytes \
+    net_input_bytes_total net_output_bytes_total uptime_in_seconds";
+const OTHERS: &str = "cpu_sys_seconds_total cpu_user_seconds_total latency_percentiles_usec \
+    latency_spike_last master_repl_offset rdb_last_bgsave_status slowlog_length";
 
 struct Exporter(Child);
 

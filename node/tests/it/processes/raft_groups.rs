@@ -13,7 +13,8 @@ use super::scale::settled;
 use super::{assert_keys, write_keys};
 
 /// Changes keys of three partitions, and returns the id of a new message.
-const TRANSFER: &str = "redis.call('DECR', KEYS[1]) redis.call('INCR', KEYS[2]) return redis.call('Q.PUSH', KEYS[3], 'x')";
+const TRANSFER: &str = "redis.call('DECR', KEYS[1]) redis.call('INCR', KEYS[2]) return \
+    redis.call('Q.PUSH', KEYS[3], 'x')";
 
 /// Transfers until `stop` without any error. Returns how often, and the longest wait.
 async fn transfer_until(

@@ -58,7 +58,8 @@ async fn topology_is_told_alike_on_both_ports() {
         );
         assert!(slots.contains(" :16383 ["), "{slots}");
         let nodes = wire.ask("CLUSTER NODES").await;
-        let myself = "0000000000000000000000000000000000000001 node-1.example:6384@6383 myself,master - 0 0 ";
+        let myself = "0000000000000000000000000000000000000001 node-1.example:6384@6383 \
+            myself,master - 0 0 ";
         assert!(nodes.contains(myself), "{nodes}");
         assert_eq!(nodes.matches("master").count(), 3, "{nodes}");
         let shards = wire.ask("CLUSTER SHARDS").await;

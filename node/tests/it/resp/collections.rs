@@ -211,8 +211,8 @@ async fn a_queue_with_several_shards_is_like_any_other() {
     let tag = "-ERR a name with a { cannot have shards, because all would be in one partition: \
                use a name without it";
     assert_eq!(wire.ask("Q.CONFIG {a}jobs shards 2").await, tag);
-    let whole = "-ERR a queue with several shards cannot expire or be replaced: remove it with Q.DELETE, \
-                 or use PERSIST before you add shards";
+    let whole = "-ERR a queue with several shards cannot expire or be replaced: remove it with \
+                 Q.DELETE, or use PERSIST before you add shards";
     assert_eq!(wire.ask("DEL jobs").await, whole);
     assert_eq!(wire.ask("EXPIRE jobs 5").await, whole);
     assert_eq!(wire.ask("SET jobs 5").await, whole);
@@ -271,8 +271,8 @@ async fn a_queue_that_expires_gets_no_shards() {
     let mut wire = Wire::connect(port.address).await;
     wire.ask("Q.PUSH jobs a").await;
     wire.ask("EXPIRE jobs 600").await;
-    let refused = "-ERR a queue with several shards cannot expire or be replaced: remove it with Q.DELETE, \
-                 or use PERSIST before you add shards";
+    let refused = "-ERR a queue with several shards cannot expire or be replaced: remove it with \
+        Q.DELETE, or use PERSIST before you add shards";
     assert_eq!(wire.ask("Q.CONFIG jobs shards 8").await, refused);
     assert_eq!(wire.ask("DBSIZE").await, ":1", "none of the others is there");
     wire.ask("PERSIST jobs").await;

@@ -98,7 +98,8 @@ async fn topology_shows_replicas_to_those_who_read_from_them() {
     wire.ask("READONLY").await;
     // Whoever takes a node for what it is called first knows both leaders.
     let shown = format!(
-        "[[:0 :0 {one}] [:8192 :8192 {two}] [:1 :8191 {one} {two} {three}] [:8193 :16383 {two} {one} {three}]]"
+        "[[:0 :0 {one}] [:8192 :8192 {two}] [:1 :8191 {one} {two} {three}] [:8193 :16383 {two} \
+         {one} {three}]]"
     );
     assert_eq!(wire.ask("CLUSTER SLOTS").await, shown);
     let shards = wire.ask("CLUSTER SHARDS").await;

@@ -100,7 +100,8 @@ async fn command_that_cannot_be_in_a_transaction_keeps_all_others_from_running()
     let (_cluster, port) = proxy().await;
     for request in ["ACL SETUSER ada on", "ACL DELUSER ada", "MONITOR", "SUBSCRIBE news"] {
         let script = format!(
-            "MULTI => OK \n SET a 1 => QUEUED \n {request} => -ERR *\n EXEC => -EXECABORT *\n EXISTS a => :0"
+            "MULTI => OK \n SET a 1 => QUEUED \n {request} => -ERR *\n EXEC => -EXECABORT *\n \
+             EXISTS a => :0"
         );
         Wire::connect(port.address).await.check_pipeline(&script).await;
     }
@@ -113,7 +114,8 @@ async fn pipeline_keeps_the_order_of_each_key_and_group() {
         let both = |number| {
             let key = number % 5;
             format!(
-                "T.PUBLISH orders {key} n {number} => [\"orders[*\nQ.PUSH jobs GROUP {key} VALUES {number} => [:*\n"
+                "T.PUBLISH orders {key} n {number} => [\"orders[*\nQ.PUSH jobs GROUP {key} VALUES \
+                 {number} => [:*\n"
             )
         };
         let count = r#"Q.LEN jobs => ["ready" :5 "leased" :0 "delayed" :95 "dead" :0]"#;

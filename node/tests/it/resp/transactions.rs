@@ -126,7 +126,11 @@ async fn nothing_is_done_if_a_watched_key_has_changed() {
 async fn a_whole_transaction_may_come_at_once() {
     let (_cluster, port) = proxy().await;
     let mut wire = Wire::connect(port.address).await;
-    wire.send("SET a 1\r\nWATCH a\r\nINCR a\r\nMULTI\r\nGET a\r\nEXEC\r\nMULTI\r\nINCR a\r\nGET a\r\nEXEC\r\nGET a\r\n").await;
+    wire.send(
+        "SET a 1\r\nWATCH a\r\nINCR a\r\nMULTI\r\nGET a\r\nEXEC\r\nMULTI\r\nINCR a\r\nGET \
+               a\r\nEXEC\r\nGET a\r\n",
+    )
+    .await;
     let mut replies = Vec::new();
     for _ in 0..11 {
         replies.push(shown(&wire.reply().await.expect("a reply")));

@@ -65,8 +65,8 @@ impl Planner<'_> {
             self.remaining_members().filter(|member| member.state() == State::Serving).count();
         if replication_factor as usize > nodes {
             return Err(UnmetPrecondition::Wait(format!(
-                "spec.replicationFactor is {replication_factor} and each partition has {current} replicas: waiting for \
-                 {replication_factor} nodes to put them on, there are {nodes}"
+                "spec.replicationFactor is {replication_factor} and each partition has {current} \
+                 replicas: waiting for {replication_factor} nodes to put them on, there are {nodes}"
             )));
         }
         if replication_factor > current { self.check_capacity() } else { Ok(()) }

@@ -42,9 +42,8 @@ async fn quota_is_named_in_one_warning_and_after_the_deadline() {
     assert_eq!(pass(&test).await.phase, Failed);
     assert_eq!(
         test.api.notes(),
-        [
-            "Warning BackupFailed: not complete after 86400 s (deadlineSeconds): exceeded quota: team"
-        ]
+        ["Warning BackupFailed: not complete after 86400 s (deadlineSeconds): exceeded quota: \
+             team"]
     );
 }
 

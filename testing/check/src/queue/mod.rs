@@ -67,7 +67,8 @@ pub fn check(history: &History) -> Verdict {
                 message: None,
                 kind: AnomalyKind::WrongDeliveryCount,
                 reason: format!(
-                    "no worker recorded {missing} deliveries, and takes without a response requested at most {most}"
+                    "no worker recorded {missing} deliveries, and takes without a response \
+                     requested at most {most}"
                 ),
                 records: Vec::new(),
             });

@@ -131,8 +131,8 @@ impl fmt::Display for Verdict {
         let Counts { messages, deliveries, redeliveries, dead, unknown, .. } = self.counts;
         write!(
             f,
-            "{messages} messages, {deliveries} deliveries ({redeliveries} redeliveries), {dead} dead letters, {unknown} requests \
-             without a response; "
+            "{messages} messages, {deliveries} deliveries ({redeliveries} redeliveries), {dead} \
+             dead letters, {unknown} requests without a response; "
         )?;
         if self.is_clean() {
             return f.write_str("no anomalies");

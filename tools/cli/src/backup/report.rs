@@ -170,7 +170,8 @@ impl Printable for Report {
             }
             Report::Restored { data, already_restored: true, .. } => {
                 format!(
-                    "backup {} was restored here before; no key was changed. To restore it again, run FLUSHALL first\n",
+                    "backup {} was restored here before; no key was changed. To restore it again, \
+                     run FLUSHALL first\n",
                     data.name
                 )
             }

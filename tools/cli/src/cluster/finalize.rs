@@ -49,13 +49,14 @@ impl Printable for Finalized {
         let Self { raised, feature_level, oldest_version } = self;
         if !raised {
             return format!(
-                "nothing to finalize: the cluster has feature level {feature_level}, the newest that all nodes know\n"
+                "nothing to finalize: the cluster has feature level {feature_level}, the newest \
+                 that all nodes know\n"
             );
         }
         let oldest = oldest_version.as_deref().unwrap_or("this one");
         format!(
-            "the upgrade is final: the cluster has feature level {feature_level}, and versions before {oldest} do not \
-             start any more\n"
+            "the upgrade is final: the cluster has feature level {feature_level}, and versions \
+             before {oldest} do not start any more\n"
         )
     }
 }

@@ -133,10 +133,14 @@ mod tests {
         cluster.members[2].disk_total_bytes = 0;
         cluster.members[2].version = String::new();
         let lines = [
-            "ID  NAME          STATE     ALIVE  ZONE  PARTITIONS  LEADING  ALL REPLICAS     DATA            DISK FREE  ADDRESS            VERSION",
-            " 1  demo-nodes-0  serving   yes    a             64       21            65  1.0 GiB  9.0 GiB of 10.0 GiB  demo-nodes-0:6384  0.2.0",
-            " 2  demo-nodes-1  serving   yes    b             64       21            65  1.0 GiB  9.0 GiB of 10.0 GiB  demo-nodes-1:6384  0.2.0",
-            " 3  demo-nodes-2  draining  no     -             64       21            65  1.0 GiB                    -  demo-nodes-2:6384  -",
+            "ID  NAME          STATE     ALIVE  ZONE  PARTITIONS  LEADING  ALL REPLICAS     \
+             DATA            DISK FREE  ADDRESS            VERSION",
+            " 1  demo-nodes-0  serving   yes    a             64       21            65  1.0 GiB  \
+             9.0 GiB of 10.0 GiB  demo-nodes-0:6384  0.2.0",
+            " 2  demo-nodes-1  serving   yes    b             64       21            65  1.0 GiB  \
+             9.0 GiB of 10.0 GiB  demo-nodes-1:6384  0.2.0",
+            " 3  demo-nodes-2  draining  no     -             64       21            65  1.0 \
+             GiB                    -  demo-nodes-2:6384  -",
         ];
         let table = nodes(&cluster).table();
         assert_eq!(table.lines().collect::<Vec<_>>(), lines);

@@ -263,7 +263,8 @@ mod tests {
         let status = moving(|now| (now.stalled, now.transfers) = ("why".into(), vec![stalled]));
         let table = status.table();
         assert!(table.starts_with("Balance          stalled\nStalled          why\n"), "{table}");
-        let row = "7      demo-nodes-0  demo-nodes-2  1.0 GiB  4.0 GiB  0 B/s  stalled for 45 s  no room\n";
+        let row = "7      demo-nodes-0  demo-nodes-2  1.0 GiB  4.0 GiB  0 B/s  stalled for 45 s  \
+                   no room\n";
         assert!(table.ends_with(row), "{table}");
 
         let json = serde_json::to_value(status).unwrap();

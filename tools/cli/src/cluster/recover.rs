@@ -122,7 +122,8 @@ impl Printable for RecoveryReport {
         told += &format!("{} of {partitions} keep their quorum\n", self.kept);
         if !self.alone.is_empty() {
             told += &format!(
-                "{} {go} with one replica each: what only the lost nodes had acknowledged is lost\n",
+                "{} {go} with one replica each: what only the lost nodes had acknowledged is \
+                 lost\n",
                 named(&self.alone)
             );
         }
@@ -136,7 +137,8 @@ impl Printable for RecoveryReport {
             _ => {}
         }
         if self.recovered {
-            told += "the cluster goes on; `flin cluster status` tells when every replica is made anew\n";
+            told += "the cluster goes on; `flin cluster status` tells when every replica is made \
+                     anew\n";
         }
         told
     }

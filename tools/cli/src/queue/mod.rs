@@ -328,8 +328,9 @@ fn describe_refused(queue: &Data, refused: &[&Data], pushed: usize, max_length: 
         payloads.push(format!("and {} more", refused.len() - SHOWN_MAX));
     }
     format!(
-        "queue `{queue}` is full (max-length {max_length}): {} of {pushed} not added: {}\n\
-         add them again once messages are done, or raise the limit: flin queue config {queue} --max-length NUMBER",
+        "queue `{queue}` is full (max-length {max_length}): {} of {pushed} not added: {}\nadd them \
+         again once messages are done, or raise the limit: flin queue config {queue} --max-length \
+         NUMBER",
         counted(refused.len() as u64, "message"),
         payloads.join(", ")
     )

@@ -2,7 +2,8 @@ use crate::{RESP, answer, failure, output_of, run_with_input};
 
 #[test]
 fn script_ends_at_the_first_failure_with_its_exit_code() {
-    let script = "kv set script 'two words' # a note\n\nkv get script -o json\nkv set script x --if-absent\nkv delete script\n";
+    let script = "kv set script 'two words' # a note\n\nkv get script -o json\nkv set script x \
+        --if-absent\nkv delete script\n";
     let output = run_with_input("shell", script.as_bytes());
     assert_eq!(output.status.code(), Some(11));
     let errors = String::from_utf8(output.stderr).unwrap();

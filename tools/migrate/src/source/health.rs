@@ -65,7 +65,7 @@ pub(crate) fn check_link(source: &Endpoint, info: &str) -> Result {
     let [host, port] =
         ["master_host", "master_port"].map(|name| info_field(info, name).unwrap_or("?"));
     Err(source.incomplete(format!(
-        "it is a replica without a link to its primary {host}:{port}\n\
-         import from the primary, or wait for the link; if the primary is lost, run REPLICAOF NO ONE first"
+        "it is a replica without a link to its primary {host}:{port}\nimport from the primary, or \
+         wait for the link; if the primary is lost, run REPLICAOF NO ONE first"
     )))
 }

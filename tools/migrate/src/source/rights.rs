@@ -73,7 +73,8 @@ fn complaint(client: &mut Client, commands: &[&'static str]) -> Option<String> {
     let user = client.endpoint.user.as_deref().unwrap_or("default".as_bytes()).escape_ascii();
     (!missing.is_empty()).then(|| {
         format!(
-            "the user may not run {}\non Redis, allow an import with: ACL SETUSER {user} {ACL_RULES}",
+            "the user may not run {}\non Redis, allow an import with: ACL SETUSER {user} \
+             {ACL_RULES}",
             missing.join(", ")
         )
     })

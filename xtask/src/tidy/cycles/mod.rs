@@ -140,7 +140,8 @@ mod tests {
             ("a.rs", "use crate::b::B;\npub struct A;"),
             (
                 "b.rs",
-                "pub struct B;\n#[cfg(test)]\nuse crate::a::A;\n\n#[cfg(test)]\nmod tests {\n    use crate::a::A;\n}\n",
+                "pub struct B;\n#[cfg(test)]\nuse crate::a::A;\n\n#[cfg(test)]\nmod tests \
+                 {\n    use crate::a::A;\n}\n",
             ),
             ("c/mod.rs", "#[cfg(test)]\nmod cases;\npub struct C(crate::a::A);"),
             ("c/cases.rs", "use crate::d::D;"),

@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use flin_backup::{Error, S3, Store};
 use tokio::runtime::Runtime;
 
-const LISTING: &str = "<ListBucketResult><Contents><Key>folder/a</Key><Size>1</Size>\
-                       <LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
+const LISTING: &str = "<ListBucketResult><Contents><Key>folder/a</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
 
 /// A store whose server answers the head of each request with a status and a body.
 fn store(

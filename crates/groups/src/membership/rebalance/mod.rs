@@ -280,7 +280,11 @@ impl Balancer {
                     }
                     (true, false) => info!(%source, %target, partitions, "split a raft group"),
                     (false, _) => {
-                        warn!(%source, %target, "called off a split or merge: not all replicas took part in time")
+                        warn!(
+                            %source,
+                            %target,
+                            "called off a split or merge: not all replicas took part in time"
+                        )
                     }
                 }
             }
@@ -294,7 +298,12 @@ impl Balancer {
                 let name = state.members.get(node).map_or("", |member| &member.name);
                 if *lost {
                     let unresponsive_ms = observation.unresponsive_ms(*node);
-                    warn!(%node, name, unresponsive_ms, "a node is lost, its replicas are replaced on other nodes");
+                    warn!(
+                        %node,
+                        name,
+                        unresponsive_ms,
+                        "a node is lost, its replicas are replaced on other nodes"
+                    );
                 } else {
                     info!(%node, name, "a node that was lost is back");
                 }

@@ -362,7 +362,8 @@ mod tests {
         scene.transfer(4, 0, 30, "it broke");
         assert_eq!(
             scene.stalled_after(1),
-            "the transfer of Raft group 3 from n2 to n4 makes no progress: it broke (read the logs of both nodes)"
+            "the transfer of Raft group 3 from n2 to n4 makes no progress: it broke (read the logs \
+             of both nodes)"
         );
         scene.disk_free_bytes = 1_500 * MIB;
         assert!(scene.stalled_after(1).contains("(give n4 a larger volume, "));

@@ -80,12 +80,12 @@ pub(super) fn figures(report: &Report) -> String {
         some => format!("{some} take"),
     };
     let mut text = format!(
-        "{}; Flin {flin}, Redis {redis}.\n\n\
-         Of {} commands, {verdict} over {RATIO_MAX} times as long on the large key, unless Redis does too.\n\n\
-         Microseconds on a key of {small} elements and on one of {large}, and their ratio; medians of at least {samples} requests. \
-         In the churn, {churn} elements came and went in each key. \
-         These {ROWS_SHOWN} commands grow most beside Redis; [the JSON](benchmarks/elements.json) has all.\n\n\
-         | command | Flin | Redis | Flin after churn | Redis after churn |\n|---|---:|---:|---:|---:|\n",
+        "{}; Flin {flin}, Redis {redis}.\n\nOf {} commands, {verdict} over {RATIO_MAX} times as \
+         long on the large key, unless Redis does too.\n\nMicroseconds on a key of {small} \
+         elements and on one of {large}, and their ratio; medians of at least {samples} requests. \
+         In the churn, {churn} elements came and went in each key. These {ROWS_SHOWN} commands \
+         grow most beside Redis; [the JSON](benchmarks/elements.json) has all.\n\n| command | Flin \
+         | Redis | Flin after churn | Redis after churn |\n|---|---:|---:|---:|---:|\n",
         host.summary(),
         rows.len(),
     );

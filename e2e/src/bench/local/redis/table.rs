@@ -84,11 +84,11 @@ pub(super) fn figures(report: &Report) -> String {
     let Report { host, flin, redis, postgres, sync_us, seconds, rounds, rows } = report;
     let postgres = postgres.as_ref().map(|it| format!(", PostgreSQL {it}")).unwrap_or_default();
     format!(
-        "{}; Flin {flin}, Redis {redis}{postgres}.\n\n\
-         {KEYS} keys, values of {VALUE_BYTES} bytes; medians of {rounds} rounds of {seconds} s. A page is written and synced in {}; \
-         on the slow disk each sync takes {} longer.\n\n\
-         Requests or jobs per second, and the ratio to Redis:\n\n{}\n\
-         Processor time for one request or job in µs, of all servers and in brackets of the leader:\n\n{}",
+        "{}; Flin {flin}, Redis {redis}{postgres}.\n\n{KEYS} keys, values of {VALUE_BYTES} bytes; \
+         medians of {rounds} rounds of {seconds} s. A page is written and synced in {}; on the \
+         slow disk each sync takes {} longer.\n\nRequests or jobs per second, and the ratio to \
+         Redis:\n\n{}\nProcessor time for one request or job in µs, of all servers and in brackets \
+         of the leader:\n\n{}",
         host.summary(),
         latency(*sync_us),
         latency(SLOW_SYNC_US),

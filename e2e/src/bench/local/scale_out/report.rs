@@ -54,7 +54,8 @@ pub(super) struct Sample {
 pub(super) fn figures(report: &Report) -> String {
     let Report { host, flin, released, seconds, rounds, .. } = report;
     let mut text = format!(
-        "{}, Flin {flin} against three nodes of {released}; medians of {rounds} alternating rounds of {seconds} s.\n",
+        "{}, Flin {flin} against three nodes of {released}; medians of {rounds} alternating rounds \
+         of {seconds} s.\n",
         host.summary()
     );
 
@@ -67,8 +68,8 @@ pub(super) fn figures(report: &Report) -> String {
         if !rows.is_empty() {
             write!(
                 text,
-                "\n{heading}:\n\n| row | load | nodes | per second | ratio (range) | CPU µs each (baseline) |\n\
-                 |---|---|---|--:|--:|--:|\n{rows}"
+                "\n{heading}:\n\n| row | load | nodes | per second | ratio (range) | CPU µs each \
+                 (baseline) |\n|---|---|---|--:|--:|--:|\n{rows}"
             )
             .expect(STRINGS);
         }

@@ -80,9 +80,9 @@ impl Report {
     pub(super) fn figures(&self) -> String {
         let Some(first) = self.runs.first() else { return String::new() };
         let mut text = format!(
-            "{}.\n\n\
-             | data | Flin | step | GiB moved | time | s/GiB | failed writes | longest wait | p99 | rate to rest | unplanned elections | peak memory | space free after |\n\
-             |---|---|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n",
+            "{}.\n\n| data | Flin | step | GiB moved | time | s/GiB | failed writes | longest wait \
+             | p99 | rate to rest | unplanned elections | peak memory | space free after \
+             |\n|---|---|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n",
             first.host.summary(),
         );
         for run in &self.runs {
@@ -125,7 +125,8 @@ impl Report {
             return rows;
         }
         format!(
-            "\n| data | step | s/GiB to a tenth of the data | time to the last release, with a tenth |\n|---|---|---:|---:|\n{rows}"
+            "\n| data | step | s/GiB to a tenth of the data | time to the last release, with a \
+             tenth |\n|---|---|---:|---:|\n{rows}"
         )
     }
 }
@@ -142,8 +143,8 @@ impl Run {
         let on_five =
             self.rest_on_five.as_ref().map(|it| format!(" and {:.0} on five", it.per_second));
         format!(
-            "- {}, Flin {}: loaded in {:.0} s. At rest {} connections made {:.0} writes a second on three nodes{}. \
-             All {} acknowledged writes were read back.\n",
+            "- {}, Flin {}: loaded in {:.0} s. At rest {} connections made {:.0} writes a second \
+             on three nodes{}. All {} acknowledged writes were read back.\n",
             self.title(),
             self.flin,
             self.load_seconds,
@@ -162,8 +163,9 @@ impl Step {
             self.cells(rest, None);
         let error = self.writes.error.as_ref().map(|error| format!(" ({error})"));
         format!(
-            "{}: {time} for {gib} GiB, {per_gib} s/GiB; {failed} failed writes{}, longest wait {longest}, p99 {p99}, \
-             rate {rate}; {elections} unplanned elections; peak {peak} of {MEMORY_MIB}; space free after {space}",
+            "{}: {time} for {gib} GiB, {per_gib} s/GiB; {failed} failed writes{}, longest wait \
+             {longest}, p99 {p99}, rate {rate}; {elections} unplanned elections; peak {peak} of \
+             {MEMORY_MIB}; space free after {space}",
             self.name,
             error.unwrap_or_default(),
         )
@@ -273,7 +275,8 @@ mod tests {
         report.insert(run(100, false, 100.0, true));
 
         let text = report.figures();
-        let row = "| values | 1.0.0 | replace | 10.00 | 100.0 s | 10.0 | 0 | 0 µs | 0 µs | **0.40x** | 0 | 500 MiB | - |";
+        let row = "| values | 1.0.0 | replace | 10.00 | 100.0 s | 10.0 | 0 | 0 µs | 0 µs | \
+                   **0.40x** | 0 | 500 MiB | - |";
         assert!(text.contains(row) && !text.contains("999"), "{text}");
         assert!(text.contains("| **not in 15 s** | - |"), "{text}");
         assert!(text.contains("| values | replace | **2.00x** | below 0.33x |"), "{text}");

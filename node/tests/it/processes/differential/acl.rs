@@ -13,8 +13,8 @@ use super::{Request, seed, shown};
 use crate::processes::cluster::Cluster;
 
 const NAMES: &str = "a a1 b b1 c a*";
-const PATTERN_RULES: &str = "~a* ~b ~?1 ~[bc] %R~a* %W~a* %R~b* %W~b* %W~c %RW~c %R~* allkeys resetkeys &a* &b &?1 \
-    allchannels resetchannels";
+const PATTERN_RULES: &str = "~a* ~b ~?1 ~[bc] %R~a* %W~a* %R~b* %W~b* %W~c %RW~c %R~* allkeys \
+    resetkeys &a* &b &?1 allchannels resetchannels";
 const OTHER_RULES: &str =
     "+@all allcommands -@all +select|a -debug +nonsense -@nonsense +client|nonsense %X~a";
 /// Unlike in Redis, a flush needs the right to write all keys, and claiming entries the right to

@@ -21,7 +21,8 @@ pub struct Difference {
 pub const REQUESTS: &[Difference] = &[
     Difference {
         what: "GETEX of an absent key, or one of another type, with a time that cannot be",
-        reason: "Flin refuses what is surely wrong before it asks a partition, so that it never reaches a log.",
+        reason: "Flin refuses what is surely wrong before it asks a partition, so that it never \
+                 reaches a log.",
         parts: false,
         request: |request| is(request, &["getex"]),
         replies: |redis, flin| {
@@ -30,14 +31,16 @@ pub const REQUESTS: &[Difference] = &[
     },
     Difference {
         what: "LINDEX and LSET with an index that is no number",
-        reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a partition.",
+        reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a \
+                 partition.",
         parts: false,
         request: |request| is(request, &["lindex", "lset"]),
         replies: |_, flin| says(flin, "ERR value is not an integer or out of range"),
     },
     Difference {
         what: "LSET with an index beyond 32 bits",
-        reason: "Redis 8 cuts the index to 32 bits, and sets another element. Flin finds it out of range, as Redis 7.0 does.",
+        reason: "Redis 8 cuts the index to 32 bits, and sets another element. Flin finds it out of \
+                 range, as Redis 7.0 does.",
         parts: true,
         request: |request| {
             let index = || str::from_utf8(request.get(2)?).ok()?.parse::<i64>().ok();
@@ -47,7 +50,8 @@ pub const REQUESTS: &[Difference] = &[
     },
     Difference {
         what: "XREADGROUP after the greatest id",
-        reason: "Redis takes it for `>`, which it keeps as that id. Flin returns the pending entries after it: none.",
+        reason: "Redis takes it for `>`, which it keeps as that id. Flin returns the pending \
+                 entries after it: none.",
         parts: true,
         request: |request| {
             let greatest = format!("{0}-{0}", u64::MAX);
@@ -66,7 +70,8 @@ pub const REQUESTS: &[Difference] = &[
     },
     Difference {
         what: "HSCAN and SSCAN with options that cannot be",
-        reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a partition.",
+        reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a \
+                 partition.",
         parts: false,
         request: |request| is(request, &["hscan", "sscan"]),
         replies: |_, flin| flin.is_error(),
@@ -100,15 +105,16 @@ pub const REQUESTS: &[Difference] = &[
     },
     Difference {
         what: "a group of consumers that is not there",
-        reason: "Redis names the key and the group in several ways; a partition answers with a number, for which there are \
-                 words.",
+        reason: "Redis names the key and the group in several ways; a partition answers with a \
+                 number, for which there are words.",
         parts: false,
         request: is_about_streams,
         replies: |redis, flin| begins(redis, "NOGROUP ") && begins(flin, "NOGROUP "),
     },
     Difference {
         what: "a request about a stream that is surely wrong",
-        reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a partition.",
+        reason: "Redis looks at the key first; Flin refuses what is surely wrong before it asks a \
+                 partition.",
         parts: false,
         request: is_about_streams,
         replies: |redis, flin| {
@@ -138,7 +144,8 @@ pub const REQUESTS: &[Difference] = &[
     },
     Difference {
         what: "XRANGE and XREVRANGE with COUNT 0",
-        reason: "Redis has a null for it where there is a stream, and no entries where there is none.",
+        reason: "Redis has a null for it where there is a stream, and no entries where there is \
+                 none.",
         parts: false,
         request: |request| is(request, &["xrange", "xrevrange"]),
         replies: |redis, flin| {
@@ -147,7 +154,8 @@ pub const REQUESTS: &[Difference] = &[
     },
     Difference {
         what: "an unknown command: how much of its arguments is repeated",
-        reason: "Redis repeats 128 bytes of all and nothing behind a zero; Flin up to 128 of each of the first.",
+        reason: "Redis repeats 128 bytes of all and nothing behind a zero; Flin up to 128 of each \
+                 of the first.",
         parts: false,
         request: |request| Command::find(&request[0]).is_none(),
         replies: |redis, flin| {

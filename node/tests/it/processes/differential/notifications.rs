@@ -25,25 +25,26 @@ const SETUP: [&str; 8] = [
 ];
 /// Without those whose events differ, as docs/internals/compatibility.md says: `XADD` that trims,
 /// and `XREADGROUP`.
-const WRITES: &str = "\
-    SET #s 1 | SET #d 1 EX 100 | SET #s 1 NX | SETEX #s 100 1 | SETNX #d 1 | GETSET #s 1 | GETDEL #s | GETEX #s EX 100 | \
-    GETEX #t PERSIST | MSET #s 1 #d 1 | MSETNX #s 1 #d 1 | APPEND #s 1 | SETRANGE #s 1 x | INCR #s | DECRBY #d 2 | \
-    INCRBYFLOAT #s 0.5 | SETBIT #s 20 1 | BITFIELD #d SET u8 0 1 | BITOP OR #d #s #t | PFADD #d a | INCR #l | \
-    DEL #s #l #d | UNLINK #h | EXPIRE #s 100 | EXPIRE #s -1 | EXPIRE #d 100 | PERSIST #t | PERSIST #s | RENAME #s #d | \
-    RENAME #l #h | RENAMENX #s #t | COPY #z #d | SORT #l STORE #d | SORT #d STORE #s | \
-    LPUSH #l a | RPUSHX #d a | LPOP #l | RPOP #l 2 | LSET #l 0 a | LINSERT #l BEFORE 1 a | LREM #l 0 1 | LREM #l 0 x | \
-    LTRIM #l 0 0 | LTRIM #l 5 6 | LMOVE #l #d LEFT RIGHT | RPOPLPUSH #l #d | BLPOP #l 0 | LMPOP 2 #d #l LEFT | \
-    HSET #h g 1 | HSETNX #h f 2 | HINCRBY #h f 1 | HINCRBYFLOAT #h f 0.5 | HDEL #h f | HDEL #h g | \
-    SADD #x b | SADD #x a | SREM #x a | SPOP #x | SMOVE #x #d a | SUNIONSTORE #d #x | SINTERSTORE #s #x #d | \
-    ZADD #z 3 c | ZADD #z 1 a | ZINCRBY #z 1 a | ZREM #z a b | ZPOPMAX #z | BZPOPMIN #z 0 | ZREMRANGEBYSCORE #z 0 1 | \
-    ZREMRANGEBYRANK #z 0 -1 | ZUNIONSTORE #d 1 #z | ZRANGESTORE #d #z 0 0 | ZDIFFSTORE #s 2 #z #z | GEOADD #d 1 1 a | \
-    XADD #y 2-1 f v | XDEL #y 1-1 | XTRIM #y MAXLEN 0 | XSETID #y 9-9 | XGROUP CREATE #y h 0 | \
-    XGROUP SETID #y g 1-1 | XGROUP CREATECONSUMER #y g c | XGROUP DESTROY #y g | \
-    SET #s 1 IFNE 2 EX 100 | DELEX #s IFEQ 5 | DELEX #s IFNE 5 | MSETEX 2 #s 1 #d 1 EX 100 | INCREX #s EX 100 | INCREX #t PERSIST | \
-    INCREX #s UBOUND 1 | INCREX #s BYFLOAT 1 | INCREX #s PXAT 1 | HGETDEL #h FIELDS 1 f | HGETEX #h EX 100 FIELDS 1 f | \
-    HSETEX #h EX 100 FIELDS 1 g 1 | HSETEX #h KEEPTTL FIELDS 1 f 2 | XDELEX #y IDS 1 1-1 | XDELEX #y ACKED IDS 1 1-1 | \
-    XTRIM #y MAXLEN 0 DELREF | \
-    EVAL redis.call('set',KEYS[1],1)redis.call('del',KEYS[2]) 2 #d #l";
+const WRITES: &str = "SET #s 1 | SET #d 1 EX 100 | SET #s 1 NX | SETEX #s 100 1 | SETNX #d 1 | \
+    GETSET #s 1 | GETDEL #s | GETEX #s EX 100 | GETEX #t PERSIST | MSET #s 1 #d 1 | MSETNX #s 1 #d \
+    1 | APPEND #s 1 | SETRANGE #s 1 x | INCR #s | DECRBY #d 2 | INCRBYFLOAT #s 0.5 | SETBIT #s 20 \
+    1 | BITFIELD #d SET u8 0 1 | BITOP OR #d #s #t | PFADD #d a | INCR #l | DEL #s #l #d | UNLINK \
+    #h | EXPIRE #s 100 | EXPIRE #s -1 | EXPIRE #d 100 | PERSIST #t | PERSIST #s | RENAME #s #d | \
+    RENAME #l #h | RENAMENX #s #t | COPY #z #d | SORT #l STORE #d | SORT #d STORE #s | LPUSH #l a \
+    | RPUSHX #d a | LPOP #l | RPOP #l 2 | LSET #l 0 a | LINSERT #l BEFORE 1 a | LREM #l 0 1 | LREM \
+    #l 0 x | LTRIM #l 0 0 | LTRIM #l 5 6 | LMOVE #l #d LEFT RIGHT | RPOPLPUSH #l #d | BLPOP #l 0 | \
+    LMPOP 2 #d #l LEFT | HSET #h g 1 | HSETNX #h f 2 | HINCRBY #h f 1 | HINCRBYFLOAT #h f 0.5 | \
+    HDEL #h f | HDEL #h g | SADD #x b | SADD #x a | SREM #x a | SPOP #x | SMOVE #x #d a | \
+    SUNIONSTORE #d #x | SINTERSTORE #s #x #d | ZADD #z 3 c | ZADD #z 1 a | ZINCRBY #z 1 a | ZREM \
+    #z a b | ZPOPMAX #z | BZPOPMIN #z 0 | ZREMRANGEBYSCORE #z 0 1 | ZREMRANGEBYRANK #z 0 -1 | \
+    ZUNIONSTORE #d 1 #z | ZRANGESTORE #d #z 0 0 | ZDIFFSTORE #s 2 #z #z | GEOADD #d 1 1 a | XADD \
+    #y 2-1 f v | XDEL #y 1-1 | XTRIM #y MAXLEN 0 | XSETID #y 9-9 | XGROUP CREATE #y h 0 | XGROUP \
+    SETID #y g 1-1 | XGROUP CREATECONSUMER #y g c | XGROUP DESTROY #y g | SET #s 1 IFNE 2 EX 100 | \
+    DELEX #s IFEQ 5 | DELEX #s IFNE 5 | MSETEX 2 #s 1 #d 1 EX 100 | INCREX #s EX 100 | INCREX #t \
+    PERSIST | INCREX #s UBOUND 1 | INCREX #s BYFLOAT 1 | INCREX #s PXAT 1 | HGETDEL #h FIELDS 1 f \
+    | HGETEX #h EX 100 FIELDS 1 f | HSETEX #h EX 100 FIELDS 1 g 1 | HSETEX #h KEEPTTL FIELDS 1 f 2 \
+    | XDELEX #y IDS 1 1-1 | XDELEX #y ACKED IDS 1 1-1 | XTRIM #y MAXLEN 0 DELREF | EVAL \
+    redis.call('set',KEYS[1],1)redis.call('del',KEYS[2]) 2 #d #l";
 
 /// A server with a client that writes and one that listens.
 struct Clients {

@@ -287,8 +287,7 @@ impl Requests {
 
     fn about_nothing(&mut self) -> Request {
         /// Longer than anything that is repeated in an error.
-        const LONG: &str = "nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-\
-                            nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense";
+        const LONG: &str = "nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense-nonsense";
         const FIXED: &[&[&str]] = &[
             &["PING"],
             &["PING", ""],

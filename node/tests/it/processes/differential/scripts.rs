@@ -53,7 +53,8 @@ async fn random_patterns_match_as_in_redis() {
         local function all() local t = {} for a, b in s:gmatch(p) do t[#t + 1] = {a, b} end return t end
         local ok, found = pcall(all)
         return {{pcall(string.find, s, p)}, {pcall(string.match, s, p, 2)}, {pcall(string.gsub, s, p, '<%1>')}, ok and found}";
-    const PARTS: &str = "a a b . . %a %D %p [ab] [^a] []a-c] [%d-] * * + - ? ( ) (.) (a*) () ^ $ %1 %b() %f[%w] % [";
+    const PARTS: &str = "a a b . . %a %D %p [ab] [^a] []a-c] [%d-] * * + - ? ( ) (.) (a*) () ^ $ \
+        %1 %b() %f[%w] % [";
     let mut rng = SmallRng::seed_from_u64(seed());
     let mut text = |parts: &str, most| -> String {
         (0..rng.random_range(0..=most)).filter_map(|_| parts.split(' ').choose(&mut rng)).collect()
@@ -110,8 +111,11 @@ async fn scripts_are_managed_as_in_redis() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Redis server"]
 async fn functions_are_managed_as_in_redis() {
-    const WRITER: &str = "#!lua name=one\nredis.register_function('f', function(keys, args) return redis.call('incrby', keys[1], args[1]) end)";
-    const READER: &str = "#!lua name=one\nredis.register_function{function_name = 'g', description = 'd', flags = {'no-writes'}, callback = function(_, args) return redis.call(unpack(args)) end}";
+    const WRITER: &str = "#!lua name=one\nredis.register_function('f', function(keys, args) return \
+        redis.call('incrby', keys[1], args[1]) end)";
+    const READER: &str = "#!lua name=one\nredis.register_function{function_name = 'g', description \
+        = 'd', flags = {'no-writes'}, callback = function(_, args) return redis.call(unpack(args)) \
+        end}";
     let requests: &[&[&str]] = &[
         &["FUNCTION", "LOAD", WRITER],
         &["FUNCTION", "LOAD", WRITER],

@@ -302,7 +302,8 @@ fn three_processes_keep_their_word_in_a_short_storm() {
 }
 
 #[test]
-#[ignore = "long: many rounds; STORM_ROUNDS and STORM_SEED choose how many rounds of faults, and which"]
+#[ignore = "long: many rounds; STORM_ROUNDS and STORM_SEED choose how many rounds of faults, and \
+            which"]
 fn five_processes_keep_their_word_in_a_long_storm() {
     let seed = number("STORM_SEED").unwrap_or_else(rand::random);
     let rounds = number("STORM_ROUNDS").unwrap_or(12);

@@ -162,8 +162,8 @@ impl Upgrade {
             let mut process = self.cluster.command(node).spawn().expect("flin-node starts");
             assert_eq!(wait_for_exit(&mut process).await.code(), Some(UNUSABLE_DATA));
             let reason = format!(
-                "the data directory {} has format {}, this version reads up to {}; start the newer version of \
-                 Flin again",
+                "the data directory {} has format {}, this version reads up to {}; start the newer \
+                 version of Flin again",
                 data.display(),
                 FeatureLevel::NEWEST,
                 self.release.level()

@@ -66,14 +66,15 @@ async fn every_method_checks_its_caller() {
     // Empty messages of these name no key.
     assert_eq!(
         allowed_methods(&channel).await,
-        "Admin/GetCluster Admin/GetNode Admin/ListPartitions Catalog/GetBacklog Keys/Batch Keys/Delete Keys/Scan Keys/Transaction \
-         Queues/List Streams/ListTopics"
+        "Admin/GetCluster Admin/GetNode Admin/ListPartitions Catalog/GetBacklog Keys/Batch \
+         Keys/Delete Keys/Scan Keys/Transaction Queues/List Streams/ListTopics"
     );
     set_user(&mut admin, "ada role:read allkeys -cluster -scan").await;
     assert_eq!(
         allowed_methods(&channel).await,
-        "Keys/Batch Keys/Delete Keys/Get Keys/Transaction Queues/Configure Queues/GetLengths Queues/List \
-         Queues/Peek Streams/Fetch Streams/GetTopic Streams/ListGroups Streams/ListTopics"
+        "Keys/Batch Keys/Delete Keys/Get Keys/Transaction Queues/Configure Queues/GetLengths \
+         Queues/List Queues/Peek Streams/Fetch Streams/GetTopic Streams/ListGroups \
+         Streams/ListTopics"
     );
 }
 

@@ -19,8 +19,8 @@ async fn console(cluster: &Cluster, name: &str, body: &Value) -> Value {
     let body = body.to_string();
     let authorization = basic("ada");
     let request = format!(
-        "POST /api/{name} HTTP/1.1\r\nHost: node\r\nConnection: close\r\nAuthorization: {authorization}\r\n\
-         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        "POST /api/{name} HTTP/1.1\r\nHost: node\r\nConnection: close\r\nAuthorization: \
+         {authorization}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
     let response = cluster.send_http(0, request).await;

@@ -22,13 +22,10 @@ fn failure_shows_the_linearizable_prefix_and_the_candidates() {
     assert_eq!(failure.prefix, [first, lost, seen]);
     assert_eq!(failure.state, [(0, Some(8))]);
     assert_eq!(failure.candidates, [back]);
-    let text = "object 0 is not linearizable; the longest linearizable prefix has 3 operations, the last of them\n  \
-                1..2 client 1: put k0=7 -> done\n  \
-                3..? client 2: add 1 to k0 -> unknown\n  \
-                5..6 client 1: get k0 -> 8\n\
-                state after them: k0=8\n\
-                next has to come one of\n  \
-                7..8 client 1: get k0 -> 7";
+    let text = "object 0 is not linearizable; the longest linearizable prefix has 3 operations, \
+                the last of them\n  1..2 client 1: put k0=7 -> done\n  3..? client 2: add 1 to k0 \
+                -> unknown\n  5..6 client 1: get k0 -> 8\nstate after them: k0=8\nnext has to come \
+                one of\n  7..8 client 1: get k0 -> 7";
     assert_eq!(failure.to_string(), text);
 }
 

@@ -174,9 +174,9 @@ fn unrecorded_delivery_needs_a_take_without_a_response() {
 fn anomaly_lists_all_records_of_the_message() {
     let records = [take(2, 200), push(Some(7), 0), take(1, 10), acknowledge(1, Some(true), 20)];
     let text = check(&history(&records)).to_string();
-    let expected = "redelivered: jobs \"m\": delivery 7-2 after the acknowledgement of 7-1\n    0 to 5: pushed as 7\n    \
-                 10 to 15: taken as 7-1 for 100\n    20 to 25: acknowledged as 7-1, accepted\n    \
-                 200 to 205: taken as 7-2 for 100";
+    let expected = "redelivered: jobs \"m\": delivery 7-2 after the acknowledgement of 7-1\n    0 \
+        to 5: pushed as 7\n    10 to 15: taken as 7-1 for 100\n    20 to 25: acknowledged as 7-1, \
+        accepted\n    200 to 205: taken as 7-2 for 100";
     assert!(text.contains(expected), "{text}");
 }
 

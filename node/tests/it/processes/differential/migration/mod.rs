@@ -79,8 +79,9 @@ impl Server {
     async fn start(product: Product, options: &str) -> Self {
         let [port, bus, ..] = free_ports();
         let options = format!(
-            "--bind 127.0.0.1 --port {port} --cluster-port {bus} --enable-debug-command yes --sanitize-dump-payload yes \
-             --repl-diskless-sync-delay 0 --proto-max-bulk-len 512mb {options}"
+            "--bind 127.0.0.1 --port {port} --cluster-port {bus} --enable-debug-command yes \
+             --sanitize-dump-payload yes --repl-diskless-sync-delay 0 --proto-max-bulk-len 512mb \
+             {options}"
         );
         let process = match product {
             Product::Redis7 => RedisServer::start_with(&options).await,
